@@ -1,5 +1,5 @@
-//! Limits how many operations of this node are in consensus at once, so that the others form
-//! batches.
+//! Limits how many operations a leader has in consensus at once, its own and forwarded ones, so that
+//! the others form batches.
 //!
 //! While the limit is reached, new operations wait and then go together: one append, one sync per
 //! disk, one frame per follower and one wake-up per task serve the whole batch. Below the limit

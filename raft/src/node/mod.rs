@@ -43,6 +43,7 @@ mod peer_witness;
 mod preferences;
 mod proposer;
 mod read_barrier;
+mod read_index;
 mod remembered;
 mod shutdown;
 mod start;

@@ -13,23 +13,37 @@ use super::operations::{Answer, FollowUps, Operations};
 use crate::api::NodeError;
 use crate::log_throttle::LogThrottle;
 
+/// The most forwarded commands that wait for the proposer. Further ones wait in their connection.
+const FORWARDED_MAX: usize = 4_096;
+
+/// A command of another node.
+#[derive(Clone)]
+pub(crate) struct Forwarded {
+    /// The term in which this node accepted it. In a later one it may be too old: only its origin can tell.
+    pub(crate) term: u64,
+    pub(crate) command: Command,
+}
+
 /// This node's operations, from their submission to their answer.
 pub(crate) struct OperationTracker {
     node: NodeId,
     table: StateMachineHandle,
     operations: Mutex<Operations>,
     unsent: mpsc::UnboundedSender<u64>,
-    rejected: mpsc::UnboundedSender<Command>,
+    forwarded: mpsc::Sender<Forwarded>,
+    rejected: mpsc::UnboundedSender<Forwarded>,
     log_throttle: LogThrottle,
 }
 
-/// The work of the proposer. The channels are unbounded, but each message belongs to an open
+/// The work of the proposer. Two channels are unbounded, but each message belongs to an open
 /// operation of this node or to a forwarded command in flight, and both are bounded.
 pub(crate) struct ProposerQueue {
     /// Sequence numbers of this node's new operations.
     pub(crate) unsent: mpsc::UnboundedReceiver<u64>,
+    /// New commands of other nodes.
+    pub(crate) forwarded: mpsc::Receiver<Forwarded>,
     /// Commands of other nodes that consensus rejected.
-    pub(crate) rejected: mpsc::UnboundedReceiver<Command>,
+    pub(crate) rejected: mpsc::UnboundedReceiver<Forwarded>,
 }
 
 impl OperationTracker {
@@ -40,16 +54,19 @@ impl OperationTracker {
     ) -> (Self, ProposerQueue) {
         let (unsent, unsent_queue) = mpsc::unbounded_channel();
         let (rejected, rejected_queue) = mpsc::unbounded_channel();
+        let (forwarded, forwarded_queue) = mpsc::channel(FORWARDED_MAX);
         let tracker = Self {
             node,
             table,
             operations: Mutex::new(Operations::new(node, incarnation)),
             unsent,
+            forwarded,
             rejected,
             log_throttle: LogThrottle::default(),
         };
         let queue = ProposerQueue {
             unsent: unsent_queue,
+            forwarded: forwarded_queue,
             rejected: rejected_queue,
         };
         (tracker, queue)
@@ -111,9 +128,14 @@ impl OperationTracker {
         let _ = self.unsent.send(id.sequence);
     }
 
+    /// Queues a command of another node for the next batch. Returns `false` if the proposer has stopped.
+    pub(crate) async fn forward(&self, command: Forwarded) -> bool {
+        self.forwarded.send(command).await.is_ok()
+    }
+
     /// Queues a forwarded command that consensus rejected. The reply to its origin said that the
     /// command is accepted, so it is proposed again while this node leads.
-    pub(crate) fn retry_forwarded(&self, command: Command) {
+    pub(crate) fn retry_forwarded(&self, command: Forwarded) {
         let _ = self.rejected.send(command);
     }
 

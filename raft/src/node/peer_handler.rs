@@ -11,7 +11,6 @@ use evermind_storage::state_machine::{
 };
 use evermind_storage::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 use futures_util::StreamExt;
-use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::base::BoxFuture;
 use openraft::raft::{
@@ -25,8 +24,9 @@ use super::consensus::Raft;
 use super::joining::join;
 use super::leader_hint::LeaderHint;
 use super::leader_liveness::Append;
+use super::operation_tracker::Forwarded;
 use super::peer_witness::PeerWitness;
-use super::proposer::propose_forwarded;
+use super::read_index::confirmed;
 use super::shutdown::StopReason;
 use super::state::NodeState;
 use super::transfer::transfer;
@@ -176,7 +176,11 @@ impl PeerHandler for Handler {
             let leader = self.state.leader();
             evermind_lock::mutant!(ForwardedDropped, one in 10: if matches!(leader, LeaderHint::Local { .. }) { return ForwardReply::Accepted; });
             if let LeaderHint::Local { term } = leader
-                && propose_forwarded(&self.state, &self.raft, term, command).await
+                && self
+                    .state
+                    .operations
+                    .forward(Forwarded { term, command })
+                    .await
             {
                 return ForwardReply::Accepted;
             }
@@ -197,15 +201,15 @@ impl PeerHandler for Handler {
         }
     }
 
-    // The leader's part of a linearizable read: see `read_barrier`.
-    fn read_index(&self, _from: NodeId) -> BoxFuture<'_, Result<LogId, NotLeader>> {
-        Box::pin(async {
-            match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-                Ok(linearizer) => Ok(*linearizer.read_log_id().log_id()),
-                Err(_) => Err(NotLeader {
-                    leader: self.state.leader().other_leader(self.state.id),
-                }),
-            }
+    fn read_index(&self, from: NodeId) -> BoxFuture<'_, Result<LogId, NotLeader>> {
+        Box::pin(async move {
+            let endpoint = &self.endpoint;
+            let entry = confirmed(&self.raft, &endpoint.heartbeats, endpoint.config.read_index);
+            let entry = entry.await.ok_or_else(|| NotLeader {
+                leader: self.state.leader().other_leader(self.state.id),
+            })?;
+            (self.state.commit_notices).hurry(entry.index, |node| node == from);
+            Ok(entry)
         })
     }
 

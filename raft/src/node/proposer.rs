@@ -1,7 +1,9 @@
-//! Sends this node's operations to the leader, and again if they may be lost.
+//! Sends this node's operations to the leader, and again if they may be lost. On the leader, proposes
+//! them in the same batches as the commands that other nodes have forwarded.
 //!
 //! The same operation may reach the log more than once. It keeps its id, so it takes effect once.
 
+use std::iter::from_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,9 +13,9 @@ use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 
 use super::consensus::Raft;
-use super::inflight::InflightLimit;
+use super::inflight::{InflightLimit, InflightPermit};
 use super::leader_hint::LeaderHint;
-use super::operation_tracker::ProposerQueue;
+use super::operation_tracker::{Forwarded, ProposerQueue};
 use super::state::NodeState;
 use crate::peer::{ForwardError, PeerClient};
 
@@ -36,6 +38,7 @@ pub(crate) async fn run(
     sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let inflight = Arc::new(InflightLimit::default());
     let mut sequences = Vec::with_capacity(BATCH_MAX);
+    let mut forwarded = Vec::new();
     let mut rejected = Vec::new();
     let mut sweeps = true;
     loop {
@@ -63,20 +66,18 @@ pub(crate) async fn run(
                 if count == 0 {
                     return;
                 }
-                // Let other tasks submit first: a channel wakes its reader at the first message,
-                // and what arrives at the same moment can share the batch.
-                tokio::task::yield_now().await;
-                while sequences.len() < BATCH_MAX
-                    && let Ok(sequence) = queue.unsent.try_recv()
-                {
-                    sequences.push(sequence);
+                resend = false;
+            }
+            count = queue.forwarded.recv_many(&mut forwarded, BATCH_MAX), if !is_full => {
+                if count == 0 {
+                    return;
                 }
                 resend = false;
             }
             () = inflight.freed(), if is_full => continue,
             count = queue.rejected.recv_many(&mut rejected, BATCH_MAX) => if count == 0 { return },
             _ = sweep.tick(), if sweeps => {
-                retry_forwarded(&state, &raft, &mut rejected).await;
+                forwarded.append(&mut rejected);
                 sequences = due(&state, &mut queue);
             }
             changed = leader_changes.changed() => {
@@ -86,8 +87,20 @@ pub(crate) async fn run(
                 sequences = due(&state, &mut queue);
             }
         }
+        if !resend {
+            // Let other tasks submit first: a channel wakes its reader at the first message, and
+            // what arrives at the same moment can share the batch.
+            tokio::task::yield_now().await;
+            let room = BATCH_MAX - sequences.len();
+            sequences.extend(from_fn(|| queue.unsent.try_recv().ok()).take(room));
+        }
+        let queued = queue.forwarded.len();
+        forwarded.extend(from_fn(|| queue.forwarded.try_recv().ok()).take(queued));
 
         // 3. Send them to the leader as it is known now.
+        for command in forwarded.drain(..) {
+            propose_forwarded(&state, &raft, command, inflight.enter()).await;
+        }
         let leader = state.leader();
         if sequences.is_empty() || leader == LeaderHint::None {
             continue;
@@ -137,32 +150,26 @@ fn due(state: &NodeState, queue: &mut ProposerQueue) -> Vec<u64> {
     operations.due(state.leader(), state.clock.since_boot())
 }
 
-/// Proposes the forwarded commands that consensus rejected. If this node no longer leads they are
-/// dropped: their origin knows the new leader and sends them there.
-async fn retry_forwarded(state: &Arc<NodeState>, raft: &Raft, rejected: &mut Vec<Command>) {
-    for command in rejected.drain(..) {
-        if let LeaderHint::Local { term } = state.leader() {
-            propose_forwarded(state, raft, term, command).await;
-        }
-    }
-}
-
-/// Proposes a command of another node. Returns `false` if it is certainly not in the log.
-pub(crate) async fn propose_forwarded(
+/// Proposes a command of another node. It is dropped if its term has ended: its origin sends it to
+/// the next leader.
+async fn propose_forwarded(
     state: &Arc<NodeState>,
     raft: &Raft,
-    term: u64,
-    command: Command,
-) -> bool {
-    let on_result = {
-        let (state, command) = (Arc::clone(state), command.clone());
-        move |is_rejected| {
-            if is_rejected {
-                state.operations.retry_forwarded(command);
-            }
+    forwarded: Forwarded,
+    permit: InflightPermit,
+) {
+    let Forwarded { term, command } = forwarded.clone();
+    if state.leader() != (LeaderHint::Local { term }) {
+        return;
+    }
+    let shared = Arc::clone(state);
+    let on_result = move |is_rejected| {
+        if is_rejected {
+            shared.operations.retry_forwarded(forwarded);
         }
+        drop(permit);
     };
-    propose(state, raft, term, command, on_result).await
+    propose(state, raft, term, command, on_result).await;
 }
 
 /// Proposes a command with the current time. Returns `false` if it is certainly not in the log.

@@ -7,13 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::ReadPolicy;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::consensus::Raft;
 use super::leader_hint::LeaderHint;
 use super::operation_handle::LEADER_WAIT_MAX;
+use super::read_index::confirmed;
 use super::state::NodeState;
 use crate::api::NodeError;
 use crate::peer::PeerClient;
@@ -105,18 +105,12 @@ async fn read_index(leader: LeaderHint, raft: &Raft, peers: &PeerClient) -> Opti
     match leader {
         LeaderHint::None | LeaderHint::NotServing { .. } => None,
         LeaderHint::Local { .. } => {
-            local_read_index(raft, peers.endpoint().config.read_index).await
+            evermind_lock::mutant!(DeposedLeaderRead: return openraft::async_runtime::WatchReceiver::borrow_watched(&raft.metrics()).last_applied.map(|id| id.index));
+            let endpoint = peers.endpoint();
+            let entry = confirmed(raft, &endpoint.heartbeats, endpoint.config.read_index).await?;
+            Some(entry.index)
         }
         // The transport limits the time.
         LeaderHint::Remote { leader, .. } => Some(peers.read_index(leader).await.ok()?.index),
     }
-}
-
-/// Returns the index up to which a read must be applied, if a majority confirms in time that this node
-/// leads.
-async fn local_read_index(raft: &Raft, within: Duration) -> Option<u64> {
-    evermind_lock::mutant!(DeposedLeaderRead: return openraft::async_runtime::WatchReceiver::borrow_watched(&raft.metrics()).last_applied.map(|id| id.index));
-    let confirmed = timeout(within, raft.get_read_linearizer(ReadPolicy::ReadIndex));
-    let linearizer = confirmed.await.ok()?.ok()?;
-    Some(linearizer.read_log_id().index())
 }

@@ -77,7 +77,8 @@ impl Node {
             witness: Arc::clone(&witness),
         };
         let identity = identity(&config, &dir, storage.last);
-        let endpoint = PeerEndpoint::new(identity, addresses, Arc::new(admission));
+        let mut endpoint = PeerEndpoint::new(identity, addresses, Arc::new(admission));
+        endpoint.commit_notices = Arc::clone(&state.commit_notices);
         let terms = members::Terms::of(&config, timing);
         let endpoint = Arc::new(in_environment(endpoint, &config, &environment, timing));
         let peers = PeerClient::new(Arc::clone(&endpoint));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use evermind_lock::command::{Command, NodeId};
 use evermind_lock::lock_event::LockEvent;
-use evermind_lock::outcome::Event;
+use evermind_lock::outcome::{Event, Outcome};
 use evermind_lock::table::LockTable;
 use evermind_storage::state_machine::{Applied, Observer, Progress, StateMachineHandle};
 use evermind_storage::types::Proposal;
@@ -21,7 +21,7 @@ use super::operation_tracker::{OperationTracker, ProposerQueue};
 use super::peer_directory::PeerDirectory;
 use super::shutdown::Shutdown;
 use crate::log_throttle::LogThrottle;
-use crate::peer::AddressBook;
+use crate::peer::{AddressBook, CommitNotices};
 use crate::statistics::SharedStatistics;
 
 /// See the module's text. Each part has its own type, with its own lock if it needs one.
@@ -33,6 +33,7 @@ pub(crate) struct NodeState {
     pub(crate) clock: ClusterClock,
     pub(crate) operations: OperationTracker,
     pub(crate) peers: PeerDirectory,
+    pub(crate) commit_notices: Arc<CommitNotices>,
     pub(crate) shutdown: Shutdown,
     /// Wakes the leader tasks.
     pub(crate) deadline: DeadlineWaker,
@@ -67,6 +68,7 @@ impl NodeState {
             clock: ClusterClock::new(clocks, progress.now_ms),
             operations,
             peers: PeerDirectory::new(addresses),
+            commit_notices: Arc::default(),
             shutdown: Shutdown::default(),
             deadline: DeadlineWaker::new(progress.next_deadline_ms),
             leader: watch::Sender::new(LeaderHint::None),
@@ -119,6 +121,18 @@ pub(super) fn applied_index(progress: &Progress) -> u64 {
     progress.last_applied.map_or(0, |log_id| log_id.index)
 }
 
+/// Whether a follower needs an entry at once. Another node's routine use of a lock or a session can wait.
+fn concerns(entry: &Applied, follower: NodeId) -> bool {
+    let is_routine = matches!(
+        entry.decision.outcome,
+        Outcome::Granted(_)
+            | Outcome::Extended { .. }
+            | Outcome::Released
+            | Outcome::SessionOpen { .. }
+    );
+    !is_routine || entry.operation.is_some_and(|id| id.node == follower)
+}
+
 impl Observer for NodeState {
     fn applied(&self, batch: &[Applied], events: &[(u64, Event)], progress: Progress) {
         self.progressed(&progress);
@@ -127,6 +141,13 @@ impl Observer for NodeState {
         });
         self.operations
             .applied(batch, events, applied_index(&progress));
+        self.commit_notices
+            .hurry(applied_index(&progress), |follower| {
+                // An event may end a wait at any node.
+                !events.is_empty()
+                    || batch.is_empty()
+                    || batch.iter().any(|entry| concerns(entry, follower))
+            });
         self.statistics.count();
     }
 

@@ -1,5 +1,6 @@
 //! The state of a node without consensus, for unit tests.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use evermind_lock::table::ApplyBudget;
@@ -22,20 +23,25 @@ use crate::peer::{AddressBook, Identity};
 /// queue.
 pub(super) fn state() -> (Arc<NodeState>, ProposerQueue) {
     let dir = tempfile::tempdir().expect("a directory");
+    let table = state_machine(dir.path()).handle();
+    NodeState::new(1, 1, Arc::new(SystemClocks), table, AddressBook::default())
+}
+
+/// An empty state machine.
+pub(super) fn state_machine(dir: &Path) -> StateMachine {
     let (state_machine, _) = StateMachine::open(StateMachineOptions {
         disk: Arc::new(RealDisk),
         executor: Arc::new(ThreadExecutor),
         tables: Arc::new(MemoryTables::default()),
-        table_dir: dir.path().into(),
-        snapshot_dir: dir.path().into(),
+        table_dir: dir.into(),
+        snapshot_dir: dir.into(),
         log: LogExtent::default(),
         synced: watch::Sender::default().subscribe(),
         observer: Arc::new(NoopObserver),
         apply_budget: ApplyBudget::default(),
     })
     .expect("an empty state machine");
-    let table = state_machine.handle();
-    NodeState::new(1, 1, Arc::new(SystemClocks), table, AddressBook::default())
+    state_machine
 }
 
 /// The same node, as its peers know it.

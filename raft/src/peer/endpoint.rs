@@ -9,7 +9,9 @@ use tokio::time::Instant;
 use super::accepted::AcceptedConnections;
 use super::address::AddressBook;
 use super::admission::Admission;
+use super::commit_notices::CommitNotices;
 use super::config::PeerConfig;
+use super::heartbeat_acks::HeartbeatAcks;
 use super::identity::Identity;
 use super::join_token::{JoinTerms, JoinToken};
 use super::liveness::{Liveness, LivenessRecorder};
@@ -45,6 +47,8 @@ pub struct PeerEndpoint {
     /// Notified when an append connection to a peer is up.
     pub(super) append_connected: Notify,
     pub(super) stats: PeerStats,
+    pub(crate) heartbeats: HeartbeatAcks,
+    pub(crate) commit_notices: Arc<CommitNotices>,
     pub(super) accepted: AcceptedConnections,
     liveness: Liveness,
 }
@@ -70,6 +74,8 @@ impl PeerEndpoint {
             log_throttle: LogThrottle::default(),
             append_connected: Notify::new(),
             stats: PeerStats::default(),
+            heartbeats: HeartbeatAcks::default(),
+            commit_notices: Arc::default(),
             accepted: AcceptedConnections::default(),
             liveness: Liveness::new(),
         }

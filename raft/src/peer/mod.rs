@@ -30,6 +30,7 @@ mod accepted;
 mod address;
 mod admission;
 mod codec;
+mod commit_notices;
 mod config;
 mod endpoint;
 mod enrolment;
@@ -39,6 +40,7 @@ mod enrolment_messages;
 pub mod fuzzing;
 mod handler;
 mod handshake;
+mod heartbeat_acks;
 mod identity;
 mod inbound;
 mod join_token;
@@ -54,6 +56,7 @@ mod transport;
 
 pub use address::AddressBook;
 pub use admission::{Admission, PeerRejection};
+pub(crate) use commit_notices::CommitNotices;
 pub use config::PeerConfig;
 pub use endpoint::{LEADER_PREFERENCE_DEFAULT, Nonces, PeerEndpoint};
 pub(crate) use enrolment::{ask, serve_questions};
@@ -61,6 +64,7 @@ pub use enrolment_messages::{EnrolReply, EnrolRequest};
 pub use handler::{
     AppendReplies, AppendRequests, ForwardReply, HandlerError, NotLeader, PeerHandler, SnapshotSink,
 };
+pub(crate) use heartbeat_acks::HeartbeatAcks;
 pub use identity::{Contact, Identity, Secret};
 pub use inbound::{PeerServer, serve};
 pub use join_token::{JoinTerms, JoinToken, NotAToken};

@@ -190,11 +190,14 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
         option: RPCOption,
     ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
         let call = Call::Append(append_body(&rpc));
+        let acks = &self.client.endpoint().heartbeats;
+        let heartbeat = acks.begin(self.target, rpc.vote.leader_id.term);
         let response = match self.call(call, RPCTypes::AppendEntries, &option).await? {
             Reply::Append(outcome) => AppendEntriesResponse::from(outcome),
             _ => return Err(unexpected_reply()),
         };
         match &response {
+            AppendEntriesResponse::Success => acks.acknowledge(heartbeat),
             AppendEntriesResponse::HigherVote(vote) => {
                 check_reply_vote(*vote, rpc.vote.leader_id.term)?;
             }
@@ -233,7 +236,8 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
                     }
                 }
             };
-            let input = stream::iter(first).chain(input);
+            let notices = &self.client.endpoint().commit_notices;
+            let input = notices.coalesce(self.target, stream::iter(first).chain(input));
             let idle = self.client.endpoint().config.append_idle;
             let term = Arc::new(AtomicU64::new(0));
             let asked = Arc::clone(&term);

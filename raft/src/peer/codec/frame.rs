@@ -11,6 +11,8 @@ pub(crate) const PREFIX_BYTES: usize = 4;
 /// How far the buffer grows ahead of the bytes that have arrived: a length alone must not make us
 /// allocate.
 const READ_AHEAD_BYTES: usize = 64 << 10;
+/// The least room for a read. With less, a batch of small frames takes a system call for each.
+const READ_BYTES_MIN: usize = 16 << 10;
 
 /// Why there is no next frame.
 #[derive(Debug, thiserror::Error)]
@@ -73,8 +75,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 self.buffer.advance(PREFIX_BYTES);
                 return Ok(Some(self.buffer.split_to(wanted - PREFIX_BYTES).freeze()));
             }
-            self.buffer
-                .reserve((wanted - self.buffer.len()).min(READ_AHEAD_BYTES));
+            self.buffer.reserve(
+                (wanted - self.buffer.len()).clamp(self.max.min(READ_BYTES_MIN), READ_AHEAD_BYTES),
+            );
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
                 return if self.buffer.is_empty() {
                     Ok(None)

@@ -192,11 +192,6 @@ where
                 {
                     match request {
                         Some(request) => {
-                            // This only reports a commit. Let this node answer its own clients
-                            // first.
-                            if request.entries.is_empty() {
-                                tokio::task::yield_now().await;
-                            }
                             self.unsent.extend(append_frames(self.stream, &request));
                         }
                         None => self.input = None,

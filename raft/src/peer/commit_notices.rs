@@ -1,0 +1,152 @@
+//! Delays commit notices that no client waits for.
+//!
+//! openraft reports each commit to each follower with an empty append. That doubles the messages of a cluster with few
+//! clients. The next entries carry the commit index too, so a notice waits for them for a moment, unless the follower
+//! needs it to answer a client.
+
+use std::time::Duration;
+
+use evermind_lock::command::NodeId;
+use evermind_storage::types::TypeConfig;
+use futures_util::stream::Fuse;
+use futures_util::{Stream, StreamExt, stream};
+use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+type Request = AppendEntriesRequest<TypeConfig>;
+
+/// The longest delay of a notice, and so of the events and local reads of a follower.
+const DELAY_MAX: Duration = Duration::from_millis(5);
+
+/// For each append stream, its follower and the newest entry whose commit that follower waits for.
+#[derive(Default)]
+pub(crate) struct CommitNotices(Mutex<Vec<(NodeId, watch::Sender<u64>)>>);
+
+impl CommitNotices {
+    /// Reports the commit of `log_index` without delay to each follower that `waits` for it.
+    pub(crate) fn hurry(&self, log_index: u64, waits: impl Fn(NodeId) -> bool) {
+        let mut streams = self.0.lock();
+        streams.retain(|(_, awaited)| !awaited.is_closed());
+        for (_, awaited) in streams.iter().filter(|(follower, _)| waits(*follower)) {
+            awaited.send_modify(|awaited| *awaited = log_index.max(*awaited));
+        }
+    }
+
+    /// Returns `requests` without the notices that a later request has replaced.
+    pub(super) fn coalesce<S>(
+        &self,
+        follower: NodeId,
+        requests: S,
+    ) -> impl Stream<Item = Request> + Send + Unpin + use<S>
+    where
+        S: Stream<Item = Request> + Send + Unpin,
+    {
+        let (sender, awaited) = watch::channel(0);
+        let mut streams = self.0.lock();
+        streams.retain(|(_, awaited)| !awaited.is_closed());
+        streams.push((follower, sender));
+        let coalescer = Coalescer {
+            requests: requests.fuse(),
+            awaited,
+            reported: None,
+        };
+        Box::pin(stream::unfold(coalescer, |mut coalescer| async move {
+            Some((coalescer.next().await?, coalescer))
+        }))
+    }
+}
+
+struct Coalescer<S> {
+    requests: Fuse<S>,
+    awaited: watch::Receiver<u64>,
+    /// The commit index of the last request. `None` before the first one, which may be a probe and never waits.
+    reported: Option<u64>,
+}
+
+impl<S: Stream<Item = Request> + Unpin> Coalescer<S> {
+    async fn next(&mut self) -> Option<Request> {
+        let mut request = self.requests.next().await?;
+        if let Some(reported) = self.reported.filter(|_| request.entries.is_empty()) {
+            let mut due = std::pin::pin!(async {
+                // This node applies the entries first: it answers its own clients, and may propose the next batch.
+                tokio::task::yield_now().await;
+                tokio::select! {
+                    biased;
+                    _ = self.awaited.wait_for(|awaited| *awaited > reported) => {}
+                    () = sleep(DELAY_MAX) => {}
+                }
+            });
+            while request.entries.is_empty() {
+                tokio::select! {
+                    biased;
+                    // It has the same previous entry, and at least the same commit index.
+                    later = self.requests.next() => match later {
+                        Some(later) => request = later,
+                        None => break,
+                    },
+                    () = &mut due => break,
+                }
+            }
+        }
+        self.reported = Some(request.leader_commit.map_or(0, |id| id.index));
+        Some(request)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use evermind_storage::entry::LogIdRecord;
+    use evermind_storage::types::{Entry, Vote};
+    use openraft::EntryPayload;
+    use tokio::sync::mpsc;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_notice_waits_for_entries_unless_its_follower_needs_it() {
+        let notices = CommitNotices::default();
+        let (sender, mut queue) = mpsc::unbounded_channel();
+        let mut sent = notices.coalesce(2, stream::poll_fn(move |cx| queue.poll_recv(cx)));
+        let request = move |index, entries| {
+            let log_id = LogIdRecord { term: 1, index }.into();
+            let entry = Entry {
+                log_id,
+                payload: EntryPayload::Blank,
+            };
+            let request = Request {
+                vote: Vote::new_committed(1, 1),
+                prev_log_id: None,
+                entries: vec![entry; entries],
+                leader_commit: Some(log_id),
+            };
+            sender.send(request).unwrap();
+        };
+        let mut next = async || {
+            let began = Instant::now();
+            let commit = sent.next().await.unwrap().leader_commit;
+            (commit.unwrap().index, began.elapsed())
+        };
+        request(1, 0);
+        assert_eq!(next().await, (1, Duration::ZERO), "it may be a probe");
+        request(2, 0);
+        notices.hurry(2, |follower| follower == 3);
+        assert_eq!(next().await, (2, DELAY_MAX));
+        request(3, 0);
+        notices.hurry(3, |follower| follower == 2);
+        assert_eq!(next().await, (3, Duration::ZERO));
+        request(4, 0);
+        request(5, 1);
+        request(6, 0);
+        assert_eq!(
+            next().await,
+            (5, Duration::ZERO),
+            "entries replace a notice, and are never replaced"
+        );
+        drop(request);
+        assert_eq!(next().await, (6, Duration::ZERO), "the stream has ended");
+    }
+}
