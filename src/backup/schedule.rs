@@ -59,7 +59,10 @@ impl Schedule {
     /// Runs until the node ends. A failure is logged, and the next backup comes at its time.
     pub(crate) async fn run(self, node: Node, gauges: Arc<Gauges>) {
         let mut pause = FIRST_AFTER.min(self.every);
-        gauges.set_backup(SystemTime::now(), self.every);
+        gauges.set_backup(
+            self.last_saved().unwrap_or_else(SystemTime::now),
+            self.every,
+        );
         loop {
             sleep(pause).await;
             pause = self.every;
@@ -78,6 +81,20 @@ impl Schedule {
                 ),
             }
         }
+    }
+
+    /// The time of the newest backup, or of the directory if it has none: a restart must not silence the alert.
+    fn last_saved(&self) -> Option<SystemTime> {
+        let files = std::fs::read_dir(&self.dir).ok()?.flatten();
+        let backups = files.filter(|file| {
+            let name = file.file_name();
+            name.to_str()
+                .is_some_and(|name| name.starts_with(PREFIX) && name.ends_with(SUFFIX))
+        });
+        let times = backups.filter_map(|file| file.metadata().ok()?.modified().ok());
+        times
+            .max()
+            .or_else(|| self.dir.metadata().ok()?.created().ok())
     }
 
     async fn save(&self, node: &Node) -> Result<PathBuf, Failure> {

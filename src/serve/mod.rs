@@ -6,12 +6,14 @@ mod disk_space;
 mod layers;
 mod listener;
 mod logging;
+mod older_copy;
 mod open_files;
 mod rate_limit;
 mod settings;
 mod shutdown;
 mod unknown_variables;
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -70,6 +72,7 @@ pub(crate) fn run(args: &Args, flags: &ArgMatches) -> Result<ExitCode, Failure> 
     let mut settings = layers::settings(flags, args.config.as_deref())?;
     let exposed_files = settings.exposed_files();
     let config = ServeConfig::new(settings)?;
+    older_copy::check(&config.data_dir)?;
     logging::start(config.log_format, &config.log_level)?;
     for file in exposed_files {
         // Not an error: Kubernetes and Docker mount secrets like this by default.
@@ -141,7 +144,7 @@ async fn serve(
     let disk_space = disk_space::watch(config.data_dir.clone(), Arc::clone(&gauges));
     let node_config = NodeConfig {
         node_id: config.node_id,
-        data_dir: config.data_dir,
+        data_dir: config.data_dir.clone(),
         peer_listener: Box::new(peer_listener),
         advertise_peer: config.advertise_peer,
         advertise_http,
@@ -186,7 +189,7 @@ async fn serve(
     let mut server = tokio::spawn(evermind_api::serve(listener, app, closed));
     tokio::select! {
         () = signals.next() => {}
-        reason = node.stopped() => return Err(stopped(&reason)),
+        reason = node.stopped() => return Err(stopped(&reason, &config.data_dir)),
         ended = &mut server => {
             let why = ended.map_or_else(|error| error.to_string(), |()| "unexpected exit".to_owned());
             return Err(Failure::new(format!("the HTTP server has stopped: {why}"))
@@ -240,7 +243,10 @@ fn not_started(error: &StartError) -> Failure {
     failure
 }
 
-fn stopped(reason: &StopReason) -> Failure {
+fn stopped(reason: &StopReason, data_dir: &Path) -> Failure {
+    if matches!(reason, StopReason::OlderCopy { .. }) {
+        older_copy::mark(data_dir);
+    }
     let hint = reason.hint().unwrap_or_else(|| {
         "the node cannot continue safely; its log has the events before this error".to_owned()
     });

@@ -321,3 +321,41 @@ fn a_restored_node_grows_to_a_cluster_of_three() {
         (voters.count() == 3).then_some(())
     });
 }
+
+#[test]
+fn the_leader_saves_backups_by_itself_and_a_start_does_not_count_as_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = dir.path().join("evermind-19700101T001640Z.backup");
+    let saved = std::time::UNIX_EPOCH + Duration::from_secs(1_000);
+    std::fs::File::create(&old)
+        .unwrap()
+        .set_modified(saved)
+        .unwrap();
+    let cluster = TestCluster::prepare_with(&[
+        "--backup-dir",
+        dir.path().to_str().unwrap(),
+        "--backup-keep",
+        "1",
+    ]);
+    for id in NODES {
+        cluster.node(id).start();
+    }
+    cluster.await_ready();
+    let metrics = cluster
+        .client(1)
+        .send(&crate::harness::http::Request::get("/metrics"));
+    let metrics = String::from_utf8(metrics.body).unwrap();
+    assert!(
+        metrics.contains("backup_last_success_timestamp_seconds 1000\n"),
+        "{metrics}"
+    );
+    until(
+        "a new backup replaces the old one",
+        Duration::from_mins(2),
+        || (!old.exists()).then_some(()),
+    );
+    let new = dir.path().read_dir().unwrap().next().unwrap().unwrap();
+    let mut verify = crate::harness::process::evermind();
+    verify.args(["backup", "verify"]).arg(new.path());
+    assert!(verify.output().unwrap().status.success());
+}

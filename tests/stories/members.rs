@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use serde_json::json;
+
 use crate::harness::TestCluster;
-use crate::harness::cluster::NODES;
+use crate::harness::cluster::{NODES, SPARES};
 use crate::harness::history::History;
 use crate::harness::http::Request;
 use crate::harness::load::under_load;
 use crate::harness::process::evermind;
-use crate::harness::until;
+use crate::harness::until::{until, until_or};
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -146,4 +148,71 @@ fn a_node_follows_a_leader_that_joined_while_it_was_away() {
     });
     cluster.client(away).take("k", "u", 60_000);
     assert_eq!(cluster.client(other).waiting("k"), Some(0));
+}
+
+/// Two empty disks are a majority. They would grant the lock again, with the same fencing token.
+#[test]
+fn two_lost_disks_do_not_found_a_second_cluster_while_the_third_node_is_down() {
+    let cluster = TestCluster::start();
+    let token = cluster.client(3).take("k", "first", 600_000).token();
+    for id in NODES {
+        cluster.kill(id);
+    }
+    let start_empty = |id| {
+        std::fs::remove_dir_all(&cluster.node(id).data_dir).unwrap();
+        cluster.node(id).start();
+    };
+    start_empty(1);
+    start_empty(2);
+    let is_ready = |id| {
+        cluster
+            .client(id)
+            .try_send(&Request::get("/readyz"))
+            .is_ok_and(|answer| answer.status == 200)
+    };
+    let founded = until_or(Duration::from_secs(5), || {
+        (is_ready(1) || is_ready(2)).then_some(())
+    });
+    assert_eq!(founded, None);
+    // The control: with a third empty disk, the same two processes do found it.
+    start_empty(3);
+    cluster.await_ready();
+    assert_eq!(cluster.client(1).take("k", "second", 1_000).token(), token);
+}
+
+#[test]
+fn one_of_two_nodes_with_the_same_token_joins_after_the_log_was_purged() {
+    let cluster =
+        TestCluster::prepare_with(&["--log-bytes-kept", "4096", "--log-entries-kept", "1"]);
+    for id in NODES {
+        cluster.node(id).start();
+    }
+    cluster.await_ready();
+    let leader = cluster.leader();
+    for number in 0..50 {
+        cluster
+            .client(leader)
+            .take(&format!("k{number}"), "u", 600_000);
+    }
+    until("a snapshot replaces the log", SOON, || {
+        let snapshots = cluster.node(leader).data_dir.join("snapshot");
+        snapshots.read_dir().unwrap().next()
+    })
+    .unwrap();
+    let token = cluster
+        .admin(leader, "POST", "/admin/cluster/tokens", &json!({}))
+        .text("token");
+    for id in SPARES {
+        cluster
+            .node(id)
+            .start_joining(&cluster.peer_address(leader).to_string(), &token);
+    }
+    let (refused, joined) = until("one of them ends", SOON, || {
+        [(4, 5), (5, 4)]
+            .into_iter()
+            .find(|(id, _)| !cluster.node(*id).is_running())
+    });
+    assert!(cluster.log_says(refused, "token is used up", SOON));
+    cluster.await_voters(leader, 4);
+    assert_eq!(cluster.client(joined).waiting("k0"), Some(0));
 }

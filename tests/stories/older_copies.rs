@@ -62,6 +62,11 @@ fn a_node_does_not_run_on_an_older_copy() {
     cluster.node(other).start();
     cluster.node(restored).start();
     is_refused(&cluster, restored);
+    // A supervisor restarts it, until its count of starts has passed the one that the peer knows.
+    for _ in 0..3 {
+        cluster.node(restored).start();
+        is_refused(&cluster, restored);
+    }
     // With the node that has everything, the lock is still held.
     cluster.node(leader).start();
     cluster.await_ready();

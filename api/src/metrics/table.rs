@@ -53,7 +53,7 @@ metrics! {
     DISK_SYNC = "evermind_disk_sync_seconds" Histogram [] "How long the disk took to make writes durable; each change of a lock waits for it",
     DISK_FREE = "evermind_disk_free_bytes" Gauge [] "The free space of the file system with the data",
     CERTIFICATE_EXPIRY = "evermind_tls_certificate_expiry_timestamp_seconds" Gauge [] "When the TLS certificate of this node expires, in seconds since 1970",
-    BACKUP_LAST = "evermind_backup_last_success_timestamp_seconds" Gauge [] "When this node last saved a regular backup (until then, its start), in seconds since 1970",
+    BACKUP_LAST = "evermind_backup_last_success_timestamp_seconds" Gauge [] "When this node last saved a regular backup (until then, when their directory was made), in seconds since 1970",
     BACKUP_INTERVAL = "evermind_backup_interval_seconds" Gauge [] "The time between two regular backups",
     BUILD_INFO = "evermind_build_info" Gauge ["version", "level"] "1; the labels say which program runs, and what the log may contain",
     CPU = "process_cpu_seconds" Counter [] "The CPU time of this process",

@@ -144,7 +144,13 @@ impl Newcomer<'_> {
             Enrolment::Founder(_) | Enrolment::Member(_) => {
                 return EnrolReply::Refused("it founds or has another cluster".to_owned());
             }
-            _ if is_final => Enrolment::Member(cluster),
+            Enrolment::Proposed(own) if is_final && own == cluster => Enrolment::Member(cluster),
+            // The cluster may have run meanwhile, with votes of this node that are now forgotten.
+            _ if is_final => {
+                return EnrolReply::Refused(
+                    "it has lost its data directory since the founding began".to_owned(),
+                );
+            }
             Enrolment::Proposed(own) if own < cluster => return EnrolReply::Outbid,
             Enrolment::None | Enrolment::Proposed(_) => Enrolment::Proposed(cluster),
         };
@@ -255,5 +261,44 @@ impl Newcomer<'_> {
             }
             sleep(RETRY_AFTER).await;
         }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use std::sync::Arc;
+
+    use evermind_storage::disk::RealDisk;
+
+    use super::*;
+    use crate::node::testing;
+    use crate::peer::AddressBook;
+
+    #[test]
+    fn a_disk_that_has_not_seen_the_proposal_does_not_complete_a_founding() {
+        let path = tempfile::tempdir().unwrap();
+        let mut dir = DataDir::open(&RealDisk, path.path(), Some(1), 1, 1, None).unwrap();
+        let nobody = Arc::<NoMembers>::default();
+        let newcomer = Newcomer {
+            me: 1,
+            founders: &BTreeMap::new(),
+            founds: false,
+            join: None,
+            disk: &RealDisk,
+            dir: Mutex::new(&mut dir),
+            endpoint: &PeerEndpoint::new(
+                testing::identity(),
+                AddressBook::default(),
+                nobody.clone(),
+            ),
+            nobody: &nobody,
+            failure: Mutex::default(),
+        };
+        let (cluster, node) = ([7; 16], 1);
+        let found = || newcomer.reply(&EnrolRequest::Found { cluster, node });
+        assert!(matches!(found(), EnrolReply::Refused(_)));
+        newcomer.reply(&EnrolRequest::Propose { cluster, node });
+        assert!(matches!(found(), EnrolReply::Accepted));
     }
 }

@@ -69,13 +69,13 @@ async fn a_damaged_backup_is_refused() {
     let mut node = place.start(0, 0).unwrap();
     node.apply(Log::new(32).take(30)).await;
     let whole = bytes(&node, &place).await;
-    for byte in 0..whole.len() {
+    for bit in 0..8 * whole.len() {
         let mut flipped = whole.clone();
-        flipped[byte] ^= 1 << (byte % 8);
+        flipped[bit / 8] ^= 1 << (bit % 8);
         let refused = verify(&write(&place, &flipped));
         assert!(
             matches!(refused, Err(SnapshotError::Damaged { .. })),
-            "byte {byte}: {refused:?}"
+            "bit {bit}: {refused:?}"
         );
     }
     for len in (0..whole.len()).step_by(7) {

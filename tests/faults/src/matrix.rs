@@ -12,12 +12,12 @@ pub(crate) struct Row {
     pub(crate) inject: fn(&Context<'_>),
 }
 
-/// A row whose feature does not exist yet.
+/// A row that another program runs, because it needs more nodes, an older version or certificates.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Planned {
+pub(crate) struct Elsewhere {
     pub(crate) number: u32,
     pub(crate) fault: &'static str,
-    pub(crate) needs: &'static str,
+    pub(crate) command: &'static str,
 }
 
 const DEFAULT: Setup = Setup::DEFAULT;
@@ -365,20 +365,20 @@ pub(crate) const ROWS: &[Row] = &[
     },
 ];
 
-pub(crate) const PLANNED: &[Planned] = &[
-    Planned {
+pub(crate) const ELSEWHERE: &[Elsewhere] = &[
+    Elsewhere {
         number: 35,
         fault: "grow 3 -> 5 -> 3 under load",
-        needs: "membership change",
+        command: "target/release/evermind-members",
     },
-    Planned {
+    Elsewhere {
         number: 41,
         fault: "upgrade N-1 <-> N",
-        needs: "a released version",
+        command: "cargo xtask test --only upgrade",
     },
-    Planned {
+    Elsewhere {
         number: 42,
         fault: "forged peers",
-        needs: "TLS between peers",
+        command: "cargo nextest run -p evermind tls::",
     },
 ];

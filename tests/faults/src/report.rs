@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
-use crate::matrix::{PLANNED, Row};
+use crate::matrix::{ELSEWHERE, Row};
 use crate::outcome::{Outcome, Status};
 
 /// Columns: heading, and whether values are aligned to the right.
@@ -155,11 +155,11 @@ pub(crate) fn list(rows: &[Row]) -> String {
         let ci = row.setup.ci_seconds.map_or("", |_| "  (--ci)");
         let _ = writeln!(text, "{:>3}  {}{ci}", row.number, row.fault);
     }
-    for row in PLANNED {
+    for row in ELSEWHERE {
         let _ = writeln!(
             text,
-            "{:>3}  {}: needs {}",
-            row.number, row.fault, row.needs
+            "{:>3}  {}: is run by `{}`",
+            row.number, row.fault, row.command
         );
     }
     text

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use crate::Cli;
-use crate::matrix::{PLANNED, ROWS, Row};
+use crate::matrix::{ELSEWHERE, ROWS, Row};
 use crate::report::Report;
 
 /// One of several parts of the matrix, for one of as many machines.
@@ -43,8 +43,12 @@ pub(crate) fn rows(cli: &Cli, report: &mut Report) -> Result<Vec<Row>, String> {
         return Err(unknown_row(*unknown));
     }
     if cli.row.is_empty() && !cli.ci {
-        for row in PLANNED {
-            report.omit(row.number, row.fault, format!("needs {}", row.needs));
+        for row in ELSEWHERE {
+            report.omit(
+                row.number,
+                row.fault,
+                format!("is run by `{}`", row.command),
+            );
         }
     }
     let mut rows = Vec::new();
@@ -67,8 +71,8 @@ fn is_row(number: u32) -> bool {
 }
 
 fn unknown_row(number: u32) -> String {
-    if let Some(row) = PLANNED.iter().find(|row| row.number == number) {
-        return format!("row {number} ({}) needs {}", row.fault, row.needs);
+    if let Some(row) = ELSEWHERE.iter().find(|row| row.number == number) {
+        return format!("row {number} ({}) is run by `{}`", row.fault, row.command);
     }
     let known: Vec<String> = ROWS.iter().map(|row| row.number.to_string()).collect();
     format!("no row {number}\nhint: the rows are {}", known.join(", "))

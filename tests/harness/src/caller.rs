@@ -40,6 +40,8 @@ pub struct Caller<'a> {
     pub answer_within: Duration,
     /// How often it continued at another node.
     pub moves: u64,
+    /// The operations for which one retry was not enough.
+    pub retried_twice: u64,
 }
 
 impl<'a> Caller<'a> {
@@ -55,7 +57,14 @@ impl<'a> Caller<'a> {
             number: history.new_client(),
             answer_within: Duration::from_secs(30),
             moves: 0,
+            retried_twice: 0,
         }
+    }
+
+    /// Sends the next request to this node.
+    pub fn go_to(&mut self, node: u64) {
+        self.connection = None;
+        self.at = usize::try_from(node - 1).expect("small");
     }
 
     /// Acquires a lock. The status of the response is 200 or 423.
@@ -99,6 +108,7 @@ impl<'a> Caller<'a> {
         let mut tries = 0;
         loop {
             tries += 1;
+            self.retried_twice += u64::from(tries == 3);
             let invoked = Instant::now();
             let node = self.at as u64 + 1;
             let answered = self.once(&request);

@@ -25,10 +25,19 @@ pub struct Report {
     pub moves: u64,
     /// Operations that failed although the client followed the contract.
     pub failures: Vec<String>,
+    /// Operations for which one retry at another node was not enough.
+    pub retried_twice: u64,
     pub took: Duration,
 }
 
 impl Report {
+    /// After planned work, one retry at another node must have covered every operation.
+    #[track_caller]
+    pub fn assert_seamless(&self) {
+        assert!(self.failures.is_empty(), "{:#?}", self.failures);
+        assert_eq!(self.retried_twice, 0, "operations needed a second retry");
+    }
+
     pub fn cycles_per_second(&self) -> f64 {
         #[allow(clippy::cast_precision_loss, reason = "a figure to print")]
         let cycles = self.cycles as f64;
@@ -42,10 +51,18 @@ pub struct Load {
     stop: AtomicBool,
     cycles: AtomicU64,
     moves: AtomicU64,
+    retried_twice: AtomicU64,
+    /// How often the clients were asked to spread.
+    spreads: AtomicU64,
     failures: Mutex<Vec<String>>,
 }
 
 impl Load {
+    /// Spreads the clients over the nodes that run, as at the start.
+    pub fn spread(&self) {
+        self.spreads.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// The completed cycles so far.
     pub fn cycles(&self) -> u64 {
         self.cycles.load(Ordering::Relaxed)
@@ -83,20 +100,31 @@ pub fn under_load<R>(
         cycles: load.cycles(),
         moves: load.moves.load(Ordering::Relaxed),
         failures: load.failures.into_inner().unwrap(),
+        retried_twice: load.retried_twice.load(Ordering::Relaxed),
         took: started.elapsed(),
     };
     (result, report)
 }
 
 fn work(cluster: &TestCluster, client: u64, history: &History, load: &Load) {
-    let mut caller = Caller::new(
-        cluster,
-        NODES[usize::try_from(client % 3).unwrap()],
-        history,
-    );
+    let home = || {
+        let running = NODES
+            .into_iter()
+            .filter(|id| cluster.node(*id).is_running());
+        running
+            .cycle()
+            .nth(usize::try_from(client % 3).unwrap())
+            .unwrap_or(NODES[0])
+    };
+    let mut caller = Caller::new(cluster, home(), history);
+    let mut spreads = 0;
     let mut round = client;
     while !load.stop.load(Ordering::Relaxed) {
         round += 1;
+        if spreads < load.spreads.load(Ordering::Relaxed) {
+            spreads += 1;
+            caller.go_to(home());
+        }
         match cycle(&mut caller, client, round) {
             Ok(()) => load.cycles.fetch_add(1, Ordering::Relaxed),
             Err(failed) => {
@@ -105,6 +133,8 @@ fn work(cluster: &TestCluster, client: u64, history: &History, load: &Load) {
             }
         };
     }
+    load.retried_twice
+        .fetch_add(caller.retried_twice, Ordering::Relaxed);
     load.moves.fetch_add(caller.moves, Ordering::Relaxed);
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::chaos::Kind;
+use crate::chaos::{Chaos, Kind};
 
 /// Actions and outcomes of the log, ends of waits, and behaviours of clients, as the checker names them.
 ///
@@ -92,16 +92,17 @@ const EXPECTED: &[&str] = &[
 
 /// Adds the faults that had an effect to what the checker has counted. What must be reached and was not has a count
 /// of 0.
-pub fn table(
-    mut reached: BTreeMap<String, u64>,
-    faults: &BTreeMap<Kind, u64>,
-) -> BTreeMap<String, u64> {
+pub fn table(mut reached: BTreeMap<String, u64>, chaos: &Chaos) -> BTreeMap<String, u64> {
     for name in EXPECTED {
         reached.entry((*name).to_owned()).or_default();
     }
     for kind in Kind::ALL {
-        let count = faults.get(kind).copied().unwrap_or_default();
+        let count = chaos.observed().get(kind).copied().unwrap_or_default();
         reached.insert(format!("fault {kind:?}"), count);
     }
+    reached.insert(
+        "leader killed in joint consensus".to_owned(),
+        chaos.killed_while_joint(),
+    );
     reached
 }

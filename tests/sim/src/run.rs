@@ -147,7 +147,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         seed,
         lines,
         digest: format!("{digest:032x}"),
-        reached: coverage::table(reached, run.chaos.observed()),
+        reached: coverage::table(reached, &run.chaos),
         injected: run.chaos.injected().clone(),
         stopped: run.chaos.stopped(),
         unsynced_at_cuts: run.world.unsynced_at_cuts,

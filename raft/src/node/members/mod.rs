@@ -34,6 +34,9 @@ const WATCH_EVERY: Duration = Duration::from_secs(1);
 /// How long the leader waits for a command of its own. If it is lost, the next look repeats it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 
+/// A change that has taken no step for this long is logged, and again after the same time.
+const STALLED_AFTER: Duration = Duration::from_mins(10);
+
 type Change = ChangeMembers<NodeId, EmptyNode>;
 
 /// What the operator of this node decided.
@@ -130,12 +133,14 @@ impl Leader<'_> {
         let mut members = self.state.members.subscribe();
         let mut preferences = self.state.peers.preferences.subscribe();
         let mut progress = Progress::default();
+        let mut stalled_since = None;
         let mut hand_over_at = self.since + self.wait;
         loop {
             members.mark_unchanged();
             preferences.mark_unchanged();
             let view = self.look(&mut progress);
             if view.is_settled() {
+                stalled_since = None;
                 let watches_voters = self.terms.replace_dead_after.is_some() && view.has_spare();
                 if !watches_voters && self.preferred(&view.voters).is_none() {
                     // An idle cluster sleeps.
@@ -167,6 +172,14 @@ impl Leader<'_> {
                 if let Err(why) = self.take(step).await {
                     tracing::warn!(%why, "the members did not change; trying again");
                 }
+                stalled_since = None;
+            } else if stalled_since.get_or_insert_with(Instant::now).elapsed() >= STALLED_AFTER {
+                stalled_since = None;
+                let behind: Vec<_> = view.nodes.difference(&view.ready).collect();
+                tracing::warn!(
+                    ?behind,
+                    "a change of the members waits for nodes that are down or do not keep up; hint: start or remove them"
+                );
             }
             sleep(LOOK_EVERY).await;
         }

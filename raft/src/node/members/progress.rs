@@ -45,7 +45,7 @@ impl Progress {
         for (node, followed) in followed {
             let silence = followed.silence.unwrap_or(leading);
             self.silences.insert(*node, silence);
-            if followed.lag <= lag_max && silence <= silence_max {
+            if followed.silence.is_some() && followed.lag <= lag_max && silence <= silence_max {
                 self.keeping_up_since.entry(*node).or_insert(now);
             } else {
                 self.keeping_up_since.remove(node);
@@ -114,5 +114,16 @@ mod tests {
         }
         let ready = progress.kept_up_for(10_000 * MS, begin + 12_500 * MS);
         assert!(ready.contains(&2));
+    }
+
+    #[test]
+    fn a_new_leader_does_not_count_on_a_node_that_it_has_not_heard() {
+        let mut progress = Progress::default();
+        let followed = Followed {
+            lag: 0,
+            silence: None,
+        };
+        progress.observe(Instant::now(), 5, &[(2, followed)].into(), MS, 375 * MS);
+        assert!(progress.live().is_empty());
     }
 }

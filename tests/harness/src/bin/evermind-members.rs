@@ -2,6 +2,8 @@
 //! 1 -> 3 -> 5 -> 3 nodes, each node replaced by one with a new disk, and 20 transfers of the leadership.
 //!
 //! `EVERMIND_BIN=target/release/evermind target/release/evermind-members`
+//!
+//! With the argument `replacements` it replaces 20 nodes in sequence instead, and checks that nothing of them is left.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +17,43 @@ const TRANSFERS: usize = 20;
 /// How long after a change a pause is looked for.
 const WATCHED: Duration = Duration::from_secs(1);
 
+const GAP_MAX: Duration = Duration::from_millis(150);
+
 fn main() {
+    match std::env::args().nth(1).as_deref() {
+        None => change_under_load(),
+        Some("replacements") => replace_in_sequence(),
+        Some(other) => panic!("unknown argument `{other}`; hint: the only one is `replacements`"),
+    }
+}
+
+fn replace_in_sequence() {
+    let cluster = TestCluster::start();
+    cluster.await_members_recorded();
+    cluster.hand_over(cluster.leader(), 1);
+    cluster.client(1).take("k", "u", 3_600_000);
+    let sockets = || {
+        let files = std::fs::read_dir(format!("/proc/{}/fd", cluster.node(1).pid()));
+        let targets = files
+            .expect("node 1 runs")
+            .filter_map(|file| file.ok()?.path().read_link().ok());
+        targets
+            .filter(|target| target.to_string_lossy().starts_with("socket:"))
+            .count()
+    };
+    let mut sockets_max = None;
+    for (process, expected) in [2, 3].into_iter().cycle().zip(4..24) {
+        cluster.kill(process);
+        assert_eq!(join(&cluster, process, 1, 3), expected, "each id is new");
+        assert_eq!(cluster.client(process).waiting("k"), Some(0));
+        let open = sockets();
+        println!("node {expected} votes; node 1 has 3 members and {open} sockets");
+        // A peer opens its connections when it first needs them.
+        assert!(open <= *sockets_max.get_or_insert(open + 4));
+    }
+}
+
+fn change_under_load() {
     let cluster = TestCluster::prepare();
     let alone = format!("1={}", cluster.peer_address(1));
     cluster.node(1).start_with("--initial-cluster", &alone);
@@ -27,6 +65,7 @@ fn main() {
         for (count, process) in NODES.into_iter().chain(SPARES).enumerate().skip(1) {
             let id = join(&cluster, process, 1, count + 1);
             ids.insert(process, id);
+            load.spread();
             println!("{} nodes vote", count + 1);
         }
         for process in SPARES {
@@ -39,6 +78,7 @@ fn main() {
             let through = if process == 1 { 2 } else { 1 };
             cluster.kill(process);
             let id = join(&cluster, process, through, 3);
+            load.spread();
             println!("node {} was replaced by node {id}", ids[&process]);
             ids.insert(process, id);
         }
@@ -54,6 +94,7 @@ fn main() {
             pauses[TRANSFERS / 2],
             pauses[TRANSFERS - 1]
         );
+        assert!(pauses[TRANSFERS / 2] < GAP_MAX);
     });
     println!(
         "{} cycles at {:.0}/s, {} failures",
@@ -61,7 +102,7 @@ fn main() {
         report.cycles_per_second(),
         report.failures.len()
     );
-    assert!(report.failures.is_empty(), "{:#?}", report.failures);
+    report.assert_seamless();
     history.assert_safe();
 }
 

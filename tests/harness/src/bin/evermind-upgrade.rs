@@ -1,6 +1,6 @@
 //! Upgrades a cluster under load from the previous release to this one, node by node, and takes one node back.
 //!
-//! `cargo xtask test --only upgrade` builds both programs and runs this.
+//! `cargo xtask test --only upgrade` builds both programs and runs this. `EVERMIND_CLIENTS` sets the load.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -39,8 +39,10 @@ fn main() {
             .send(&request.bearer(&cluster.admin_token))
     };
 
+    let clients =
+        std::env::var("EVERMIND_CLIENTS").map_or(8, |count| count.parse().expect("a number"));
     let history = History::default();
-    let ((), report) = under_load(&cluster, 8, &history, |load| {
+    let ((), report) = under_load(&cluster, clients, &history, |load| {
         // Each node gets the new program. Old and new nodes lead in between.
         for id in NODES {
             stop(&cluster, load, id);
@@ -74,7 +76,7 @@ fn main() {
         assert_eq!(changed.status, 204, "{changed}");
         println!("the cluster uses what only the new version knows");
     });
-    assert!(report.failures.is_empty(), "{:#?}", report.failures);
+    report.assert_seamless();
     history.assert_safe();
 
     assert!(cluster.terminate(3, EXIT_WITHIN).is_some());

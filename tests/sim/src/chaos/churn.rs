@@ -25,6 +25,8 @@ struct Change {
     asked_us: u64,
     /// A demoted node has lost its vote.
     is_demoted: bool,
+    /// The first of the two entries that change the voters was seen.
+    was_joint: bool,
 }
 
 /// See the module's text.
@@ -63,8 +65,16 @@ impl Churn {
             node,
             asked_us: 0,
             is_demoted: false,
+            was_joint: false,
         });
         true
+    }
+
+    /// Returns the leader when it is first seen between the two entries of this change.
+    pub(super) fn newly_joint(&mut self, world: &World) -> Option<HostId> {
+        let change = self.0.as_mut().filter(|change| !change.was_joint)?;
+        change.was_joint = leader(world)?.status().joint;
+        world.leader().filter(|_| change.was_joint)
     }
 
     /// Continues the change. Returns its kind once the cluster is whole again.

@@ -53,6 +53,7 @@ pub struct Chaos {
     observed: Observed,
     /// How many processes ended because of their disk.
     stopped: u64,
+    killed_while_joint: u64,
 }
 
 impl Chaos {
@@ -86,6 +87,7 @@ impl Chaos {
             injected: BTreeMap::new(),
             observed: Observed::default(),
             stopped: 0,
+            killed_while_joint: 0,
         }
     }
 
@@ -102,6 +104,11 @@ impl Chaos {
     /// How many processes ended because of their disk.
     pub fn stopped(&self) -> u64 {
         self.stopped
+    }
+
+    /// How many leaders were killed between the two entries that change the voters.
+    pub fn killed_while_joint(&self) -> u64 {
+        self.killed_while_joint
     }
 
     /// Begins and ends the faults that are due.
@@ -287,6 +294,17 @@ impl Chaos {
         // Before a process is replaced, and the counters of its disk with it.
         self.observed.look(world);
         self.cut_power(world);
+        // The moment lasts for one commit: random faults would hardly ever hit it.
+        if let Some(leader) = self.churn.newly_joint(world)
+            && self.is_healthy(world)
+            && self.rng.chance(400)
+        {
+            trace!(world.trace, "node {leader} is killed in joint consensus");
+            world.kill(leader);
+            self.starts
+                .insert(leader, world.now_us() + self.rng.between(10_000, 2_000_000));
+            self.killed_while_joint += 1;
+        }
         if let Some(kind) = self.churn.tick(world) {
             self.observed.count(kind);
         }
