@@ -46,11 +46,13 @@ pub struct KeyStatistics {
     pub retry_attempts: u32,
     /// Whether the newest acquire wanted its turn in order.
     pub fifo: bool,
+    /// Whether the newest acquire was for a shared lock or a semaphore.
+    pub shared: bool,
     /// How long clients needed the lock that did not extend their lease.
     pub holds: Times,
     /// How long acquires waited: 0 if the lock was free.
     pub waits: Times,
-    /// From a grant or an extension to the next extension.
+    /// From a grant or an extension to the next extension, and from the last one to the release.
     pub extensions: Times,
     /// What to change, the most important first.
     pub advice: Vec<LockAdvice>,
@@ -72,12 +74,16 @@ pub struct Times {
 /// A change of the requests to acquire a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockAdvice {
-    /// `lease`, `window`, `fifo` or `key`.
+    /// `lease`, `window` or `key`.
     pub setting: String,
-    /// The better value, in ms; `None` for `fifo`, which should be true, and for `key`.
+    /// The better value, in ms; `None` for `key`.
     pub value: Option<u64>,
     /// The evidence, for people.
     pub why: String,
+    /// What it improves: `latency` or `safety`.
+    pub goal: String,
+    /// `high` from 2,000 grants on; otherwise `low`.
+    pub confidence: String,
 }
 
 /// The newest acquires of a lock, in the order in which they came.

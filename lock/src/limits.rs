@@ -150,4 +150,6 @@ pub const ANSWER_COST: u32 = 11;
 /// The same for every other command, before it and again with it. Enough to keep up when little
 /// ends, and so little that a batch of commands costs no more than one
 /// [`crate::command::Action::Expire`].
+///
+/// The command itself may also grant a shared lock to twice as many waiters.
 pub const COMMAND_BUDGET: u32 = 16;

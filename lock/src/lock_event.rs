@@ -36,6 +36,8 @@ pub struct Asked {
     pub fifo: bool,
     /// Whether others can hold the lock at the same time.
     pub is_shared: bool,
+    /// Whether it is for several keys at once.
+    pub is_several: bool,
 }
 
 impl LockEvent {

@@ -140,6 +140,7 @@ impl LockTable {
             log_index: at.log_index,
             events,
             budget,
+            free_readers: 0,
         };
         t.revoke_expired();
         t.expire_all_due();
@@ -147,8 +148,10 @@ impl LockTable {
         // 2. The command has the same budget again.
         if !is_expire {
             t.budget = budget;
+            t.free_readers = budget.saturating_mul(2);
         }
         let decision = run(&mut t, command);
+        t.free_readers = 0;
         // 3. It may have ended or freed something. Without that, and as no time has passed, there
         //    is nothing to do unless there was too much before.
         if was_too_much || t.state.has_follow_ups() {

@@ -102,6 +102,7 @@ impl World {
             retry_attempts: 10,
             fifo: false,
             is_shared: false,
+            is_several: false,
         };
         let world = Self {
             kind: KINDS[seed as usize % KINDS.len()],
@@ -160,7 +161,6 @@ fn take(advice: &[Advice], asked: Asked) -> Asked {
         match *advice {
             Advice::LongerLease(ms) | Advice::ShorterLease(ms) => then.lease_ms = ms as u32,
             Advice::LongerWindow(ms) => then.window_ms = ms as u32,
-            Advice::Fifo => then.fifo = true,
             Advice::FinerKeys => {}
         }
     }
@@ -192,8 +192,10 @@ struct Tally {
     seeds_that_wait_longer: u64,
     /// The largest error of a forecast of the attempts, in percent.
     worst_attempts_forecast: u64,
-    /// More than 10 % off, and more than 20 %.
-    wait_forecasts_off: [u64; 2],
+    /// More than 10 % off.
+    wait_forecasts_off: u64,
+    /// Of refusals or expiries: off by more than 10 %, and by more than three standard deviations.
+    count_forecasts_off: u64,
 }
 
 /// The same clients without the advice and with it.
@@ -255,16 +257,20 @@ impl Tally {
         self.seeds_that_cost_more += u64::from(after.attempts * 100 > before.attempts * 102);
         self.refused_before += before.refused;
         self.refused_after += after.refused;
-        let is_slower = after.mean_wait_ms() * 100 > before.mean_wait_ms() * 105;
+        let is_slower = after.p99_wait_ms() * 100 > before.p99_wait_ms() * 105;
         self.seeds_that_wait_longer += u64::from(outcome.is_as_short && is_slower);
         let worst = &mut self.worst_attempts_forecast;
         *worst = (*worst).max(error(after.attempts, forecast.attempts));
         let off = error(after.mean_wait_ms(), forecast.mean_wait_ms());
         // Only a mean of many waits is one.
         let has_many = after.waits_ms.iter().filter(|ms| **ms > 0).count() >= 400;
-        for (count, limit) in self.wait_forecasts_off.iter_mut().zip([10, 20]) {
-            *count += u64::from(has_many && off > limit);
-        }
+        self.wait_forecasts_off += u64::from(has_many && off > 10);
+        let is_off = |real: u64, forecast: u64| {
+            error(real, forecast) > 10 && real.abs_diff(forecast).pow(2) > 9 * real.max(1)
+        };
+        self.count_forecasts_off += u64::from(
+            is_off(after.refused, forecast.refused) || is_off(after.expired, forecast.expired),
+        );
     }
 }
 
@@ -288,7 +294,8 @@ fn clients_that_take_the_advice_are_better_off() {
     let few = seeds / 20;
     assert!(tally.late_after <= seeds * 20 && tally.seeds_with_late <= few);
     assert!(tally.attempts_after * 2 <= tally.attempts_before);
-    assert!(tally.seeds_that_cost_more <= few && tally.seeds_that_wait_longer <= few);
+    assert!(tally.seeds_that_cost_more == 0 && tally.seeds_that_wait_longer <= few);
     assert!(tally.refused_after <= tally.refused_before);
-    assert!(tally.worst_attempts_forecast <= 10 && tally.wait_forecasts_off[1] <= few);
+    assert!(tally.worst_attempts_forecast <= 10 && tally.wait_forecasts_off <= few);
+    assert!(tally.count_forecasts_off <= few);
 }

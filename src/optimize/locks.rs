@@ -46,7 +46,7 @@ pub(super) fn table(statistics: &LockStatistics) -> String {
     }
     let rows = advised.iter().take(ROWS_MAX).flat_map(|lock| rows(lock));
     let table = table::render(
-        &["LOCK", "CHANGE", "NOW", "BETTER", "WHY"],
+        &["LOCK", "CHANGE", "NOW", "BETTER", "CONFIDENCE", "WHY"],
         &rows.collect::<Vec<_>>(),
     );
     let more = advised.len().saturating_sub(ROWS_MAX);
@@ -70,11 +70,17 @@ fn rows(lock: &KeyStatistics) -> Vec<Vec<String>> {
         let (now, better) = match advice.setting.as_str() {
             "lease" => times(lock.lease),
             "window" => times(lock.window),
-            "fifo" => ("false".to_owned(), "true".to_owned()),
             _ => ("one".to_owned(), "several".to_owned()),
         };
         let why = advice.why.clone();
-        vec![lock.key.clone(), advice.setting.clone(), now, better, why]
+        vec![
+            lock.key.clone(),
+            advice.setting.clone(),
+            now,
+            better,
+            advice.confidence.clone(),
+            why,
+        ]
     };
     lock.advice.iter().map(row).collect()
 }
@@ -97,12 +103,12 @@ pub(super) fn describe(lock: &KeyStatistics, since_ms: u64) -> String {
         let why = if lock.acquires < SAMPLES_MIN {
             format!("at least {SAMPLES_MIN} acquires are needed")
         } else {
-            "its settings fit its use".to_owned()
+            "no better setting is known".to_owned()
         };
         format!("No advice: {why}.\n")
     } else {
         let rows: Vec<_> = advice.into_iter().map(|row| row[1..].to_vec()).collect();
-        table::render(&["CHANGE", "NOW", "BETTER", "WHY"], &rows)
+        table::render(&["CHANGE", "NOW", "BETTER", "CONFIDENCE", "WHY"], &rows)
     };
     format!(
         "{} in the last {}: {} acquires, of which {} waited and {} did not get the lock. Held for {} % of the time, with up to \
@@ -127,11 +133,12 @@ mod tests {
     fn statistics() -> LockStatistics {
         let text = r#"{"sinceMs": 1680000, "keys": [{"key": "jobs/7", "acquires": 5000, "granted": 4940, "waited": 2000,
             "refused": 60, "refusedAtOnce": 0, "expired": 3, "expiredAtWork": 0, "extended": 0, "longestQueue": 5, "busy": 40,
-            "lease": 10000, "window": 5000, "retryAttempts": 10, "fifo": false,
+            "lease": 10000, "window": 5000, "retryAttempts": 10, "fifo": false, "shared": false,
             "holds": {"count": 4937, "p50": 90, "p99": 300, "p999": 400},
             "waits": {"count": 5000, "p50": 0, "p99": null, "p999": null},
             "extensions": {"count": 0, "p50": null, "p99": null, "p999": null},
-            "advice": [{"setting": "lease", "value": 2000, "why": "because"}, {"setting": "fifo", "value": null, "why": "so"}]
+            "advice": [{"setting": "lease", "value": 2000, "why": "because", "goal": "latency", "confidence": "high"},
+                {"setting": "key", "value": null, "why": "so", "goal": "latency", "confidence": "high"}]
             }]}"#;
         serde_json::from_str(text).unwrap()
     }
@@ -141,8 +148,8 @@ mod tests {
         let mut statistics = statistics();
         let text = table(&statistics);
         for row in [
-            "jobs/7  lease   10000 ms  2000 ms  because",
-            "jobs/7  fifo    false     true     so",
+            "jobs/7  lease   10000 ms  2000 ms  high        because",
+            "jobs/7  key     one       several  high        so",
         ] {
             assert!(text.contains(row), "{text}");
         }

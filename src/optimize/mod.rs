@@ -6,7 +6,8 @@ mod what_if;
 
 use std::process::ExitCode;
 
-use evermind_client::{Client, Endpoint, Error, Response};
+use clap::ValueEnum as _;
+use evermind_client::{Client, Endpoint, Error, LockStatistics, Response};
 use futures_util::future::join_all;
 use serde_json::json;
 
@@ -33,9 +34,36 @@ pub(crate) struct Args {
     /// The replay uses the rules of the server. A refused client does not come back in it.
     #[arg(long, value_name = "SETTINGS", requires = "key")]
     what_if: Option<Changes>,
+    /// Show only the advice that serves this goal [default: all advice]
+    #[arg(long, value_enum, conflicts_with = "what_if")]
+    goal: Option<Goal>,
     /// Print JSON
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Goal {
+    /// Fewer attempts for the same waits. For all locks together, so not with KEY
+    Cost,
+    /// Shorter waits and fewer refusals
+    Latency,
+    /// Fewer leases that expire while their client works
+    Safety,
+}
+
+/// The locks under `prefix`, with the advice for `goal`.
+async fn locks_for(
+    client: &Client,
+    prefix: &str,
+    goal: Option<Goal>,
+) -> Result<LockStatistics, Failure> {
+    let mut statistics = locks::ask(client, prefix).await?;
+    for lock in &mut statistics.keys {
+        lock.advice
+            .retain(|advice| goal.is_none() || goal == Goal::from_str(&advice.goal, false).ok());
+    }
+    Ok(statistics)
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -43,24 +71,36 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let runtime = single_threaded()?;
     let (json, text) = match (&args.key, &args.what_if) {
         (Some(key), Some(changes)) => runtime.block_on(what_if::compare(&client, key, changes))?,
+        (Some(_), None) if args.goal == Some(Goal::Cost) => {
+            return Err(
+                Failure::usage("costs are counted by retry settings, not by lock")
+                    .hint("leave out KEY"),
+            );
+        }
         (Some(key), None) => {
-            let statistics = runtime.block_on(locks::ask(&client, key))?;
+            let statistics = runtime.block_on(locks_for(&client, key, args.goal))?;
             let lock = locks::one(&statistics, key)?;
             (json!(lock), locks::describe(lock, statistics.since_ms))
+        }
+        (None, _) if matches!(args.goal, Some(Goal::Latency | Goal::Safety)) => {
+            let statistics = runtime.block_on(locks_for(&client, "", args.goal))?;
+            (
+                json!({"retries": [], "locks": statistics}),
+                locks::table(&statistics),
+            )
         }
         (None, _) => {
             let (costs, statistics) = runtime.block_on(async {
                 let costs = ask_all(&client, async |node| client.retry_costs(node).await);
-                tokio::join!(costs, locks::ask(&client, ""))
+                tokio::join!(costs, locks_for(&client, "", args.goal))
             });
             let (costs, statistics) = (costs?, statistics?);
             let advice = retries::add_up(&costs);
             let since_ms = costs.iter().map(|costs| costs.since_ms).max();
-            let text = format!(
-                "{}\n{}",
-                retries::text(&advice, since_ms.unwrap_or_default()),
-                locks::table(&statistics)
-            );
+            let mut text = retries::text(&advice, since_ms.unwrap_or_default());
+            if args.goal.is_none() {
+                text = format!("{text}\n{}", locks::table(&statistics));
+            }
             (json!({"retries": advice, "locks": statistics}), text)
         }
     };

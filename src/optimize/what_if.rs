@@ -71,7 +71,8 @@ fn asked(lock: &KeyStatistics) -> Asked {
         window_ms: lock.window,
         retry_attempts: lock.retry_attempts,
         fifo: lock.fifo,
-        is_shared: false,
+        is_shared: lock.shared,
+        is_several: false,
     }
 }
 
@@ -86,6 +87,10 @@ pub(super) async fn compare(
     if now.lease_ms == 0 {
         return Err(Failure::new("this lock lasts as long as a session")
             .hint("only locks with a lease can be replayed"));
+    }
+    if now.is_shared {
+        return Err(Failure::new("this is a shared lock or a semaphore")
+            .hint("only exclusive locks can be replayed"));
     }
     let answers = ask_all(client, async |node| client.arrivals(node, key).await).await?;
     let longest = answers
@@ -171,6 +176,7 @@ mod tests {
             retry_attempts: 10,
             fifo: true,
             is_shared: false,
+            is_several: false,
         };
         let then = |text: &str| text.parse::<Changes>().unwrap().apply(now);
         assert_eq!(

@@ -117,7 +117,7 @@ fn processor_time() -> Duration {
 
 /// Lowers the priority of the calling thread. Only on Linux: elsewhere the call would change the
 /// whole process.
-fn lower_priority(name: &str) {
+pub fn lower_priority(name: &str) {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::setpriority_process(None, BACKGROUND_NICE) {
         tracing::debug!(%error, name, "background thread runs at normal priority");

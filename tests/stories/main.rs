@@ -36,6 +36,7 @@ mod isolated_nodes;
 mod keys_command;
 mod lock_command;
 mod lock_run;
+mod masses;
 mod members;
 mod metering;
 mod metrics;

@@ -12,11 +12,31 @@ use crate::harness::cluster::NODES;
 use crate::harness::command::{Ended, run};
 use crate::harness::process::evermind;
 
-const LOCKS: u64 = 8;
-/// For each lock.
-const JOBS: u64 = 100;
-/// The mean of an exponential distribution. As 2 s would be for the default settings, at a 25th of the time.
-const JOB_MS: f64 = 80.0;
+/// The size of the pool.
+struct Pool {
+    locks: u64,
+    /// For each lock.
+    jobs: u64,
+    /// The mean of an exponential distribution.
+    job_ms: f64,
+    /// Before the advice.
+    retry_delay_ms: u64,
+}
+
+/// The default settings, for two minutes. `EVERMIND_REAL_TIME=1` selects it.
+const REAL: Pool = Pool {
+    locks: 24,
+    jobs: 36,
+    job_ms: 2_000.0,
+    retry_delay_ms: 500,
+};
+/// The same at 25 times the speed.
+const FAST: Pool = Pool {
+    locks: 8,
+    jobs: 100,
+    job_ms: 80.0,
+    retry_delay_ms: 20,
+};
 /// How much of the time a lock is held.
 const LOAD: f64 = 0.6;
 
@@ -36,17 +56,17 @@ impl Exponential {
 }
 
 /// Runs the same jobs each time. Returns the attempts that they were charged.
-fn work(cluster: &TestCluster, retry_attempts: u64, retry_delay: u64) -> u64 {
+fn work(cluster: &TestCluster, pool: &Pool, retry_attempts: u64, retry_delay: u64) -> u64 {
     let charged = AtomicU64::new(0);
     thread::scope(|scope| {
-        for lock in 0..LOCKS {
+        for lock in 0..pool.locks {
             let charged = &charged;
             scope.spawn(move || {
                 let mut random = Exponential(lock);
                 let mut next = Instant::now();
-                for job in 0..JOBS {
-                    next += random.next(JOB_MS / LOAD);
-                    let takes = random.next(JOB_MS);
+                for job in 0..pool.jobs {
+                    next += random.next(pool.job_ms / LOAD);
+                    let takes = random.next(pool.job_ms);
                     thread::sleep(next.saturating_duration_since(Instant::now()));
                     scope.spawn(move || {
                         let client = cluster.client(NODES[usize::try_from(job % 3).unwrap()]);
@@ -85,7 +105,8 @@ fn a_pool_that_takes_the_advice_is_charged_half() {
     let optimize = |arguments: &[&str]| optimize(&cluster, arguments);
     assert!(optimize(&[]).stdout.starts_with("No advice: 0 requests"));
 
-    let before = work(&cluster, 10, 20);
+    let pool = std::env::var_os("EVERMIND_REAL_TIME").map_or(FAST, |_| REAL);
+    let before = work(&cluster, &pool, 10, pool.retry_delay_ms);
     let advice = optimize(&["--json"]).json();
     let [advice] = &advice["retries"].as_array().expect("an array")[..] else {
         panic!("{advice:?}");
@@ -95,6 +116,7 @@ fn a_pool_that_takes_the_advice_is_charged_half() {
     let number = |of: &Value, name: &str| of[name].as_u64().expect("a number");
     let after = work(
         &cluster,
+        &pool,
         number(better, "retryAttempts"),
         number(better, "retryDelay"),
     );
@@ -144,6 +166,9 @@ fn a_lock_is_measured_and_replayed_with_other_settings() {
     client.release("hot", &uuid.expect("nobody else has it"));
 
     // Any node answers for all of them.
+    for id in NODES {
+        cluster.client(id).settle();
+    }
     let lock = optimize(&cluster, &["hot", "--json"]).json();
     let figures = ["granted", "refusedAtOnce", "lease", "window"].map(|name| lock[name].as_u64());
     assert_eq!(
@@ -153,6 +178,10 @@ fn a_lock_is_measured_and_replayed_with_other_settings() {
     );
     assert_eq!(lock["advice"][0]["setting"], "lease", "{lock}");
     assert!(optimize(&cluster, &[]).stdout.contains("86400000 ms"));
+    for (goal, is_shown) in [("latency", true), ("safety", false), ("cost", false)] {
+        let shown = optimize(&cluster, &["--goal", goal]).stdout;
+        assert_eq!(shown.contains("86400000 ms"), is_shown, "{goal}: {shown}");
+    }
 
     let replay = optimize(
         &cluster,
@@ -169,4 +198,34 @@ fn a_lock_is_measured_and_replayed_with_other_settings() {
         after["refused"].as_u64() > Some(TRIES),
         "nobody waits: {replay}"
     );
+}
+
+#[test]
+fn advice_survives_a_failover_and_a_restarted_node_is_silent_until_it_knows_enough() {
+    let cluster = TestCluster::start();
+    let hold = |node, times| {
+        for _ in 0..times {
+            cluster.client(node).take("k", "u", 86_400_000);
+            cluster.client(node).release("k", "u");
+        }
+    };
+    let known = |node| {
+        cluster.client(node).settle();
+        let reply = cluster.client(node).get("/v1/stats/keys");
+        (
+            reply.number("sinceMs"),
+            reply.json()["keys"][0]["advice"][0].is_object(),
+        )
+    };
+    let old = cluster.leader();
+    hold(old, 200);
+    assert!(cluster.terminate(old, Duration::from_secs(15)).is_some());
+    let new = cluster.leader();
+    cluster.restart(old);
+    hold(new, 10);
+    let ((short_ms, old_advises), (long_ms, new_advises)) = (known(old), known(new));
+    assert!(new_advises && !old_advises);
+    assert!(short_ms < long_ms, "{short_ms} ms, {long_ms} ms");
+    hold(new, 190);
+    assert!(known(old).1);
 }

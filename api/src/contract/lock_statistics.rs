@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use evermind_lock::names::Key;
-use evermind_raft::statistics::advice::{Advice, advise};
+use evermind_raft::statistics::advice::{Advice, Goal, advise, is_confident};
 use evermind_raft::statistics::{Arrival, LockSummary, Times};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -134,11 +134,13 @@ pub(crate) struct KeyReply<'a> {
     retry_attempts: u32,
     /// Whether the newest acquire wanted its turn in order.
     fifo: bool,
+    /// Whether the newest acquire was for a shared lock or a semaphore.
+    shared: bool,
     /// How long clients needed the lock that did not extend their lease.
     holds: TimesReply,
     /// How long acquires waited: 0 if the lock was free. Those that did not get it would have waited for longer.
     waits: TimesReply,
-    /// From a grant or an extension to the next extension.
+    /// From a grant or an extension to the next extension, and from the last one to the release.
     extensions: TimesReply,
     /// What to change, the most important first. Empty if less than 200 acquires are known.
     advice: Vec<AdviceReply>,
@@ -163,12 +165,16 @@ pub(crate) struct TimesReply {
 #[serde(rename_all = "camelCase")]
 #[schema(as = LockAdvice)]
 pub(crate) struct AdviceReply {
-    /// `lease`, `window`, `fifo` or `key`.
+    /// `lease`, `window` or `key`.
     setting: &'static str,
-    /// The better value, in ms; null for `fifo`, which should be true, and for `key`.
+    /// The better value, in ms; null for `key`.
     value: Option<u64>,
     /// The evidence, for people.
     why: String,
+    /// What it improves: `latency` or `safety`.
+    goal: &'static str,
+    /// `high` from 2,000 grants on, which show what happens to one in a thousand; otherwise `low`.
+    confidence: &'static str,
 }
 
 impl<'a> StatisticsReply<'a> {
@@ -216,6 +222,7 @@ impl<'a> KeyReply<'a> {
             window: asked.window_ms,
             retry_attempts: asked.retry_attempts,
             fifo: asked.fifo,
+            shared: asked.is_shared,
             holds: TimesReply::new(&lock.holds),
             waits: TimesReply::new(&lock.waits),
             extensions: TimesReply::new(&lock.gaps),
@@ -254,8 +261,11 @@ impl AdviceReply {
                 "lease",
                 Some(ms),
                 format!(
-                    "if a client fails, the others wait for up to {lease_ms} ms; the longest work took {} ms",
-                    counts.longest_hold_ms
+                    "if a client fails, the others wait for up to {lease_ms} ms; the longest work without an extension took {} ms",
+                    lock.gaps
+                        .p999_ms
+                        .unwrap_or(0)
+                        .max(counts.longest_hold_ms.into())
                 ),
             ),
             Advice::LongerWindow(ms) => (
@@ -268,21 +278,12 @@ impl AdviceReply {
                     lock.asked.window_ms
                 ),
             ),
-            Advice::Fifo => (
-                "fifo",
-                None,
-                format!(
-                    "{} of {} clients had to wait: in order, none waits for much longer than the others",
-                    counts.waited + counts.refused,
-                    acquires(lock)
-                ),
-            ),
             Advice::FinerKeys => (
                 "key",
                 None,
                 format!(
                     "held for {} % of the time, and up to {} clients waited: if they do not all need the same thing, use a \
-                     key for each",
+                     key for each; if most only read, use a shared lock",
                     lock.busy_percent(),
                     counts.longest_queue
                 ),
@@ -292,6 +293,11 @@ impl AdviceReply {
             setting,
             value,
             why,
+            goal: match advice.goal() {
+                Goal::Latency => "latency",
+                Goal::Safety => "safety",
+            },
+            confidence: if is_confident(lock) { "high" } else { "low" },
         }
     }
 }

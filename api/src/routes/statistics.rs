@@ -13,7 +13,7 @@ use super::extract::{Query, Reader};
 use super::read::check_terms;
 use super::state::AppState;
 use crate::backend::Backend;
-use crate::contract::lock_replies::{json, json_bytes, ok};
+use crate::contract::lock_replies::{json_bytes, ok};
 use crate::contract::lock_statistics::{
     ArrivalsQuery, ArrivalsReply, StatisticsQuery, StatisticsReply,
 };
@@ -51,6 +51,8 @@ pub(crate) async fn arrivals<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     check_terms(&admitted.caller, Permission::Read, key.as_str())?;
     let identity = admitted.caller.identity.clone();
+    let room = state.pages.reserve(&identity)?;
     let arrivals = (state.backend.statistics()).arrivals(&Resource { identity, key });
-    Ok(json(&ArrivalsReply::new(&arrivals)))
+    let bytes = json_bytes(&ArrivalsReply::new(&arrivals));
+    Ok(ok(Body::from(room.hold(bytes))))
 }

@@ -29,12 +29,11 @@ fn used(fake: &Fake, identity: &str, key: &str, count: u64) {
                     ..Asked::default()
                 },
             };
-            fake.counted().add(&[(1, event)]);
+            fake.counted().count(&[(1, event)]);
         };
         at(token * 50, LockChange::Granted(token, None));
         at(token * 50 + 20, LockChange::Released(token));
     }
-    fake.counted().count();
 }
 
 fn keys(reply: &Value) -> Vec<&str> {
@@ -71,6 +70,7 @@ async fn a_team_sees_how_its_locks_are_used_and_no_others() {
         advice["why"].as_str().unwrap().contains("10000 ms"),
         "{advice}"
     );
+    assert_eq!([&advice["goal"], &advice["confidence"]], ["latency", "low"]);
     assert_eq!(quiet["advice"], json!([]), "too few to tell");
 
     let arrivals = async |key: &str| {

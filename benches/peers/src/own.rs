@@ -3,6 +3,7 @@
 //!
 //! Started by `cargo xtask bench --own`.
 
+mod beside;
 mod failover;
 mod load;
 mod mass;
@@ -15,6 +16,7 @@ use serde::Serialize;
 use crate::bench::Bench;
 use crate::figures::Spread;
 use crate::parts::idle;
+use crate::server::Server;
 use crate::systems::{Evermind, Kind, Replicated as _, Setup, System as _};
 use crate::table;
 
@@ -44,6 +46,10 @@ enum Part {
     MassExpiry,
     /// Many keys, each acquired and released once
     Keys,
+    /// 64 clients while backups are saved
+    Backup,
+    /// 64 clients beside 1,000 subscribers to other locks
+    Subscribers,
     /// Nothing at all
     Idle,
 }
@@ -114,6 +120,12 @@ pub(crate) async fn all(plan: &Plan) -> Result<()> {
     }
     if wanted(Part::Keys) {
         rows.extend(keys(plan, &setup).await?);
+    }
+    if wanted(Part::Backup) {
+        rows.push(backup(plan, &setup).await?);
+    }
+    if wanted(Part::Subscribers) {
+        rows.push(subscribers(plan, &setup).await?);
     }
     if wanted(Part::Idle) {
         rows.extend(idle(plan, &setup).await?);
@@ -245,6 +257,66 @@ async fn keys(plan: &Plan, setup: &Setup) -> Result<[Row; 1]> {
         row.figures.push(ratio);
     }
     Ok([row])
+}
+
+/// Measures `with` between two runs of `without` in each round, so that drift affects both.
+fn ratios(
+    plan: &Plan,
+    what: &str,
+    without: impl Fn() -> Result<f64>,
+    with: impl Fn() -> Result<f64>,
+) -> Result<Row> {
+    let mut row = Row::new(what, "", 2);
+    let mut before = without()?;
+    for round in 1..=plan.bench.rounds {
+        let (figure, after) = (with()?, without()?);
+        let ratio = figure / f64::midpoint(before, after);
+        eprintln!("{what} {round}/{}: {ratio:.2}", plan.bench.rounds);
+        row.figures.push(ratio);
+        before = after;
+    }
+    Ok(row)
+}
+
+async fn backup(plan: &Plan, setup: &Setup) -> Result<Row> {
+    let cluster = cluster(setup).await?;
+    load::hold(setup, &cluster, 100_000)?;
+    tokio::time::sleep(SETTLE).await;
+    let p99 = || {
+        load::run(setup, &cluster, plan.bench.duration, &["--clients", "64"])?.at("acquire", "p99")
+    };
+    ratios(
+        plan,
+        "p99 of acquire during backups of 100,000 leases ÷ without",
+        p99,
+        || beside::backups(setup, &cluster, p99),
+    )
+}
+
+async fn subscribers(plan: &Plan, setup: &Setup) -> Result<Row> {
+    let cluster = cluster(setup).await?;
+    let other_key = beside::other_team(&cluster).await?;
+    let used = || {
+        cluster
+            .servers()
+            .iter()
+            .map(Server::cpu_seconds)
+            .sum::<Result<f64>>()
+    };
+    let cpu = || {
+        let before = used()?;
+        let load = load::run(setup, &cluster, plan.bench.duration, &["--clients", "64"])?;
+        Ok((used()? - before) / load.cycles()?)
+    };
+    ratios(
+        plan,
+        "server CPU per cycle with 1,000 quiet subscribers ÷ without",
+        cpu,
+        || {
+            let _subscribers = beside::subscribers(&cluster, &other_key, 1_000)?;
+            cpu()
+        },
+    )
 }
 
 async fn idle(plan: &Plan, setup: &Setup) -> Result<[Row; 1]> {

@@ -15,7 +15,7 @@ use crate::load::{Client, Waiter};
 use crate::server::Server;
 
 pub(crate) use etcd::Etcd;
-pub(crate) use evermind::{API_KEY, Evermind};
+pub(crate) use evermind::{ADMIN_TOKEN, API_KEY, Evermind};
 pub(crate) use kind::Kind;
 pub(crate) use limit::Limit;
 pub(crate) use redlock::Redlock;

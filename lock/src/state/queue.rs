@@ -101,6 +101,7 @@ impl Waiter {
             retry_attempts: self.retry_attempts,
             fifo: self.fifo,
             is_shared: self.share() != Share::Exclusive,
+            is_several: self.keys().is_some(),
         }
     }
 

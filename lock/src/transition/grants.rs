@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Transition;
+use crate::claim::Share;
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
 use crate::lock_event::LockChange;
@@ -126,10 +127,15 @@ impl Transition<'_> {
             let Some(waiter) = self.leave(resource, ticket) else {
                 break;
             };
+            let budget = self.budget;
             self.spend_keys(waiter.width());
             crate::mutant!(HandOffGrantsTwo: self.wake_second(resource));
             let grant = self.grant(resource, &waiter, Some(ticket), answering);
             answer = answer.or(grant.answer);
+            if waiter.share() == Share::Shared && self.free_readers > 0 {
+                self.free_readers -= 1;
+                self.budget = budget;
+            }
             // 3. Continue only beside a grant that admits the next waiter.
             if !grant.admits_next {
                 break;

@@ -90,7 +90,10 @@ impl Log {
 
     /// Waits for up to a minute for some permits of a semaphore that has two.
     fn acquire_permits(&mut self, holder: &str, permits: u32) {
-        let share = Share::Permits { permits, limit: 2 };
+        self.acquire_share(holder, Share::Permits { permits, limit: 2 });
+    }
+
+    fn acquire_share(&mut self, holder: &str, share: Share) {
         let terms = ClaimTerms {
             share,
             ..ClaimTerms::default()
@@ -354,4 +357,23 @@ fn a_changed_limit_ends_or_grants_many_waits_in_pieces() {
     }
     assert_eq!(granted.len(), small.len());
     log.table.check_invariants();
+}
+
+#[test]
+fn one_release_hands_a_lock_to_32_readers_and_not_to_hundreds() {
+    for (readers, granted) in [(32, 32), (300, 34)] {
+        let mut log = Log::begins();
+        log.acquire("pool", "writer", 1, 0);
+        for reader in 0..readers {
+            log.acquire_share(&reader.to_string(), Share::Shared);
+        }
+        let (_, events) = log.operate(Action::Release(Release {
+            caller: KeyId(1),
+            key: Key::new("pool").unwrap(),
+            holder: Holder::new("writer").unwrap(),
+            idempotency: None,
+        }));
+        assert_eq!(events.len(), granted);
+        assert_eq!(log.is_behind(), readers > granted);
+    }
 }

@@ -101,6 +101,8 @@ pub struct Timing {
     pub election_min: Duration,
     /// The longest election timeout.
     pub election_max: Duration,
+    /// From the loss of a leader to the next grant, if the first election succeeds. Advice on leases allows for it.
+    pub failover: Duration,
     /// A new node votes after it has kept up for this long.
     pub promotion: Duration,
     /// A member that has been silent for this long may lose its place to a node at its address.
@@ -127,6 +129,7 @@ impl Timing {
         heartbeat: Duration::from_millis(175),
         election_min: Duration::from_millis(200),
         election_max: Duration::from_millis(350),
+        failover: Duration::from_secs(1),
         promotion: Duration::from_secs(10),
         lost: Duration::from_secs(30),
         silence: Duration::from_millis(1_500),
@@ -140,6 +143,7 @@ impl Timing {
         heartbeat: Duration::from_millis(300),
         election_min: Duration::from_millis(600),
         election_max: Duration::from_millis(1_200),
+        failover: Duration::from_secs(3),
         promotion: Duration::from_secs(20),
         lost: Duration::from_secs(30),
         silence: Duration::from_secs(5),

@@ -91,6 +91,7 @@ mod tests {
                 election < timing.silence,
                 "{name}: an election refuses requests"
             );
+            assert!(election < timing.failover, "{name}");
             let probe = config.quorum_loss_probe_interval.map(Duration::from_millis);
             assert!(probe.is_some_and(|probe| probe < timing.silence), "{name}");
             assert!(

@@ -68,6 +68,7 @@ impl Node {
         let clocks = Arc::clone(&environment.clocks);
         let (state, queue) =
             NodeState::new(id, dir.incarnation(), clocks, table, addresses.clone());
+        state.statistics.expect_failover(timing.failover);
         let _ = storage.observer.0.set(Arc::clone(&state));
 
         // 3. Connect consensus and the peers.

@@ -148,7 +148,6 @@ impl Observer for NodeState {
                     || batch.is_empty()
                     || batch.iter().any(|entry| concerns(entry, follower))
             });
-        self.statistics.count();
     }
 
     fn watched(&self, events: &mut Vec<(u64, LockEvent)>, progress: Progress) {
@@ -158,7 +157,7 @@ impl Observer for NodeState {
         {
             self.counters.count(events);
         }
-        self.statistics.add(events);
+        self.statistics.count(events);
         self.lock_events.append(events, applied_index(&progress));
     }
 

@@ -1,6 +1,6 @@
 //! Advice on how a lock is used, from what is known of it.
 
-use evermind_lock::limits::{LEASE_MS_MAX, WINDOW_MS_MAX};
+use evermind_lock::limits::{LEASE_MS_MAX, SEVERAL_WINDOW_MS_MAX, WINDOW_MS_MAX};
 
 use super::summary::LockSummary;
 
@@ -8,8 +8,6 @@ use super::summary::LockSummary;
 pub const SAMPLES_MIN: u64 = 200;
 /// Only as many show how long one hold in a thousand takes.
 const SAMPLES_FOR_P999: u64 = 2_000;
-/// A lease must outlast a failover twice. The first grant after one comes within a second.
-const LEASE_MS_MIN: u64 = 2_000;
 /// Clients that waited at the same time, from which on a lock probably stands for several things.
 const QUEUE_OF_MANY: u32 = 8;
 
@@ -22,10 +20,32 @@ pub enum Advice {
     ShorterLease(u64),
     /// Clients are refused that would get the lock soon. Wait for up to this time, in ms.
     LongerWindow(u64),
-    /// Clients wait often: let them have the lock in the order in which they came.
-    Fifo,
     /// Nearly always held, and many wait: use one key for each thing that needs protection.
     FinerKeys,
+}
+
+/// What a piece of advice improves. Retry settings, which decide the cost, are advised by `GET /v1/optimize`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Goal {
+    /// Clients get the lock sooner, or more of them get it.
+    Latency,
+    /// Fewer clients work without the lock.
+    Safety,
+}
+
+impl Advice {
+    /// What it improves.
+    pub fn goal(self) -> Goal {
+        match self {
+            Self::LongerLease(_) => Goal::Safety,
+            Self::ShorterLease(_) | Self::LongerWindow(_) | Self::FinerKeys => Goal::Latency,
+        }
+    }
+}
+
+/// Whether enough grants are known to show what happens to one in a thousand.
+pub fn is_confident(lock: &LockSummary) -> bool {
+    u64::from(lock.counts.grants) >= SAMPLES_FOR_P999
 }
 
 /// What to change, the most important first. Nothing if fewer than [`SAMPLES_MIN`] acquires are known.
@@ -37,30 +57,30 @@ pub fn advise(lock: &LockSummary) -> Vec<Advice> {
     }
     let is_refused = u64::from(counts.refused) * 100 >= acquires;
     let is_exclusive = !lock.asked.is_shared;
-    let is_busy = is_exclusive && lock.busy_percent() > 50;
     let is_full = is_exclusive && lock.busy_percent() > 80;
-    let lacks_order = is_exclusive && !lock.asked.fifo && counts.waited > 0;
     let advice = [
         lease(lock),
         (is_full && counts.longest_queue >= QUEUE_OF_MANY).then_some(Advice::FinerKeys),
         is_refused.then(|| window(lock)).flatten(),
-        (lacks_order && (is_busy || is_refused)).then_some(Advice::Fifo),
     ];
     advice.into_iter().flatten().collect()
 }
 
-/// The lease that covers the work of clients which do not extend it, and three intervals of those that do. `None` if too
-/// little is known.
+/// The lease that covers the work of clients which do not extend it, and three intervals of those that do. It outlasts
+/// two failovers. `None` if too little is known.
 pub fn sufficient_lease_ms(lock: &LockSummary) -> Option<u64> {
     let (holds, gaps) = (&lock.holds, &lock.gaps);
     let longest_ms = u64::from(lock.counts.longest_hold_ms);
-    let for_work = (holds.count >= SAMPLES_MIN).then(|| match holds.p999_ms {
+    if holds.count + gaps.count < SAMPLES_MIN {
+        return None;
+    }
+    // It must suit both kinds of client, however rare one of them is.
+    let for_work = match holds.p999_ms {
         Some(p999_ms) if holds.count >= SAMPLES_FOR_P999 => p999_ms * 3 / 2,
         _ => longest_ms * 2,
-    });
-    let for_gaps = (gaps.count >= SAMPLES_MIN).then(|| gaps.p999_ms.unwrap_or(0) * 3);
-    let lease_ms = for_work.max(for_gaps)?;
-    Some(round_up(lease_ms).clamp(LEASE_MS_MIN, LEASE_MS_MAX))
+    };
+    let for_gaps = gaps.p999_ms.unwrap_or(0) * 3;
+    Some(round_up(for_work.max(for_gaps)).clamp(2 * lock.failover_ms, LEASE_MS_MAX))
 }
 
 fn lease(lock: &LockSummary) -> Option<Advice> {
@@ -70,7 +90,8 @@ fn lease(lock: &LockSummary) -> Option<Advice> {
         return None;
     }
     let sufficient_ms = sufficient_lease_ms(lock);
-    if u64::from(counts.too_late) * 1_000 > u64::from(counts.grants) && counts.too_late > 1 {
+    // The aim is one in a thousand. So few are counted that half of that may well be more.
+    if u64::from(counts.too_late) * 2_000 > u64::from(counts.grants) && counts.too_late > 1 {
         // Work that outlasts a lease is seen only in part.
         let longer_ms = sufficient_ms.unwrap_or(0).max(lease_ms * 2);
         let longer_ms = longer_ms.min(LEASE_MS_MAX);
@@ -90,7 +111,11 @@ fn window(lock: &LockSummary) -> Option<Advice> {
         Some(p99_ms) => round_up(p99_ms * 6 / 5),
         None => window_ms * 2,
     };
-    let enough_ms = enough_ms.min(WINDOW_MS_MAX);
+    let enough_ms = enough_ms.min(if lock.asked.is_several {
+        SEVERAL_WINDOW_MS_MAX
+    } else {
+        WINDOW_MS_MAX
+    });
     (window_ms > 0 && enough_ms > window_ms).then_some(Advice::LongerWindow(enough_ms))
 }
 
@@ -118,6 +143,7 @@ mod tests {
                 key: Key::new("k").unwrap(),
             },
             reach_ms: 1_000_000,
+            failover_ms: 1_000,
             asked: Asked {
                 since_ms: 0,
                 lease_ms: 10_000,
@@ -125,6 +151,7 @@ mod tests {
                 retry_attempts: 10,
                 fifo: false,
                 is_shared: false,
+                is_several: false,
             },
             counts: Counts {
                 grants,
@@ -166,44 +193,51 @@ mod tests {
         long.counts.longest_hold_ms = 60_000;
         assert_eq!(advise(&long), [Advice::ShorterLease(120_000)]);
         // Clients that extend it need it for three intervals only.
-        long.holds.count = 0;
+        (long.holds.count, long.counts.longest_hold_ms) = (0, 0);
         long.gaps = Times {
             count: 1_000,
             p999_ms: Some(5_000),
             ..long.holds
         };
         assert_eq!(advise(&long), [Advice::ShorterLease(15_000)]);
+        // A few that do not extend it must keep their lock too.
+        (long.holds.count, long.counts.longest_hold_ms) = (3, 20_000);
+        assert_eq!(advise(&long), [Advice::ShorterLease(40_000)]);
+        let distant = LockSummary {
+            failover_ms: 2_500,
+            ..lock(5_000)
+        };
+        assert_eq!(advise(&distant), [Advice::ShorterLease(5_000)]);
     }
 
     #[test]
     fn work_that_outlasts_its_lease_needs_a_longer_one() {
         let mut late = lock(5_000);
-        late.counts.too_late = 5;
+        late.counts.too_late = 2;
         late.asked.lease_ms = 300;
-        assert_eq!(advise(&late), [], "one in a thousand");
-        late.counts.too_late = 6;
+        assert_eq!(advise(&late), [], "less than one in 2,000");
+        late.counts.too_late = 3;
         assert_eq!(advise(&late), [Advice::LongerLease(2_000)]);
         late.asked.lease_ms = 50_000_000;
         assert_eq!(advise(&late), [Advice::LongerLease(86_400_000)]);
     }
 
     #[test]
-    fn refused_clients_should_wait_longer_and_in_order() {
+    fn refused_clients_should_wait_longer() {
         let mut refused = lock(5_000);
         refused.asked.lease_ms = 3_000;
         refused.counts.waited = 2_000;
         refused.counts.refused = 60;
-        assert_eq!(
-            advise(&refused),
-            [Advice::LongerWindow(10_000), Advice::Fifo]
-        );
+        assert_eq!(advise(&refused), [Advice::LongerWindow(10_000)]);
         refused.waits.p99_ms = Some(6_000);
-        assert_eq!(
-            advise(&refused),
-            [Advice::LongerWindow(7_200), Advice::Fifo]
-        );
+        assert_eq!(advise(&refused), [Advice::LongerWindow(7_200)]);
         refused.asked.window_ms = 600_000;
-        refused.asked.fifo = true;
+        assert_eq!(advise(&refused), []);
+        (
+            refused.asked.window_ms,
+            refused.asked.is_several,
+            refused.waits.p99_ms,
+        ) = (60_000, true, None);
         assert_eq!(advise(&refused), []);
     }
 

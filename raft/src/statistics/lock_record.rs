@@ -15,7 +15,7 @@ use super::period::{PERIOD_MS, Period};
 const OPEN_MAX: usize = 32;
 /// Grants that have expired, and whose clients may still work.
 const EXPIRED_MAX: usize = 8;
-/// A client that comes later, in leases, has failed and not only worked for longer.
+/// A client that has not come back after this many leases has probably failed.
 const LATE_LEASES: u64 = 10;
 
 /// A grant that has not ended.
@@ -64,7 +64,10 @@ impl LockRecord {
     }
 
     /// How often clients had to wait or were refused lately.
-    pub(super) fn contention(&self) -> u32 {
+    pub(super) fn contention(&self, now_ms: u64) -> u32 {
+        if self.period + 1 < now_ms / PERIOD_MS {
+            return 0;
+        }
         let counts = &self.present.counts;
         counts.waited + counts.refused + counts.refused_at_once
     }
@@ -184,12 +187,6 @@ impl LockRecord {
         };
         self.count_busy(now_ms);
         let open = self.open.swap_remove(place);
-        let is_released = end == ArrivalEnd::Released;
-        let end = if is_released && open.is_extended {
-            ArrivalEnd::ReleasedOtherwise
-        } else {
-            end
-        };
         self.held(&open, now_ms, end);
         if end == ArrivalEnd::Expired {
             if self.expired.len() == EXPIRED_MAX {
@@ -201,11 +198,20 @@ impl LockRecord {
 
     fn held(&mut self, open: &Open, until_ms: u64, end: ArrivalEnd) {
         let held_ms = until_ms.saturating_sub(open.granted_ms);
-        if matches!(end, ArrivalEnd::Released | ArrivalEnd::ReleasedLate) && !open.is_extended {
+        let has_worked = matches!(end, ArrivalEnd::Released | ArrivalEnd::ReleasedLate);
+        if has_worked && open.is_extended {
+            self.present
+                .gaps
+                .add(until_ms.saturating_sub(open.renewed_ms));
+        } else if has_worked {
             self.present.holds.add(held_ms);
             let longest_ms = &mut self.present.counts.longest_hold_ms;
             *longest_ms = (*longest_ms).max(u32::try_from(held_ms).unwrap_or(u32::MAX));
         }
+        let end = match end {
+            ArrivalEnd::Released if open.is_extended => ArrivalEnd::ReleasedOtherwise,
+            end => end,
+        };
         if let (Some(arrivals), Some(number)) = (&mut self.arrivals, open.arrival) {
             arrivals.end(number, end, held_ms);
         }
@@ -216,7 +222,10 @@ impl LockRecord {
     fn came_too_late(&mut self, now_ms: u64) {
         let lease_ms = u64::from(self.asked.lease_ms);
         while let Some(open) = self.expired.pop_front() {
-            if now_ms.saturating_sub(open.renewed_ms) <= lease_ms * LATE_LEASES {
+            let after_ms = now_ms.saturating_sub(open.renewed_ms);
+            // If no other client can be meant, the lease is far too short.
+            let is_last = self.expired.is_empty() && after_ms <= PERIOD_MS;
+            if after_ms <= lease_ms * LATE_LEASES || is_last {
                 self.present.counts.too_late += 1;
                 self.held(&open, now_ms, ArrivalEnd::ReleasedLate);
                 return;

@@ -1,6 +1,6 @@
 //! The locks that are used most, and what is known of them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
 
 use evermind_lock::lock_event::{LockChange, LockEvent, LockUse};
@@ -19,6 +19,20 @@ pub const RECORDS_MAX: usize = 1_024;
 pub const ARRIVALS_OF_MAX: usize = 64;
 /// Uses between two searches for a record that another lock needs more.
 const SEARCH_EVERY: u32 = 64;
+
+/// On a local network the first grant after a failover comes within this time.
+const FAILOVER_MS: u64 = 1_000;
+
+/// How much the lock of a record is used.
+#[derive(Debug, Clone, Copy)]
+struct Usage {
+    /// The hash of its name.
+    lock: u64,
+    /// The hash of its identity.
+    identity: u64,
+    /// Halved in each period.
+    uses: u32,
+}
 
 /// The hash of a hash is itself.
 #[derive(Default)]
@@ -43,13 +57,16 @@ impl Hasher for HashedAlready {
 pub struct LockStatistics {
     hasher: RandomState,
     since_ms: u64,
+    pub(super) failover_ms: u64,
     period: u64,
     hot: HotKeys,
     /// The places of the records, by the hashes of the names.
     places: HashMap<u64, usize, BuildHasherDefault<HashedAlready>>,
     records: Vec<LockRecord>,
-    /// For each record the hash of its lock, and how often that was used; halved in each period.
-    uses: Vec<(u64, u32)>,
+    /// In the order of `records`.
+    uses: Vec<Usage>,
+    /// The number of records, by the hash of their identity.
+    shares: BTreeMap<u64, usize>,
     /// The places of records with arrivals.
     with_arrivals: Vec<usize>,
     until_search: u32,
@@ -61,11 +78,13 @@ impl LockStatistics {
         Self {
             hasher: RandomState::new(),
             since_ms,
+            failover_ms: FAILOVER_MS,
             period: since_ms / PERIOD_MS,
             hot: HotKeys::new(),
             places: HashMap::default(),
             records: Vec::new(),
             uses: Vec::new(),
+            shares: BTreeMap::new(),
             with_arrivals: Vec::new(),
             until_search: 0,
         }
@@ -98,9 +117,9 @@ impl LockStatistics {
             return;
         };
         if is_arrival {
-            let uses = &mut self.uses[place].1;
+            let uses = &mut self.uses[place].uses;
             *uses = uses.saturating_add(1);
-            self.keep_arrivals(place);
+            self.keep_arrivals(place, event.at_ms);
         }
         self.records[place].note(event);
     }
@@ -110,52 +129,79 @@ impl LockStatistics {
         if self.period < period {
             self.period = period;
             self.hot.age();
-            for (_, uses) in &mut self.uses {
+            for Usage { uses, .. } in &mut self.uses {
                 *uses /= 2;
             }
         }
     }
 
-    /// Makes a record for a lock: a new one, or that of the lock which is used least.
-    fn admit(&mut self, hash: u64, uses: u32, event: &LockEvent) -> Option<usize> {
-        let place = self.records.len();
-        if place < RECORDS_MAX {
-            self.records
-                .push(LockRecord::new(event.resource.clone(), event.at_ms));
-            self.uses.push((hash, 0));
-            self.places.insert(hash, place);
-            return Some(place);
-        }
-        if self.until_search > 0 {
+    /// Makes a record for a lock: a new one, or that of another lock.
+    fn admit(&mut self, lock: u64, uses: u32, event: &LockEvent) -> Option<usize> {
+        let is_full = self.records.len() == RECORDS_MAX;
+        if is_full && (self.until_search > 0 || uses < 2) {
             return None;
         }
-        self.until_search = SEARCH_EVERY;
-        let all = self.uses.iter().enumerate();
-        let (place, (old, least)) = all.min_by_key(|(_, (_, uses))| *uses)?;
-        if uses <= *least {
-            return None;
-        }
-        self.places.remove(old);
-        self.places.insert(hash, place);
-        self.uses[place] = (hash, uses - 1);
-        self.with_arrivals.retain(|other| *other != place);
-        self.records[place] = LockRecord::new(event.resource.clone(), event.at_ms);
+        let identity = self.hasher.hash_one(&event.resource.identity);
+        let usage = Usage {
+            lock,
+            identity,
+            uses: uses.saturating_sub(1),
+        };
+        let record = || LockRecord::new(event.resource.clone(), event.at_ms);
+        let place = if is_full {
+            self.until_search = SEARCH_EVERY;
+            let place = self.victim(usage)?;
+            let old = std::mem::replace(&mut self.uses[place], usage);
+            self.places.remove(&old.lock);
+            self.shares
+                .entry(old.identity)
+                .and_modify(|share| *share -= 1);
+            self.shares.retain(|_, share| *share > 0);
+            self.with_arrivals.retain(|other| *other != place);
+            self.records[place] = record();
+            place
+        } else {
+            self.records.push(record());
+            self.uses.push(usage);
+            self.records.len() - 1
+        };
+        self.places.insert(lock, place);
+        *self.shares.entry(identity).or_default() += 1;
         Some(place)
     }
 
+    /// The place of the record that makes room for `new`. The identity with the most records gives one up, so a busy team
+    /// cannot erase the advice of the others.
+    fn victim(&self, new: Usage) -> Option<usize> {
+        let own = self.shares.get(&new.identity).copied().unwrap_or(0);
+        let (largest, most) = self.shares.iter().max_by_key(|(_, share)| **share)?;
+        let is_owed = own + 1 < *most;
+        let may_go = |old: &Usage| {
+            if is_owed {
+                old.identity == *largest
+            } else {
+                old.uses <= new.uses && (old.identity == new.identity || old.uses == 0 || own == 0)
+            }
+        };
+        let candidates = self.uses.iter().enumerate().filter(|(_, old)| may_go(old));
+        candidates
+            .min_by_key(|(_, old)| old.uses)
+            .map(|(place, _)| place)
+    }
+
     /// Lets a record keep its arrivals if there is room, or if it needs that more than another.
-    fn keep_arrivals(&mut self, place: usize) {
+    fn keep_arrivals(&mut self, place: usize, now_ms: u64) {
         if self.records[place].arrivals.is_some() {
             return;
         }
         if self.with_arrivals.len() == ARRIVALS_OF_MAX {
-            let contention = self.records[place].contention();
+            let contention = self.records[place].contention(now_ms);
             // A search costs as much as counting a few events. It comes after 64 waits, 128, 256…
             if contention < SEARCH_EVERY || !contention.is_power_of_two() {
                 return;
             }
             let all = self.with_arrivals.iter().enumerate();
-            let contended = all.map(|(at, other)| (self.records[*other].contention(), at));
+            let contended = all.map(|(at, other)| (self.records[*other].contention(now_ms), at));
             let Some((least, at)) = contended.min().filter(|(least, _)| least * 2 < contention)
             else {
                 return;
@@ -190,14 +236,14 @@ impl LockStatistics {
         let record = self.records.get_mut(place)?;
         let resource = &record.resource;
         let is_asked = resource.identity == *identity && resource.key.as_str().starts_with(prefix);
-        is_asked.then(|| LockSummary::new(record, now_ms, reach_ms))
+        is_asked.then(|| LockSummary::new(record, now_ms, reach_ms, self.failover_ms))
     }
 
     /// The lease that [`advise`] recommends for a lock, in ms.
     pub fn better_lease_ms(&mut self, resource: &Resource, now_ms: u64) -> Option<u64> {
         let reach_ms = self.reach_ms(now_ms);
         let place = *self.places.get(&self.hasher.hash_one(resource))?;
-        let lock = LockSummary::new(&mut self.records[place], now_ms, reach_ms);
+        let lock = LockSummary::new(&mut self.records[place], now_ms, reach_ms, self.failover_ms);
         advise(&lock).into_iter().find_map(|advice| match advice {
             Advice::LongerLease(ms) | Advice::ShorterLease(ms) => Some(ms),
             _ => None,
@@ -223,7 +269,8 @@ impl LockStatistics {
         let records: usize = self.records.iter().map(LockRecord::heap_bytes).sum();
         records
             + self.records.capacity() * size_of::<LockRecord>()
-            + self.uses.capacity() * size_of::<(u64, u32)>()
+            + self.uses.capacity() * size_of::<Usage>()
+ + self.shares.len() * 2 * size_of::<(u64, usize)>()
             // A byte of control for each place, and some stay empty.
             + self.places.capacity() * 2 * (size_of::<(u64, usize)>() + 1)
             + self.hot.heap_bytes()

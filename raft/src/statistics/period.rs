@@ -14,7 +14,7 @@ pub(super) struct Period {
     pub(super) waits: Histogram,
     /// Of those that ended without the lock.
     pub(super) cut_waits: Histogram,
-    /// From a grant or an extension to the next extension.
+    /// From a grant or an extension to the next extension, and from the last one to the release.
     pub(super) gaps: Histogram,
 }
 

@@ -1,5 +1,7 @@
 //! The statistics of a node, for those who count and those who read.
 
+use std::time::Duration;
+
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::names::{IdentityId, Resource};
 use parking_lot::Mutex;
@@ -8,11 +10,9 @@ use super::arrivals::Arrival;
 use super::lock_statistics::LockStatistics;
 use super::summary::LockSummary;
 
-/// Events are counted after clients have got their answers, not before.
+/// [`LockStatistics`] behind a lock.
 #[derive(Debug)]
 pub struct SharedStatistics {
-    /// What was not counted yet: the events of one batch of entries.
-    pending: Mutex<Vec<LockEvent>>,
     statistics: Mutex<LockStatistics>,
 }
 
@@ -20,37 +20,30 @@ impl SharedStatistics {
     /// Counts from this cluster time on.
     pub fn new(since_ms: u64) -> Self {
         Self {
-            pending: Mutex::default(),
             statistics: Mutex::new(LockStatistics::new(since_ms)),
         }
     }
 
-    /// Keeps events for [`Self::count`].
-    pub fn add(&self, events: &[(u64, LockEvent)]) {
-        let copies = events.iter().map(|(_, event)| LockEvent {
-            resource: event.resource.clone(),
-            details: None,
-            ..*event
-        });
-        self.pending.lock().extend(copies);
+    /// Sets how long the cluster takes to replace its leader.
+    pub fn expect_failover(&self, failover: Duration) {
+        self.statistics.lock().failover_ms = u64::try_from(failover.as_millis()).unwrap_or(0);
     }
 
-    /// Counts the events that were added.
-    pub fn count(&self) {
-        let mut pending = self.pending.lock();
-        if pending.is_empty() {
-            return;
-        }
+    /// Counts the events of a batch of entries.
+    // Not inlined, so that a profile shows what the statistics cost: docs/optimization.md.
+    #[inline(never)]
+    pub fn count(&self, events: &[(u64, LockEvent)]) {
         let mut statistics = self.statistics.lock();
-        for event in pending.drain(..) {
-            statistics.note(&event);
+        for (_, event) in events {
+            statistics.note(event);
         }
     }
 
     /// Begins again: a snapshot has replaced the table, and what happened in between is not known.
     pub fn restart(&self, since_ms: u64) {
-        self.pending.lock().clear();
-        *self.statistics.lock() = LockStatistics::new(since_ms);
+        let mut statistics = self.statistics.lock();
+        let old = std::mem::replace(&mut *statistics, LockStatistics::new(since_ms));
+        statistics.failover_ms = old.failover_ms;
     }
 
     /// How far the counts go back, in ms, and how many locks have a summary: up to 1,024, those that are used most in the

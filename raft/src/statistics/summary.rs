@@ -40,6 +40,8 @@ pub struct LockSummary {
     pub resource: Resource,
     /// How far the counts go back, in ms.
     pub reach_ms: u64,
+    /// How long the cluster takes to replace its leader, in ms.
+    pub failover_ms: u64,
     /// The newest settings with which it was acquired.
     pub asked: Asked,
     /// How often something happened.
@@ -48,17 +50,23 @@ pub struct LockSummary {
     pub holds: Times,
     /// How long acquires waited for it, 0 if it was free. For those that were refused only the least is known.
     pub waits: Times,
-    /// The time from a grant or an extension to the next extension.
+    /// The time from a grant or an extension to the next extension, and from the last one to the release.
     pub gaps: Times,
 }
 
 impl LockSummary {
-    pub(super) fn new(record: &mut LockRecord, now_ms: u64, reach_ms: u64) -> Self {
+    pub(super) fn new(
+        record: &mut LockRecord,
+        now_ms: u64,
+        reach_ms: u64,
+        failover_ms: u64,
+    ) -> Self {
         let recent = record.recent(now_ms);
         let nothing = Histogram::default();
         Self {
             resource: record.resource.clone(),
             reach_ms,
+            failover_ms,
             asked: record.asked,
             counts: recent.counts,
             holds: Times::new(&recent.holds, &nothing),

@@ -175,6 +175,7 @@ describe('the console', () => {
     const created = await page.getByRole('status').locator('code').textContent();
     const client = cluster.client({ apiKey: created ?? '' });
     expect(await client.acquire({ key: 'new' })).toMatchObject({ acquired: true });
+    await page.getByRole('table', { name: 'Holds and waits' }).locator('progress').first().waitFor();
     await page.context().close();
   });
 

@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { nightlyReport } from '../examples/cron/nightly-report.ts';
 import { SCHEMA, StaleWorkerError, store, work } from '../examples/queue-worker/worker.ts';
 import { checkoutRoute } from '../examples/route-handler/route.ts';
+import * as sharing from '../examples/sharing/sharing.ts';
 import { postgres } from './harness/postgres.ts';
 import { client } from './harness/shared.ts';
 import { until } from './harness/until.ts';
@@ -124,5 +125,34 @@ describe('a route handler', () => {
       async () => (await evermind.getLock({ key: 'checkout/2' }))?.waiting === 0,
     );
     expect(ran).toBe(false);
+  });
+});
+
+describe('locks beyond one holder of one key', () => {
+  test('each example holds what it says', async () => {
+    const evermind = client({ prefix: 'sharing-example/' });
+    const shows = (key: string, lock: object) => async () => {
+      expect(await evermind.getLock({ key })).toMatchObject(lock);
+    };
+    await sharing.deploy(
+      evermind,
+      'ann',
+      '1.2',
+      shows('deploy', { owner: 'ann', metadata: { version: '1.2' } }),
+    );
+    await sharing.read(evermind, shows('catalogue', { mode: 'shared' }));
+    await sharing.exportTable(evermind, shows('connections', { permits: 2, limit: 4 }));
+    await sharing.transfer(evermind, 'a', 'b', shows('account/b', { waiting: 0 }));
+    await sharing.serveShards(evermind, ['1', '2'], shows('shard/2', { waiting: 0 }));
+    expect(await evermind.getLock({ key: 'shard/2' })).toBeNull();
+    await sharing.schedule(evermind, 'host-1', shows('scheduler', { owner: 'host-1' }));
+
+    let seen = false;
+    const watching = sharing.deployed(evermind).then(() => (seen = true));
+    await until('a deployment is seen', async () => {
+      await sharing.deploy(evermind, 'bob', '1.3', shows('deploy', { owner: 'bob' }));
+      return seen;
+    });
+    await watching;
   });
 });

@@ -60,18 +60,33 @@ export class Licences extends Live {
     </tr>
   `;
 
-  advice = ({ key, lease, window, fifo, advice }) =>
+  advice = ({ key, lease, window, advice }) =>
     advice.map(
-      ({ setting, value, why }) => html`
+      ({ setting, value, confidence, why }) => html`
         <tr key=${`${setting} ${key}`}>
           <th scope="row">${key}</th>
           <td>${setting}</td>
-          <td>${{ lease: `${lease} ms`, window: `${window} ms`, fifo: String(fifo) }[setting] ?? 'one'}</td>
-          <td>${value === null ? ({ fifo: 'true' }[setting] ?? 'several') : `${value} ms`}</td>
+          <td>${{ lease: `${lease} ms`, window: `${window} ms` }[setting] ?? 'one'}</td>
+          <td>${value === null ? 'several' : `${value} ms`}</td>
+          <td>${confidence}</td>
           <td>${why}</td>
         </tr>
       `,
     );
+
+  use = ({ key, acquires, holds, waits }) => {
+    // One scale for the row, so that its waits can be compared with its holds.
+    const times = [holds.p50, holds.p99, waits.p50, waits.p99];
+    const max = Math.max(1, ...times);
+    const bar = (ms) => html`${ms.toLocaleString()} ms<progress max=${max} value=${ms} aria-hidden="true"></progress>`;
+    return html`
+      <tr key=${key}>
+        <th scope="row">${key}</th>
+        <td class="number">${acquires.toLocaleString()}</td>
+        ${times.map((ms) => html`<td>${ms === null ? 'unknown' : bar(ms)}</td>`)}
+      </tr>
+    `;
+  };
 
   render({ visitor }, { licences, settings, keys, hasMore, error, failed, done }) {
     return html`
@@ -95,9 +110,16 @@ export class Licences extends Live {
       ${keys &&
       html`<${Table}
         caption="Locks whose settings do not fit their use"
-        head=${['Lock', 'Change', 'Now', 'Better', 'Why']}
+        head=${['Lock', 'Change', 'Now', 'Better', 'Confidence', 'Why']}
         rows=${keys.flatMap(this.advice)}
         empty="There is no advice. It needs 200 acquires of a lock in a quarter of an hour."
+      />`}
+      ${keys &&
+      html`<${Table}
+        caption="Holds and waits of the 20 busiest locks"
+        head=${['Lock', 'Acquires', 'Hold, median', 'Hold, 99 %', 'Wait, median', 'Wait, 99 %']}
+        rows=${keys.slice(0, 20).map(this.use)}
+        empty="No lock was used in the last quarter of an hour."
       />`}
       <form onSubmit=${this.create}>
         <h2>Create an API key</h2>

@@ -19,6 +19,12 @@ impl Load {
         figure.with_context(|| format!("no {percentile} of {request} in {}", self.0))
     }
 
+    pub(super) fn cycles(&self) -> Result<f64> {
+        self.0["cycles"]
+            .as_f64()
+            .with_context(|| format!("no cycles in {}", self.0))
+    }
+
     pub(super) fn cycles_per_second(&self) -> Result<f64> {
         let figure = &self.0["cyclesPerSecond"];
         figure

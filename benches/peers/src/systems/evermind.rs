@@ -12,6 +12,10 @@ use crate::server::{Server, free_ports, until};
 pub(crate) const API_KEY: &str =
     "evk_0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
+/// Its admin token.
+pub(crate) const ADMIN_TOKEN: &str =
+    "fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210";
+
 pub(crate) struct Evermind {
     servers: Vec<Server>,
     /// The HTTP address of each server, as `host:port`.
@@ -53,6 +57,8 @@ impl System for Evermind {
         let address = |index: usize| format!("127.0.0.1:{}", ports[index]);
         let key_file = setup.dir.join("api-key");
         fs::write(&key_file, API_KEY).context("writing the API key")?;
+        let token_file = setup.dir.join("admin-token");
+        fs::write(&token_file, ADMIN_TOKEN).context("writing the admin token")?;
         let members: Vec<String> = (1..=3)
             .map(|id| format!("{id}={}", address(2 + id)))
             .collect();
@@ -71,6 +77,8 @@ impl System for Evermind {
                 &address(2 + id),
                 "--initial-cluster",
                 &members.join(","),
+                "--admin-token-file",
+                &token_file.display().to_string(),
                 "--bootstrap-api-key-file",
                 &key_file.display().to_string(),
             ]

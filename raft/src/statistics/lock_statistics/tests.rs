@@ -26,6 +26,7 @@ fn happens(statistics: &mut LockStatistics, at_ms: u64, since_ms: u64, change: L
             retry_attempts: 10,
             fifo: false,
             is_shared: false,
+            is_several: false,
         },
     });
 }
@@ -66,7 +67,7 @@ fn a_lock_is_known_by_what_its_clients_did() {
     assert_eq!(counts.busy_ms, 1_801);
     assert_eq!(
         (lock.holds.count, lock.gaps.count, lock.waits.count),
-        (2, 1, 4)
+        (2, 2, 4)
     );
     assert_eq!(lock.waits.p99_ms, None, "one in four was refused");
     let ends: Vec<_> = (known.arrivals(&resource("a", "k")).iter())
@@ -107,6 +108,58 @@ fn old_counts_are_forgotten_and_a_long_hold_is_not() {
     let lock = summary(known, 9 * PERIOD_MS);
     assert_eq!((lock.counts.grants, lock.reach_ms), (0, PERIOD_MS));
     assert_eq!(lock.busy_percent(), 100);
+}
+
+#[test]
+fn work_counts_after_the_last_extension_and_long_after_the_lease() {
+    let known = &mut LockStatistics::new(0);
+    happens(known, 0, 0, LockChange::Granted(1, None));
+    happens(known, 1, 0, LockChange::Used(LockUse::Extended(1)));
+    happens(known, 901, 0, LockChange::Released(1));
+    happens(known, 1_000, 1_000, LockChange::Granted(2, None));
+    happens(known, 2_001, 0, LockChange::Expired(2));
+    happens(known, 16_000, 0, LockChange::Used(LockUse::CameTooLate));
+    let lock = summary(known, 20_000);
+    assert!(lock.gaps.p999_ms >= Some(900));
+    assert_eq!(
+        (lock.counts.too_late, lock.counts.longest_hold_ms),
+        (1, 15_000)
+    );
+}
+
+/// Each of `keys` locks refuses a client, `times` over.
+fn contend(statistics: &mut LockStatistics, identity: &str, keys: usize, times: usize, at_ms: u64) {
+    for number in 0..keys * times {
+        statistics.note(&LockEvent {
+            resource: resource(identity, &(number % keys).to_string()),
+            change: LockChange::Used(LockUse::RefusedAtOnce),
+            at_ms,
+            details: None,
+            asked: Asked::default(),
+        });
+    }
+}
+
+#[test]
+fn a_busy_team_leaves_room_for_the_others() {
+    let known = &mut LockStatistics::new(0);
+    contend(known, "early", 1, 1, 0);
+    contend(known, "busy", 2 * RECORDS_MAX, 100, 0);
+    contend(known, "late", 1, 70, 0);
+    for identity in ["early", "late"].map(|name| IdentityId::new(name).unwrap()) {
+        assert!(
+            (0..RECORDS_MAX).any(|at| known.summary(at, &identity, "", 0).is_some()),
+            "{identity:?}"
+        );
+    }
+}
+
+#[test]
+fn idle_locks_give_up_their_arrivals() {
+    let known = &mut LockStatistics::new(0);
+    contend(known, "yesterday", super::ARRIVALS_OF_MAX, 200, 0);
+    contend(known, "today", 1, 100, 96 * PERIOD_MS);
+    assert!(!known.arrivals(&resource("today", "0")).is_empty());
 }
 
 /// Numbers from a Zipf distribution with exponent 1.1, by the inverse of its sums.

@@ -123,10 +123,14 @@ impl Model {
             }
             let first = self.waits_under(resource, ticket);
             let waiter = self.leave(&first, ticket)?;
+            let left = self.left;
             for _ in 0..waiter.width() {
                 self.spend();
             }
             answer = answer.or(self.grant(&first, &waiter, answering));
+            if self.readers_left > 0 && waiter.terms.share == Share::Shared {
+                (self.left, self.readers_left) = (left, self.readers_left - 1);
+            }
         }
         answer
     }

@@ -131,6 +131,8 @@ pub struct Model {
     budget: Budget,
     /// The work that the present entry may still do.
     left: u32,
+    /// Readers that the present command may still admit beside that work.
+    readers_left: u32,
     /// The resource and the ticket that each waiting request belongs to, detached ones included.
     requests: BTreeMap<OpId, (Resource, u64)>,
     nodes: BTreeMap<NodeId, NodeState>,
@@ -219,8 +221,10 @@ impl Model {
         self.end_due();
         if !is_expire {
             self.left = budget;
+            self.readers_left = budget.saturating_mul(2);
         }
         let decision = self.decide(command);
+        self.readers_left = 0;
         self.end_due();
         Step {
             decision: Some(decision),

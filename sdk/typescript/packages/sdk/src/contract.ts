@@ -69,6 +69,9 @@ export interface OptimizeOptions extends CallOptions {
 /** How locks were used in the last 15 to 30 minutes, and what to change: see docs/optimization.md. */
 export type LockStatistics = Schemas['LockStatistics'];
 
+/** What waiting has cost at one node, and the retry settings that wait as long for fewer attempts. */
+export type RetryCosts = Schemas['RetryCosts'];
+
 /** A lease, as reported in a response. */
 export interface Reliance {
   /**

@@ -19,6 +19,7 @@ import type {
   LocksPage,
   LockView,
   OptimizeOptions,
+  RetryCosts,
   Reliance,
   ReleaseFailure,
   ReleaseOptions,
@@ -291,6 +292,11 @@ export class Evermind {
   /** Returns how the busiest locks are used whose keys start with the client's prefix and `prefix`, with advice. */
   optimize({ prefix, signal }: OptimizeOptions = {}): Promise<LockStatistics> {
     return this.#read('/v1/stats/keys', { prefix: this.#prefix + text('prefix', prefix ?? '') }, signal);
+  }
+
+  /** Returns cheaper retry settings, from the waits of the whole team that one node has answered. */
+  retryCosts({ signal }: CallOptions = {}): Promise<RetryCosts> {
+    return this.#read('/v1/optimize', {}, signal);
   }
 
   /** Returns the cluster's state as known to one node. */

@@ -20,6 +20,7 @@ export type {
   LocksPage,
   LockView,
   OptimizeOptions,
+  RetryCosts,
   Problem,
   ReleaseFailure,
   ReleaseOptions,

@@ -1320,11 +1320,13 @@ export interface components {
             retryAttempts: number;
             /** @description Whether the newest acquire wanted its turn in order. */
             fifo: boolean;
+            /** @description Whether the newest acquire was for a shared lock or a semaphore. */
+            shared: boolean;
             /** @description How long clients needed the lock that did not extend their lease. */
             holds: components["schemas"]["Times"];
             /** @description How long acquires waited: 0 if the lock was free. Those that did not get it would have waited for longer. */
             waits: components["schemas"]["Times"];
-            /** @description From a grant or an extension to the next extension. */
+            /** @description From a grant or an extension to the next extension, and from the last one to the release. */
             extensions: components["schemas"]["Times"];
             /** @description What to change, the most important first. Empty if less than 200 acquires are known. */
             advice: components["schemas"]["LockAdvice"][];
@@ -1481,15 +1483,19 @@ export interface components {
         };
         /** @description A change of the requests to acquire a lock. */
         LockAdvice: {
-            /** @description `lease`, `window`, `fifo` or `key`. */
+            /** @description `lease`, `window` or `key`. */
             setting: string;
             /**
              * Format: int64
-             * @description The better value, in ms; null for `fifo`, which should be true, and for `key`.
+             * @description The better value, in ms; null for `key`.
              */
             value?: number | null;
             /** @description The evidence, for people. */
             why: string;
+            /** @description What it improves: `latency` or `safety`. */
+            goal: string;
+            /** @description `high` from 2,000 grants on, which show what happens to one in a thousand; otherwise `low`. */
+            confidence: string;
         };
         /** @description A change of a lock, or a mark in a stream of them. */
         LockEvent: {

@@ -1,0 +1,40 @@
+// Locks beyond one holder of one key.
+import type { Evermind } from 'evermind';
+
+type Work = () => Promise<void>;
+
+/** Other clients see who deploys, and what. */
+export const deploy = (evermind: Evermind, owner: string, version: string, work: Work) =>
+  evermind.withLock({ key: 'deploy', owner, metadata: { version } }, work);
+
+/** Many readers at once. A writer takes the same key without `mode`, and waits for them. */
+export const read = (evermind: Evermind, work: Work) =>
+  evermind.withLock({ key: 'catalogue', mode: 'shared' }, work);
+
+/** Each export uses two of four database connections. */
+export const exportTable = (evermind: Evermind, work: Work) =>
+  evermind.withLock({ key: 'connections', permits: 2, limit: 4 }, work);
+
+/** Both accounts or neither, so opposite transfers cannot deadlock. */
+export const transfer = (evermind: Evermind, from: string, to: string, work: Work) =>
+  evermind.withLock({ keys: [`account/${from}`, `account/${to}`] }, work);
+
+/** One session keeps any number of shards. */
+export async function serveShards(evermind: Evermind, shards: string[], work: Work): Promise<void> {
+  const session = await evermind.session({ ttl: 15_000 });
+  try {
+    for (const shard of shards) await evermind.acquire({ key: `shard/${shard}`, session: session.id });
+    await work();
+  } finally {
+    await session.close();
+  }
+}
+
+/** One of all candidates schedules at a time. */
+export const schedule = (evermind: Evermind, host: string, work: Work) =>
+  evermind.elect('scheduler', { value: host }, work);
+
+/** Resolves when the next deployment has ended. */
+export async function deployed(evermind: Evermind): Promise<void> {
+  for await (const { type } of evermind.events({ key: 'deploy' })) if (type === 'released') return;
+}
