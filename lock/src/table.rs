@@ -151,7 +151,6 @@ impl LockTable {
             t.free_readers = budget.saturating_mul(2);
         }
         let decision = run(&mut t, command);
-        t.free_readers = 0;
         // 3. It may have ended or freed something. Without that, and as no time has passed, there
         //    is nothing to do unless there was too much before.
         if was_too_much || t.state.has_follow_ups() {

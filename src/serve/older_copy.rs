@@ -22,10 +22,12 @@ pub(super) fn mark(data_dir: &Path) {
 
 /// Fails if the directory has the mark.
 pub(super) fn check(data_dir: &Path) -> Result<(), Failure> {
-    if data_dir.join(MARK).exists() {
-        let failure = Failure::new(
-            "the node cannot start: a peer has refused its data directory as an older copy",
-        );
+    let mark = data_dir.join(MARK);
+    if mark.exists() {
+        let failure = Failure::new(format!(
+            "the node cannot start: {} says that a peer has refused this data directory as an older copy",
+            mark.display()
+        ));
         return Err(failure.hint(REPLACE_OR_RESTORE).code(NODE_UNFIT));
     }
     Ok(())

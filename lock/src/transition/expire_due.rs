@@ -116,6 +116,8 @@ impl Transition<'_> {
 
     /// Removes expired leases, waits and records, as long as the budget lasts.
     pub(crate) fn expire_all_due(&mut self) {
+        // Otherwise each command of a batch would grant that many from the backlog.
+        self.free_readers = 0;
         while self.budget > 0 {
             let now_ms = self.now_ms();
             let state = &*self.state;

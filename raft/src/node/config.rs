@@ -306,7 +306,8 @@ impl StartError {
                 "this node has lost its data: {REPLACE_OR_RESTORE}"
             )),
             Self::NotFounded { .. } => Some(format!(
-                "if that cluster is the one this node belonged to, its data is lost: {REPLACE_OR_RESTORE}"
+                "if the cluster has never served, empty the data directories of all founding nodes and start again; if \
+                 this node belonged to it, its data is lost: {REPLACE_OR_RESTORE}"
             )),
             Self::NotJoined { .. } => {
                 Some("make a new token with `evermind cluster token`".to_owned())

@@ -90,8 +90,9 @@ fn lease(lock: &LockSummary) -> Option<Advice> {
         return None;
     }
     let sufficient_ms = sufficient_lease_ms(lock);
+    let is_no_accident = counts.too_late > 1 || sufficient_ms > Some(lease_ms);
     // The aim is one in a thousand. So few are counted that half of that may well be more.
-    if u64::from(counts.too_late) * 2_000 > u64::from(counts.grants) && counts.too_late > 1 {
+    if u64::from(counts.too_late) * 2_000 > u64::from(counts.grants) && is_no_accident {
         // Work that outlasts a lease is seen only in part.
         let longer_ms = sufficient_ms.unwrap_or(0).max(lease_ms * 2);
         let longer_ms = longer_ms.min(LEASE_MS_MAX);

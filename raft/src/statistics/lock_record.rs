@@ -223,13 +223,15 @@ impl LockRecord {
         let lease_ms = u64::from(self.asked.lease_ms);
         while let Some(open) = self.expired.pop_front() {
             let after_ms = now_ms.saturating_sub(open.renewed_ms);
-            // If no other client can be meant, the lease is far too short.
-            let is_last = self.expired.is_empty() && after_ms <= PERIOD_MS;
-            if after_ms <= lease_ms * LATE_LEASES || is_last {
+            if after_ms <= lease_ms * LATE_LEASES {
                 self.present.counts.too_late += 1;
                 self.held(&open, now_ms, ArrivalEnd::ReleasedLate);
                 return;
             }
+            // The lease may be far too short. But this may also be a repeated release after the failure of another
+            // client, so its time is not taken for work.
+            self.present.counts.too_late +=
+                u32::from(self.expired.is_empty() && after_ms <= PERIOD_MS);
         }
     }
 

@@ -143,9 +143,10 @@ impl View {
             Some(Role::Voter) => true,
             Some(Role::Learner) | None => false,
             // It votes until the member that takes its place can.
-            Some(Role::Leaving) => self
-                .successor(*node)
-                .is_some_and(|successor| !self.ready.contains(&successor.node)),
+            Some(Role::Leaving) => {
+                let successors = self.successors(*node);
+                !successors.is_empty() && successors.is_disjoint(&self.ready)
+            }
         };
         // Beside a lost predecessor it would be a fourth voter, and the next loss would cost the majority.
         let joins = self.wanted(|member| {
@@ -156,24 +157,28 @@ impl View {
         staying.chain(joins).copied().collect()
     }
 
-    /// The member that is to vote in the place of `node`.
-    fn successor(&self, node: NodeId) -> Option<&Member> {
-        let mut members = self.members.values();
-        members.find(|member| {
-            member.replaces == Some(node)
-                && member.role == Role::Voter
-                && !self.voters.contains(&member.node)
-        })
+    /// Whether a member is to vote, and does not yet.
+    fn is_joining(&self, member: &Member) -> bool {
+        member.role == Role::Voter && !self.voters.contains(&member.node)
+    }
+
+    /// The members that are to vote in the place of `node`. Several if one died before it could.
+    fn successors(&self, node: NodeId) -> BTreeSet<NodeId> {
+        self.wanted(|member| member.replaces == Some(node) && self.is_joining(member))
     }
 
     /// The members whose address `member` took when it joined, and that do not leave yet. Several if a disk was lost
     /// again before its node had caught up.
     fn predecessors(&self, member: &Member) -> impl Iterator<Item = NodeId> {
-        let others = self.members.values().filter(|old| {
-            member.replaces.is_some()
-                && old.node != member.node
-                && old.info.peer == member.info.peer
-                && old.role != Role::Leaving
+        let is_joining = self.is_joining(member);
+        let others = self.members.values().filter(move |old| {
+            let is_replaced = if old.info.peer == member.info.peer {
+                is_joining || member.replaces.is_some()
+            } else {
+                // One of them has moved since, or an operator has cancelled the replacement.
+                is_joining && member.replaces == Some(old.node) && !self.live.contains(&old.node)
+            };
+            is_replaced && old.node != member.node && old.role != Role::Leaving
         });
         others.map(|old| old.node)
     }
@@ -189,9 +194,11 @@ impl View {
     /// address replaces.
     fn vacancy(&self) -> Option<(NodeId, NodeId)> {
         let voters = self.wanted(|member| member.role == Role::Voter);
-        let is_vacant =
-            |node: &&NodeId| self.voters.contains(node) && self.successor(**node).is_none();
-        let dead = voters.intersection(&self.dead).find(is_vacant)?;
+        let is_vacant = |node: &&NodeId| {
+            let successors = self.successors(**node);
+            successors.is_subset(&self.dead) && (voters.contains(node) || !successors.is_empty())
+        };
+        let dead = self.voters.intersection(&self.dead).find(is_vacant)?;
         let spare = self.spares().intersection(&self.ready).next().copied()?;
         // A node that died before it could vote must not hold this up for ever.
         let is_idle = voters

@@ -243,10 +243,32 @@ fn a_cancelled_replacement_removes_no_voter_later() {
 
 #[test]
 fn a_node_that_died_while_it_joined_does_not_prevent_a_replacement() {
-    let mut view = three();
-    view.members
-        .extend([member(4, Role::Voter, None), member(5, Role::Learner, None)]);
-    view.nodes.insert(4);
-    view.dead = [3, 4].into();
-    assert_eq!(run(&mut view).1, [[1, 2, 3].into(), [1, 2, 5].into()]);
+    for (role, replaces) in [
+        (Role::Voter, None),
+        (Role::Voter, Some(3)),
+        (Role::Leaving, Some(3)),
+    ] {
+        let mut view = three();
+        view.members.extend([
+            member(3, role, None),
+            member(4, Role::Voter, replaces),
+            member(5, Role::Learner, None),
+        ]);
+        view.nodes.insert(4);
+        view.dead = [3, 4].into();
+        assert_eq!(run(&mut view).1, [[1, 2, 3].into(), [1, 2, 5].into()]);
+    }
+}
+
+#[test]
+fn the_address_or_the_link_is_enough_to_replace_a_lost_member() {
+    let changes: [fn(&mut Member); 2] = [|new| new.replaces = None, |new| new.info.peer.push('0')];
+    for change in changes {
+        let mut view = three();
+        join_at(&mut view, 4, 2);
+        view.members.entry(4).and_modify(change);
+        view.ready.insert(4);
+        view.lost.insert(2);
+        assert_eq!(run(&mut view).1, [[1, 2, 3].into(), [1, 3, 4].into()]);
+    }
 }
