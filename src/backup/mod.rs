@@ -77,10 +77,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             json,
         } => {
             let client = connection.client()?;
-            // It often runs beside a node, and checking the file takes a whole processor.
-            evermind_storage::blocking::lower_priority("backup");
             single_threaded()?.block_on(save(&client, file))?;
-            Summary::of_file(file)?.print(*json)
+            Summary::of_header(file, &open(file)?)?.print(*json)
         }
         Command::Inspect { file, json } => Summary::of_file(file)?.print(*json),
         Command::Verify { file } => {

@@ -11,11 +11,15 @@ use crate::cli::exit::Failure;
 /// Appended to the name until the file is complete.
 pub(super) const UNFINISHED: &str = ".unfinished";
 
+/// The file is synced in steps, so that a sync of a log on the same disk never waits for all of it.
+const SYNC_EVERY_BYTES: usize = 2 << 20;
+
 /// A file that appears under its name once it is complete. Until then it is deleted when this is dropped.
 pub(super) struct NewFile {
     path: PathBuf,
     unfinished: PathBuf,
     file: File,
+    unsynced_bytes: usize,
     is_finished: bool,
 }
 
@@ -39,12 +43,18 @@ impl NewFile {
             path: path.to_owned(),
             unfinished,
             file,
+            unsynced_bytes: 0,
             is_finished: false,
         })
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        let written = self.file.write_all(bytes);
+        let mut written = self.file.write_all(bytes);
+        self.unsynced_bytes += bytes.len();
+        if self.unsynced_bytes >= SYNC_EVERY_BYTES {
+            self.unsynced_bytes = 0;
+            written = written.and_then(|()| self.file.sync_data());
+        }
         written.map_err(|error| failed(&self.path, &error))
     }
 

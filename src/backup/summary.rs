@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use data_encoding::HEXLOWER;
 use evermind_lock::table::LockTable;
+use evermind_storage::state_machine::BackupFile;
 use serde_json::json;
 
 use super::{damaged, open};
@@ -27,17 +28,13 @@ pub(super) fn date(wall_ms: u64) -> String {
 }
 
 impl Summary {
-    pub(super) fn of_file(path: &Path) -> Result<Self, Failure> {
-        let backup = open(path)?;
-        let table = backup.load().map_err(|error| damaged(path, &error))?;
+    /// What is known without loading the locks, which takes as much memory as a node does.
+    pub(super) fn of_header(path: &Path, backup: &BackupFile) -> Result<Self, Failure> {
         let bytes = backup.bytes().map_err(|error| damaged(path, &error))?;
         let header = backup.header();
         let covers = header.state.last_applied;
         let (term, index) = covers.map_or((0, 0), |last| (last.term, last.index));
         let (cluster, made) = (HEXLOWER.encode(&header.cluster), date(header.wall_ms));
-        let (leases, longest_ms) = (table.live_leases(), table.freeze().longest_lease_ms());
-        let (licences, keys) = (count_licences(&table), table.api_keys());
-        let next_token = table.next_fencing_token();
         let (version, level, members) = (&header.version, header.level, header.members);
         Ok(Self {
             json: json!({
@@ -50,25 +47,38 @@ impl Summary {
                 "term": term,
                 "logIndex": index,
                 "members": members,
-                "locks": leases,
-                "licences": licences,
-                "apiKeys": keys,
-                "nextFencingToken": next_token,
-                "longestLease": longest_ms,
             }),
             text: format!(
                 "file                {} ({bytes} bytes)\n\
                  made                {made}, by version {version}\n\
                  cluster             {cluster} (level {level}, {members} nodes)\n\
-                 log                 up to index {index}, term {term}\n\
-                 locks held          {leases}\n\
-                 licences            {licences}, with {keys} API keys\n\
-                 next fencing token  {next_token}\n\
-                 longest lease       {} on the day before\n",
+                 log                 up to index {index}, term {term}\n",
                 path.display(),
-                show(longest_ms),
             ),
         })
+    }
+
+    pub(super) fn of_file(path: &Path) -> Result<Self, Failure> {
+        let backup = open(path)?;
+        let table = backup.load().map_err(|error| damaged(path, &error))?;
+        let Self { mut json, text } = Self::of_header(path, &backup)?;
+        let (leases, longest_ms) = (table.live_leases(), table.freeze().longest_lease_ms());
+        let (licences, keys) = (count_licences(&table), table.api_keys());
+        let next_token = table.next_fencing_token();
+        json["locks"] = leases.into();
+        json["licences"] = licences.into();
+        json["apiKeys"] = keys.into();
+        json["nextFencingToken"] = next_token.into();
+        json["longestLease"] = longest_ms.into();
+        let text = format!(
+            "{text}\
+             locks held          {leases}\n\
+             licences            {licences}, with {keys} API keys\n\
+             next fencing token  {next_token}\n\
+             longest lease       {} on the day before\n",
+            show(longest_ms),
+        );
+        Ok(Self { json, text })
     }
 
     pub(super) fn print(&self, json: bool) -> Result<ExitCode, Failure> {

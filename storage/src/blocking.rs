@@ -68,8 +68,8 @@ pub trait BlockingExecutor: Send + Sync + 'static {
     fn spawn(&self, name: &'static str, job: Box<dyn FnOnce() + Send>);
 
     /// Returns a throttle for a long background job to call between units of work. It sleeps, so that
-    /// foreground work gets the processors and the disk.
-    fn throttle(&self) -> Box<dyn FnMut() + Send> {
+    /// foreground work gets the processors and the disk: on an idle machine the job takes `slowdown` times as long.
+    fn throttle(&self, _slowdown: u32) -> Box<dyn FnMut() + Send> {
         Box::new(|| {})
     }
 }
@@ -101,10 +101,6 @@ const BACKGROUND: [&str; 3] = ["checkpoint", "snapshot-build", "backup"];
 /// processor.
 const BACKGROUND_NICE: i32 = 10;
 
-/// Sleep per unit of processor time of a throttled job. On an idle machine such a job takes four
-/// times as long as it would without throttle.
-const SLEEP_PER_WORK: u32 = 3;
-
 /// The longest sleep of a throttle, even if its last call was long ago.
 const SLEEP_MAX: Duration = Duration::from_millis(30);
 
@@ -117,7 +113,7 @@ fn processor_time() -> Duration {
 
 /// Lowers the priority of the calling thread. Only on Linux: elsewhere the call would change the
 /// whole process.
-pub fn lower_priority(name: &str) {
+fn lower_priority(name: &str) {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::setpriority_process(None, BACKGROUND_NICE) {
         tracing::debug!(%error, name, "background thread runs at normal priority");
@@ -167,11 +163,11 @@ impl BlockingExecutor for ThreadExecutor {
             .expect("the system provides a thread");
     }
 
-    fn throttle(&self) -> Box<dyn FnMut() + Send> {
+    fn throttle(&self, slowdown: u32) -> Box<dyn FnMut() + Send> {
         let mut last = processor_time();
         Box::new(move || {
             let worked = processor_time().saturating_sub(last);
-            std::thread::sleep((worked * SLEEP_PER_WORK).min(SLEEP_MAX));
+            std::thread::sleep((worked * slowdown.saturating_sub(1)).min(SLEEP_MAX));
             last = processor_time();
         })
     }

@@ -59,10 +59,9 @@ impl Node {
         // 1. Open the storage. Nothing is applied before consensus runs.
         let storage = Storage::open(&config, &environment, lock)?;
         let mut dir = storage.dir;
-        let has_log = storage.has_log;
 
         // 2. Wait until the node belongs to a cluster.
-        let addresses = enrol(&mut config, &mut dir, &environment, timing, has_log).await?;
+        let addresses = enrol(&mut config, &mut dir, &environment, timing, storage.has_log).await?;
         let id = dir.node();
         let table = storage.state_machine.handle();
         let clocks = Arc::clone(&environment.clocks);

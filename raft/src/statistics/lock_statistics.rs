@@ -55,7 +55,7 @@ impl Hasher for HashedAlready {
 /// See the module's text.
 #[derive(Debug)]
 pub struct LockStatistics {
-    hasher: RandomState,
+    hasher: ahash::RandomState,
     since_ms: u64,
     pub(super) failover_ms: u64,
     period: u64,
@@ -75,8 +75,10 @@ pub struct LockStatistics {
 impl LockStatistics {
     /// Counts from this cluster time on.
     pub fn new(since_ms: u64) -> Self {
+        // Random, so that no client can make two names collide.
+        let [a, b, c, d] = [0, 1, 2, 3].map(|part| RandomState::new().hash_one(part));
         Self {
-            hasher: RandomState::new(),
+            hasher: ahash::RandomState::with_seeds(a, b, c, d),
             since_ms,
             failover_ms: FAILOVER_MS,
             period: since_ms / PERIOD_MS,

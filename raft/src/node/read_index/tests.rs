@@ -53,11 +53,11 @@ impl RaftNetworkFactory<TypeConfig> for Followers {
 impl RaftNetworkV2<TypeConfig> for Followers {
     type SnapshotData = SnapshotFile;
 
-    fn stream_append<'s, I>(
-        &'s mut self,
+    fn stream_append<I>(
+        &mut self,
         input: I,
         _: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<StreamAppendResult<TypeConfig>>>>>
     where
         I: Stream<Item = Append> + OptionalSend + Unpin + 'static,
     {

@@ -14,16 +14,22 @@ use serde::{Deserialize, Serialize};
 
 use super::file;
 use super::format::{BACKUP, SnapshotError, SnapshotReader, SnapshotWriter};
-use crate::blocking::{BlockingExecutor, offload};
+use crate::blocking::{BlockingExecutor, ThreadExecutor, offload};
 use crate::data_dir::ClusterId;
 use crate::disk::{DiskFile, RealDisk};
 use crate::state_machine::meta::StateMeta;
 use crate::state_machine::record::RawRecord;
 use crate::state_machine::shared_table::{FrozenState, StateMachineHandle};
 
-/// The least number of bytes that a stream returns at once, except at its end. Encoding them takes about a
+/// The least number of bytes that a stream returns at once, except at its end. Encoding them takes less than a
 /// millisecond.
-const CHUNK_BYTES: usize = 256 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// Making or verifying a backup takes a twentieth of a processor, so that it does not delay requests.
+const SLOWDOWN: u32 = 20;
+
+/// Records that are verified between two pauses: about as much work as a chunk.
+const VERIFIED_AT_ONCE: u64 = 2_048;
 
 /// What a backup says about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,7 +105,7 @@ impl BackupStream {
         let rest = self.rest.take()?;
         let executor = Arc::clone(&self.executor);
         let encoded = offload(&*self.executor, "backup", move || {
-            let mut throttle = executor.throttle();
+            let mut throttle = executor.throttle(SLOWDOWN);
             let encoded = rest.encode();
             throttle();
             encoded
@@ -156,10 +162,17 @@ impl BackupFile {
         self.file.len()
     }
 
-    /// Verifies every byte: all checksums, the number of records and their digest. Blocks.
+    /// Verifies every byte: all checksums, the number of records and their digest. Blocks, with pauses: a node may run
+    /// on the same machine.
     pub fn verify(&self) -> Result<(), SnapshotError> {
         let (_, mut reader) = read(&*self.file)?;
-        while reader.next()?.is_some() {}
+        let (mut throttle, mut records) = (ThreadExecutor.throttle(SLOWDOWN), 0);
+        while reader.next()?.is_some() {
+            records += 1;
+            if records % VERIFIED_AT_ONCE == 0 {
+                throttle();
+            }
+        }
         Ok(())
     }
 

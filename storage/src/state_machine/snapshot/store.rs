@@ -20,6 +20,9 @@ use crate::state_machine::record::RawRecord;
 use crate::state_machine::shared_table::FrozenState;
 use crate::types::LogId;
 
+/// Building a snapshot takes a quarter of a processor. With less, the log could grow faster than it is replaced.
+const BUILD_SLOWDOWN: u32 = 4;
+
 /// The origin of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::state_machine) enum SnapshotOrigin {
@@ -190,7 +193,7 @@ impl SnapshotStore {
 
     /// Writes a state to a temporary file and syncs it. Blocks.
     pub(in crate::state_machine) fn write(&self, state: FrozenState) -> io::Result<SnapshotFile> {
-        let throttle = self.executor.throttle();
+        let throttle = self.executor.throttle(BUILD_SLOWDOWN);
         self.write_records(state.meta, state.records.into_records(), throttle)
     }
 
