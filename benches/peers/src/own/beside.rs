@@ -18,20 +18,18 @@ pub(super) fn backups<T>(
     measure: impl FnOnce() -> Result<T>,
 ) -> Result<T> {
     let is_over = AtomicBool::new(false);
-    let file = setup.dir.join("backup");
-    let mut save = Command::new(&setup.program);
-    save.args(["backup", "save"]).arg(&file);
-    save.env(
-        "EVERMIND_BASE_URL",
-        format!("http://{}", cluster.leader_address()),
-    );
-    save.env("EVERMIND_ADMIN_TOKEN", ADMIN_TOKEN);
+    let url = format!("http://{}", cluster.leader_address());
     thread::scope(|scope| {
         let saving = scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
-                let saved = save.output()?;
+                // Each has a file of its own: deleting one would slow the disk down in the run without backups.
+                let file = setup
+                    .dir
+                    .join(format!("backup-{}", setup.dir.read_dir()?.count()));
+                let mut save = Command::new(&setup.program);
+                save.args(["backup", "save", "--url", &url]).arg(file);
+                let saved = save.env("EVERMIND_ADMIN_TOKEN", ADMIN_TOKEN).output()?;
                 ensure!(saved.status.success(), "{saved:?}");
-                std::fs::remove_file(&file)?;
             }
             Ok(())
         });
