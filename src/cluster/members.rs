@@ -263,7 +263,9 @@ fn unsettled(member: &MemberInfo) -> String {
     match (member.wanted.as_str(), member.voter, member.lag) {
         ("leaving", true, _) => format!("node {id} votes until the others can do without it"),
         ("leaving", false, _) => format!("node {id} is leaving"),
-        ("voter", _, Some(0)) => format!("node {id} has caught up, and votes after 10 s"),
+        ("voter", _, Some(0)) => format!(
+            "node {id} has caught up, and votes after 10 s (30 s if it replaces a lost node)"
+        ),
         ("voter", _, Some(lag)) => format!("node {id} is catching up; log entries to go: {lag}"),
         _ => format!("node {id} is changing"),
     }

@@ -97,7 +97,7 @@ pub(super) fn describe(lock: &KeyStatistics, since_ms: u64) -> String {
     if lock.extensions.count > 0 {
         times.push(row("extended after", &lock.extensions));
     }
-    let times = table::render(&["", "TIMES", "HALF UP TO", "99 %", "99.9 %"], &times);
+    let times = table::render(&["", "TIMES", "MEDIAN", "99 %", "99.9 %"], &times);
     let advice = rows(lock);
     let advice = if advice.is_empty() {
         let why = if lock.acquires < SAMPLES_MIN {

@@ -31,6 +31,7 @@ pub(crate) struct Args {
     /// Replay the newest acquires of KEY with other settings, such as `lease=3000,window=20000`
     ///
     /// `lease` and `window` are in ms, `retries` is how often a client tries again in its window, and `fifo` is true or false.
+    /// A new window without `retries` gets the fewest retries that fill it.
     /// The replay uses the rules of the server. A refused client does not come back in it.
     #[arg(long, value_name = "SETTINGS", requires = "key")]
     what_if: Option<Changes>,

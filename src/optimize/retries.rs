@@ -61,7 +61,7 @@ pub(super) fn text(all: &[Advice], since_ms: u64) -> String {
             "other settings would save little".to_owned()
         };
         return format!(
-            "No advice: {waits} requests have waited for a lock in the last {since}, and {why}.\n"
+            "No advice on retries: {waits} requests have waited for a lock in the last {since}, and {why}.\n"
         );
     }
     let row = |advice: &&Advice| {

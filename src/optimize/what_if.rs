@@ -32,7 +32,9 @@ impl FromStr for Changes {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
             let number = |min, max: u64| match value.parse::<u32>() {
                 Ok(number) if number >= min && u64::from(number) <= max => Ok(Some(number)),
-                _ => Err(format!("{name} must be a whole number from {min} to {max}")),
+                _ => Err(format!(
+                    "{name} must be a whole number from {min} to {max}; times are in ms"
+                )),
             };
             match name {
                 "lease" => changes.lease_ms = number(1, LEASE_MS_MAX)?,

@@ -103,7 +103,11 @@ fn optimize(cluster: &TestCluster, arguments: &[&str]) -> Ended {
 fn a_pool_that_takes_the_advice_is_charged_half() {
     let cluster = Arc::new(TestCluster::start());
     let optimize = |arguments: &[&str]| optimize(&cluster, arguments);
-    assert!(optimize(&[]).stdout.starts_with("No advice: 0 requests"));
+    assert!(
+        optimize(&[])
+            .stdout
+            .starts_with("No advice on retries: 0 requests")
+    );
 
     let pool = std::env::var_os("EVERMIND_REAL_TIME").map_or(FAST, |_| REAL);
     let before = work(&cluster, &pool, 10, pool.retry_delay_ms);

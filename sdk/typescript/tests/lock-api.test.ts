@@ -160,7 +160,7 @@ describe('contention', () => {
     expect(grant.fencingToken).toBeGreaterThan(holder.fencingToken);
     expect(grant.lockAcquisitionAttempts).toBeGreaterThanOrEqual(2);
     expect(grant.waited).toBeGreaterThan(0);
-    const nodes = shared().endpoints.map((endpoint) => client({ endpoints: [endpoint] }).retryCosts());
+    const nodes = shared().endpoints.map((endpoint) => client({ endpoint }).retryCosts());
     const settings = (await Promise.all(nodes)).flatMap((node) => node.settings);
     expect(settings.map(({ advised }) => advised.retryDelay)).toContain(10_000);
   });
