@@ -10,12 +10,14 @@ use evermind_lock::claim::Details;
 use evermind_lock::command::{
     Acquire, Action, AuditId, Description, KeyHash, KeyId, LicenceId, NodeId,
 };
+use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::licence::{ApiKeyView, FoundLicence, LicenceView};
 use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::{Decision, Refusal};
 use evermind_lock::view::{LockView, LocksPage, WaitersPage};
 use evermind_raft::api::{Caller, ClusterStatus, Consistency, NodeError, ReadError};
 use evermind_raft::node::{Acquisition, EventPosition, LockEventLog, Node, NodeMetrics};
+use evermind_raft::peer::Replaces;
 use evermind_raft::statistics::SharedStatistics;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
@@ -116,6 +118,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
         &self,
         uses: u32,
         ttl: Duration,
+        replaces: Replaces,
     ) -> impl Future<Output = Result<NewJoinToken, NodeError>> + Send;
 
     fn hand_over(&self, to: Option<NodeId>) -> impl Future<Output = Result<(), NodeError>> + Send;
@@ -269,8 +272,16 @@ impl Backend for Node {
         Node::decide(self, action).await
     }
 
-    async fn join_token(&self, uses: u32, ttl: Duration) -> Result<NewJoinToken, NodeError> {
-        let (token, expires_ms) = Node::join_token(self, uses, ttl);
+    async fn join_token(
+        &self,
+        uses: u32,
+        ttl: Duration,
+        replaces: Replaces,
+    ) -> Result<NewJoinToken, NodeError> {
+        if replaces != Replaces::ByAddress && self.status().level == LEVEL_MIN {
+            return Err(NodeError::NotUpgraded);
+        }
+        let (token, expires_ms) = Node::join_token(self, uses, ttl, replaces);
         // A certificate has the id of its node. Several nodes get theirs in the order in which they join.
         let node = if uses == 1 {
             self.reserve_id(&token).await?

@@ -76,7 +76,7 @@ pub(crate) fn routes<B: Backend>() -> Routes<Arc<AppState<B>>> {
         )
         .at("/v1/events", get(events::watch::<B>))
         .at("/v1/cluster", get(read::cluster::<B>))
-        .at("/v1/optimize", get(read::retry_costs::<B>))
+        .at("/v1/optimize", get(statistics::optimize::<B>))
         .at("/v1/stats/keys", get(statistics::keys::<B>))
         .at("/v1/stats/arrivals", get(statistics::arrivals::<B>))
         .at(

@@ -28,7 +28,7 @@ pub struct RetryCost {
     pub refused: u64,
     /// The attempts that they were charged.
     pub attempts: u64,
-    /// The lock that was waited for last.
+    /// One of the locks that they waited for.
     pub last_key: String,
     /// Settings that wait as long for the fewest attempts.
     pub advised: AdvisedRetries,

@@ -98,6 +98,39 @@ pub struct ClusterStatus {
     pub hold_off: Duration,
 }
 
+/// A member that has not answered the leader for so long counts as failed.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+impl ClusterStatus {
+    /// How many more voters can fail before the cluster stops; 0 while the voters change. Only a leader knows.
+    pub fn failure_tolerance(&self) -> Option<u64> {
+        let voters = || self.members.iter().filter(|member| member.voter);
+        let up = voters().filter(|voter| self.is_up(voter)).count();
+        let spare = up.saturating_sub(voters().count() / 2 + 1);
+        (self.leader == Some(self.id)).then_some(if self.joint { 0 } else { spare as u64 })
+    }
+
+    /// Whether there is a leader, and every member is up and has its role. `None` if another node leads: only that
+    /// one knows.
+    pub fn is_healthy(&self) -> Option<bool> {
+        let is_well = |member: &MemberStatus| {
+            let role = if member.voter {
+                WantedRole::Voter
+            } else {
+                WantedRole::Learner
+            };
+            self.is_up(member) && member.wanted == Some(role)
+        };
+        self.leader.map_or(Some(false), |leader| {
+            (leader == self.id).then(|| !self.joint && self.members.iter().all(is_well))
+        })
+    }
+
+    fn is_up(&self, member: &MemberStatus) -> bool {
+        member.id == self.id || member.silence.is_some_and(|silence| silence < SILENCE_MAX)
+    }
+}
+
 /// Why a node cannot answer. Refusals are not errors: see `Outcome::Refused`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {

@@ -88,11 +88,13 @@ struct World {
     kind: Kind,
     work_ms: f64,
     load: f64,
+    /// The share of the clients that never release.
+    failing: f64,
     random: Random,
 }
 
 impl World {
-    fn new(seed: u64) -> (Self, Asked) {
+    fn new(seed: u64, failing: f64) -> (Self, Asked) {
         let mut random = Random(seed);
         let work_ms = random.between(50.0, 2_000.0);
         let asked = Asked {
@@ -106,6 +108,7 @@ impl World {
         };
         let world = Self {
             kind: KINDS[seed as usize % KINDS.len()],
+            failing,
             work_ms,
             load: 0.2 + 0.6 * random.part(),
             random,
@@ -124,7 +127,7 @@ impl World {
                 _ => 1.0,
             };
             at_ms += random.exponential() * pace * self.work_ms / self.load;
-            let has_failed = random.part() < 0.001;
+            let has_failed = random.part() < self.failing;
             let work_ms = random.work(self.kind, number as f64 / count as f64) * self.work_ms;
             Job {
                 at_ms: at_ms as u64,
@@ -216,8 +219,8 @@ struct Outcome {
 }
 
 impl Outcome {
-    fn of(seed: u64) -> Self {
-        let (mut world, asked) = World::new(seed);
+    fn of(seed: u64, failing: f64) -> Self {
+        let (mut world, asked) = World::new(seed, failing);
         let jobs = world.jobs(JOBS);
         let few = world.jobs(190);
         assert_eq!(advise(&watched(&few, asked).2), [], "seed {seed}");
@@ -281,12 +284,26 @@ impl Tally {
 
 #[test]
 fn clients_that_take_the_advice_are_better_off() {
+    let tally = check(0.0);
+    assert!(tally.count_forecasts_off <= tally.seeds / 20);
+}
+
+#[test]
+fn the_advice_also_helps_if_some_clients_fail() {
+    check(0.001);
+}
+
+fn check(failing: f64) -> Tally {
     let seeds = std::env::var("EVERMIND_ADVICE_SEEDS").map_or(100, |seeds| seeds.parse().unwrap());
     let mut tally = Tally::default();
     thread::scope(|scope| {
         let half = |first: u64| {
             let seeds = (first..seeds).step_by(2);
-            scope.spawn(move || seeds.map(Outcome::of).collect::<Vec<_>>())
+            scope.spawn(move || {
+                seeds
+                    .map(|seed| Outcome::of(seed, failing))
+                    .collect::<Vec<_>>()
+            })
         };
         for half in [0, 1].map(half) {
             half.join()
@@ -306,4 +323,5 @@ fn clients_that_take_the_advice_are_better_off() {
         tally.count_forecasts_off - tally.off_by_failures <= few
             && tally.off_by_failures <= 2 * few
     );
+    tally
 }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
-use evermind_client::{Client, ClusterInfo, Error, MemberInfo};
+use evermind_client::{Client, ClusterInfo, Error, JoinToken, MemberInfo, Response};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -33,6 +33,12 @@ pub(super) enum Command {
         /// How long it is valid
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
         ttl: Duration,
+        /// Take the place of this node, at any address, as soon as the new node has caught up
+        #[arg(long, value_name = "NODE", conflicts_with_all = ["uses", "no_replace"])]
+        replaces: Option<u64>,
+        /// Refuse a node that has the address of a member
+        #[arg(long)]
+        no_replace: bool,
         #[command(flatten)]
         common: Common,
     },
@@ -145,7 +151,19 @@ pub(super) fn run(command: &Command) -> Result<ExitCode, Failure> {
 /// An error of the server is in the inner result.
 async fn carry_out(command: &Command, client: &Client) -> Result<Result<Output, Error>, Failure> {
     let (node, role, replaces, change) = match command {
-        Command::Token { uses, ttl, .. } => return Ok(token(client, *uses, *ttl).await),
+        Command::Token {
+            uses,
+            ttl,
+            replaces,
+            no_replace,
+            ..
+        } => {
+            let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+            let created = client
+                .create_join_token(*uses, ttl_ms, *replaces, *no_replace)
+                .await;
+            return Ok(created.map(|token| show_token(token, *uses)));
+        }
         Command::TransferLeader { node, .. } => {
             let transferred = client.transfer_leadership(*node).await;
             return Ok(transferred.map(|()| done("another node leads now")));
@@ -221,9 +239,7 @@ async fn check_rest(client: &Client, node: u64, anyway: &Anyway) -> Result<(), F
     .code(UNAVAILABLE))
 }
 
-async fn token(client: &Client, uses: u32, ttl: Duration) -> Result<Output, Error> {
-    let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-    let token = client.create_join_token(uses, ttl_ms).await?;
+fn show_token(token: Response<JoinToken>, uses: u32) -> Output {
     let expires = &token.value.expires_at;
     let nodes = match (token.value.node, uses) {
         (Some(node), _) => format!("node {node}"),
@@ -236,10 +252,10 @@ async fn token(client: &Client, uses: u32, ttl: Duration) -> Result<Output, Erro
             "with TLS, first make its certificate: evermind tls sign --dir DIR --node {node}=HOST"
         );
     }
-    Ok(Output {
+    Output {
         json: token.body,
         text: token.value.token + "\n",
-    })
+    }
 }
 
 fn done(text: &str) -> Output {

@@ -28,6 +28,14 @@ pub(crate) struct Args {
     connection: Connection,
     /// Only this lock
     key: Option<String>,
+    /// Only the locks whose keys start with this
+    #[arg(
+        long,
+        default_value = "",
+        hide_default_value = true,
+        conflicts_with = "key"
+    )]
+    prefix: String,
     /// Replay the newest acquires of KEY with other settings, such as `lease=3000,window=20000`
     ///
     /// `lease` and `window` are in ms, `retries` is how often a client tries again in its window, and `fifo` is true or false.
@@ -45,7 +53,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Goal {
-    /// Fewer attempts for the same waits. For all locks together, so not with KEY
+    /// Fewer attempts for the same waits. Not with KEY
     Cost,
     /// Shorter waits and fewer refusals
     Latency,
@@ -75,7 +83,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         (Some(_), None) if args.goal == Some(Goal::Cost) => {
             return Err(
                 Failure::usage("costs are counted by retry settings, not by lock")
-                    .hint("leave out KEY"),
+                    .hint("use --prefix instead of KEY"),
             );
         }
         (Some(key), None) => {
@@ -84,7 +92,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             (json!(lock), locks::describe(lock, statistics.since_ms))
         }
         (None, _) if matches!(args.goal, Some(Goal::Latency | Goal::Safety)) => {
-            let statistics = runtime.block_on(locks_for(&client, "", args.goal))?;
+            let statistics = runtime.block_on(locks_for(&client, &args.prefix, args.goal))?;
             (
                 json!({"retries": [], "locks": statistics}),
                 locks::table(&statistics),
@@ -92,8 +100,10 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         }
         (None, _) => {
             let (costs, statistics) = runtime.block_on(async {
-                let costs = ask_all(&client, async |node| client.retry_costs(node).await);
-                tokio::join!(costs, locks_for(&client, "", args.goal))
+                let costs = ask_all(&client, async |node| {
+                    client.retry_costs(node, &args.prefix).await
+                });
+                tokio::join!(costs, locks_for(&client, &args.prefix, args.goal))
             });
             let (costs, statistics) = (costs?, statistics?);
             let advice = retries::add_up(&costs);

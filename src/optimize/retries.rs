@@ -77,11 +77,19 @@ pub(super) fn text(all: &[Advice], since_ms: u64) -> String {
             ),
             cost.advised.attempts.to_string(),
             format!("{percent} %"),
+            (1_000 * saving(cost) / cost.waits).to_string(),
             cost.last_key.clone(),
         ]
     };
     let header = [
-        "RETRIES", "WAITS", "CHARGED", "BETTER", "WOULD BE", "SAVES", "SUCH AS",
+        "RETRIES",
+        "WAITS",
+        "CHARGED",
+        "BETTER",
+        "WOULD BE",
+        "SAVES",
+        "PER 1,000 WAITS",
+        "SUCH AS",
     ];
     let rows: Vec<_> = advised.iter().map(row).collect();
     let table = table::render(&header, &rows);
@@ -122,6 +130,7 @@ mod tests {
             "1200",
             "400",
             "66 %",
+            "4000",
             "jobs/7",
             "retryDelay to 5000",
         ] {

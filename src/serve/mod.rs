@@ -151,6 +151,7 @@ async fn serve(
         region: config.region.clone(),
         leader_preference: config.leader_preference,
         replace_dead_after: config.replace_dead_after,
+        auto_level_after: config.auto_level_after,
         initial_cluster: config.initial_cluster,
         founds: config.founds,
         join: config.join,

@@ -77,6 +77,10 @@ pub(crate) struct Settings {
     /// least 10s; the same on every node [default: only an operator replaces nodes]
     #[arg(long, value_name = "TIME", verbatim_doc_comment)]
     pub(crate) replace_dead_after: Option<AtLeast<10>>,
+    /// Finish an upgrade once every node has run the new version for so long, at least 1s; older versions
+    /// cannot be started after that [default: only `evermind cluster upgrade` does]
+    #[arg(long, value_name = "TIME", verbatim_doc_comment)]
+    pub(crate) auto_level_after: Option<AtLeast<1>>,
     /// Shared secret of the cluster's nodes, at least 16 bytes; prefer --cluster-secret-file
     #[arg(long, value_name = "SECRET")]
     pub(crate) cluster_secret: Option<String>,

@@ -216,3 +216,45 @@ fn one_of_two_nodes_with_the_same_token_joins_after_the_log_was_purged() {
     cluster.await_voters(leader, 4);
     assert_eq!(cluster.client(joined).waiting("k0"), Some(0));
 }
+
+#[test]
+fn a_token_says_whom_a_node_replaces() {
+    let cluster = TestCluster::start();
+    cluster.await_members_recorded();
+    let (leader, old) = (cluster.leader(), cluster.followers()[0]);
+    let token = |terms| cluster.admin(leader, "POST", "/admin/cluster/tokens", &terms);
+    let through = cluster.peer_address(leader).to_string();
+    let await_health = |healthy: bool, tolerance: u64| {
+        until("the leader reports the health", SOON, || {
+            let status = cluster.client(leader).get("/v1/cluster").json();
+            (status["healthy"] == healthy && status["failureTolerance"] == tolerance).then_some(())
+        });
+    };
+    let refused_at_its_address = |terms, why| {
+        let mut command = evermind();
+        command.env(
+            "EVERMIND_ADVERTISE_PEER",
+            cluster.peer_address(old).to_string(),
+        );
+        cluster
+            .node(5)
+            .start_joining_as(command, &through, &token(terms).text("token"));
+        assert!(cluster.node(5).exit(SOON).is_some());
+        assert!(cluster.log_says(5, &format!("address_in_use: node {old} {why}"), SOON));
+        assert_eq!(cluster.members(leader).len(), 3);
+    };
+    await_health(true, 1);
+    assert_eq!(token(json!({ "replaces": 99 })).status, 404);
+    assert_eq!(token(json!({ "replaces": old, "uses": 2 })).status, 400);
+    refused_at_its_address(json!({}), "is running");
+    cluster.kill(old);
+    refused_at_its_address(json!({ "noReplace": true }), "has");
+    await_health(false, 0);
+
+    cluster
+        .node(4)
+        .start_joining(&through, &token(json!({ "replaces": old })).text("token"));
+    cluster.await_removed(leader, old);
+    cluster.await_voters(leader, 3);
+    await_health(true, 1);
+}

@@ -116,6 +116,11 @@ fn a_pool_that_takes_the_advice_is_charged_half() {
         panic!("{advice:?}");
     };
     assert_eq!(advice["isAdvised"], true, "{advice}");
+    let waits =
+        |prefix| optimize(&["--json", "--prefix", prefix]).json()["retries"][0]["waits"].as_u64();
+    assert_eq!(waits("jobs/"), advice["waits"].as_u64());
+    assert!((Some(1)..waits("jobs/")).contains(&waits("jobs/3")));
+    assert_eq!(waits("mail"), None);
     let better = &advice["advised"];
     let number = |of: &Value, name: &str| of[name].as_u64().expect("a number");
     let after = work(
@@ -185,6 +190,17 @@ fn a_lock_is_measured_and_replayed_with_other_settings() {
     for (goal, is_shown) in [("latency", true), ("safety", false), ("cost", false)] {
         let shown = optimize(&cluster, &["--goal", goal]).stdout;
         assert_eq!(shown.contains("86400000 ms"), is_shown, "{goal}: {shown}");
+        let asked = format!("/v1/optimize?prefix=h&goal={goal}");
+        let advice = cluster.client(1).get(&asked).json();
+        assert_eq!(
+            advice["locks"]["keys"][0]["key"] == "hot",
+            is_shown,
+            "{goal}: {advice}"
+        );
+        assert!(
+            goal == "cost" || advice["settings"] == json!([]),
+            "{advice}"
+        );
     }
 
     let replay = optimize(

@@ -3,6 +3,8 @@
 //! Only waits are counted, so a lock without contention costs nothing here. Each node knows the requests that it has
 //! answered, and forgets them when it stops.
 
+mod by_prefix;
+
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
@@ -10,13 +12,13 @@ use evermind_lock::metering::retries;
 use evermind_lock::names::{IdentityId, Key};
 use parking_lot::Mutex;
 
+use self::by_prefix::CostsByPrefix;
 use crate::contract::retry_advice::{Cost, RetrySettings, advised_attempts};
 
 /// The counts go back for one to two periods.
 const PERIOD: Duration = Duration::from_hours(1);
 /// Others are not counted until the next period.
 const IDENTITIES_MAX: usize = 1_024;
-const SETTINGS_PER_IDENTITY_MAX: usize = 16;
 
 /// One wait that has ended.
 pub(crate) struct Wait<'a> {
@@ -32,7 +34,7 @@ pub(crate) struct Wait<'a> {
     pub(crate) attempts: u32,
 }
 
-type Costs = HashMap<IdentityId, BTreeMap<RetrySettings, Cost>>;
+type Costs = HashMap<IdentityId, CostsByPrefix>;
 
 /// See the module's text.
 pub(crate) struct RetryCosts(Mutex<Periods>);
@@ -70,42 +72,40 @@ impl RetryCosts {
             return;
         }
         let known = known.entry(wait.identity.clone()).or_default();
-        if known.len() >= SETTINGS_PER_IDENTITY_MAX && !known.contains_key(&wait.settings) {
-            return;
-        }
-        let cost = known.entry(wait.settings).or_insert_with(|| Cost {
-            waits: 0,
-            refused: 0,
-            attempts: 0,
-            advised_attempts: 0,
+        let cost = Cost {
+            waits: 1,
+            refused: wait.waited_ms.is_none().into(),
+            attempts: wait.attempts.into(),
+            advised_attempts: charged(advised_attempts(window_ms)).into(),
             key: wait.key.clone(),
-        });
-        cost.waits += 1;
-        cost.refused += u64::from(wait.waited_ms.is_none());
-        cost.attempts += u64::from(wait.attempts);
-        cost.advised_attempts += u64::from(charged(advised_attempts(window_ms)));
-        if cost.key != *wait.key {
-            cost.key = wait.key.clone();
-        }
+        };
+        known.add(wait.settings, cost);
     }
 
-    /// The costs of an identity, and how far they go back.
-    pub(crate) fn of(&self, identity: &IdentityId) -> (Duration, BTreeMap<RetrySettings, Cost>) {
+    /// The costs of an identity's locks that start with `prefix`, and how far they go back.
+    pub(crate) fn of(
+        &self,
+        identity: &IdentityId,
+        prefix: &str,
+    ) -> (Duration, BTreeMap<RetrySettings, Cost>) {
         let mut periods = self.0.lock();
         periods.turn(Instant::now());
-        let mut costs = periods.present.get(identity).cloned().unwrap_or_default();
-        let Some((began, last)) = &periods.last else {
-            return (periods.began.elapsed(), costs);
-        };
-        for (settings, last) in last.get(identity).into_iter().flatten() {
-            let Some(cost) = costs.get_mut(settings) else {
-                costs.insert(*settings, last.clone());
-                continue;
-            };
-            cost.waits += last.waits;
-            cost.refused += last.refused;
-            cost.attempts += last.attempts;
-            cost.advised_attempts += last.advised_attempts;
+        let began = periods
+            .last
+            .as_ref()
+            .map_or(periods.began, |(began, _)| *began);
+        let both = periods
+            .last
+            .iter()
+            .map(|(_, last)| last)
+            .chain([&periods.present]);
+        let own = both.filter_map(|period| period.get(identity));
+        let mut costs = BTreeMap::<_, Cost>::new();
+        for (settings, cost) in own.flat_map(|own| own.under(prefix)) {
+            costs
+                .entry(settings)
+                .and_modify(|sum| sum.add(cost))
+                .or_insert_with(|| cost.clone());
         }
         (began.elapsed(), costs)
     }
@@ -155,11 +155,16 @@ mod tests {
         for waited_ms in [100, 1_200, 4_900, 5_000] {
             note(&costs, &acme, DEFAULT, waited_ms);
         }
-        let (_, known) = costs.of(&acme);
+        let (_, known) = costs.of(&acme, "");
         let cost = &known[&DEFAULT];
         assert_eq!((cost.waits, cost.refused), (4, 1));
         assert_eq!((cost.attempts, cost.advised_attempts), (2 + 4 + 11 + 11, 8));
-        assert!(costs.of(&IdentityId::new("other").unwrap()).1.is_empty());
+        assert!(
+            costs
+                .of(&IdentityId::new("other").unwrap(), "")
+                .1
+                .is_empty()
+        );
     }
 
     #[test]
@@ -176,14 +181,14 @@ mod tests {
         note(&costs, &acme, DEFAULT, 100);
         turn();
         note(&costs, &acme, DEFAULT, 100);
-        assert_eq!(costs.of(&acme).1[&DEFAULT].waits, 2);
+        assert_eq!(costs.of(&acme, "").1[&DEFAULT].waits, 2);
         turn();
-        assert_eq!(costs.of(&acme).1[&DEFAULT].waits, 1);
+        assert_eq!(costs.of(&acme, "").1[&DEFAULT].waits, 1);
         turn();
-        assert!(costs.of(&acme).1.is_empty());
+        assert!(costs.of(&acme, "").1.is_empty());
         note(&costs, &acme, DEFAULT, 100);
         turn_after(2);
-        assert!(costs.of(&acme).1.is_empty(), "nobody asked for a night");
+        assert!(costs.of(&acme, "").1.is_empty(), "nobody asked for a night");
     }
 
     #[test]
@@ -191,17 +196,9 @@ mod tests {
         let costs = RetryCosts::new();
         for number in 0..=u32::try_from(IDENTITIES_MAX).unwrap() {
             let identity = IdentityId::new(&number.to_string()).unwrap();
-            for attempts in 1..=20 {
-                let settings = RetrySettings {
-                    attempts,
-                    ..DEFAULT
-                };
-                note(&costs, &identity, settings, 100);
-            }
+            note(&costs, &identity, DEFAULT, 100);
         }
         let periods = costs.0.lock();
         assert_eq!(periods.present.len(), IDENTITIES_MAX);
-        let mut all = periods.present.values();
-        assert!(all.all(|known| known.len() == SETTINGS_PER_IDENTITY_MAX));
     }
 }

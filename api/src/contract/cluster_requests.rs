@@ -13,6 +13,7 @@ const USES: &str = "uses";
 const TTL: &str = "ttl";
 const ROLE: &str = "role";
 const REPLACES: &str = "replaces";
+const NO_REPLACE: &str = "noReplace";
 const NODE: &str = "node";
 
 /// More nodes than a cluster can have.
@@ -35,6 +36,13 @@ pub(crate) struct JoinTokenBody {
     /// How long the token is valid, in ms.
     #[schema(rename = "ttl", value_type = Option<u64>, minimum = 1000, maximum = 315360000000_u64, default = 3600000)]
     pub(crate) ttl_ms: u64,
+    /// The member whose place the node takes once it has caught up, at any address. `uses` must be 1. By default a
+    /// node replaces the lost member whose address it has.
+    #[schema(value_type = Option<u64>, minimum = 1, maximum = 9007199254740991_u64)]
+    pub(crate) replaces: Option<NodeId>,
+    /// Refuse a node that has the address of a member. Not with `replaces`.
+    #[schema(rename = "noReplace", value_type = Option<bool>, default = false)]
+    pub(crate) no_replace: bool,
     /// Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
     /// and 504.
     #[schema(rename = "softFail", value_type = Option<bool>, default = false)]
@@ -42,13 +50,22 @@ pub(crate) struct JoinTokenBody {
 }
 
 impl JoinTokenBody {
-    pub(crate) const FIELDS: [&str; 3] = [USES, TTL, SOFT_FAIL];
+    pub(crate) const FIELDS: [&str; 5] = [USES, TTL, REPLACES, NO_REPLACE, SOFT_FAIL];
 
     pub(crate) fn read(body: &[u8]) -> Result<Self, Problem> {
         read_body(body, &Self::FIELDS, |fields| {
             fields.only_known_once()?;
             let uses = fields.number_or(USES, 1, 1..=USES_MAX)?;
+            let replaces = fields.optional_number(REPLACES, 1..=NODE_MAX)?;
+            let no_replace = fields.flag(NO_REPLACE)?;
+            if replaces.is_some() && (no_replace || uses > 1) {
+                return Err(Problem::invalid(format!(
+                    "with {REPLACES}, {USES} must be 1 and {NO_REPLACE} must be false"
+                )));
+            }
             Ok(Self {
+                replaces,
+                no_replace,
                 uses: u32::try_from(uses).unwrap_or(u32::MAX),
                 ttl_ms: fields.number_or(TTL, TTL_MS, 1000..=TTL_MS_MAX)?,
                 soft_fail: fields.flag(SOFT_FAIL)?,

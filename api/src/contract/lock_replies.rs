@@ -279,6 +279,13 @@ pub(crate) struct ClusterReply<'a> {
     timing: &'static str,
     /// After a restore from a backup, how long no new lock is granted, in ms; otherwise 0.
     hold_off_ms: u64,
+    /// Whether there is a leader, and every member has answered it within 3 s and has its role. Null if another node
+    /// leads: ask that one.
+    #[schema(required = true)]
+    healthy: Option<bool>,
+    /// How many more voters can fail before the cluster stops; 0 while the voters change. Null unless this node leads.
+    #[schema(required = true)]
+    failure_tolerance: Option<u64>,
 }
 
 /// A node of the cluster.
@@ -348,6 +355,8 @@ impl<'a> From<&'a ClusterStatus> for ClusterReply<'a> {
             global_prefix: &status.global_prefix,
             level: status.level,
             joint: status.joint,
+            healthy: status.is_healthy(),
+            failure_tolerance: status.failure_tolerance(),
             timing: status.timing,
             hold_off_ms: u64::try_from(status.hold_off.as_millis()).unwrap_or(u64::MAX),
         }

@@ -190,6 +190,18 @@ impl<'a> StatisticsReply<'a> {
             keys: keys.collect(),
         }
     }
+
+    /// Only the locks with advice for `goal`, the busiest first.
+    pub(crate) fn advised(since_ms: u64, locks: &'a [LockSummary], goal: Option<Goal>) -> Self {
+        let mut keys: Vec<_> = locks.iter().map(KeyReply::new).collect();
+        keys.retain_mut(|lock| {
+            lock.advice
+                .retain(|advice| goal.is_none_or(|goal| goal.name() == advice.goal));
+            !lock.advice.is_empty()
+        });
+        keys.sort_by_key(|lock| (Reverse(lock.acquires), lock.key));
+        Self { since_ms, keys }
+    }
 }
 
 fn acquires(lock: &LockSummary) -> u64 {
@@ -293,10 +305,7 @@ impl AdviceReply {
             setting,
             value,
             why,
-            goal: match advice.goal() {
-                Goal::Latency => "latency",
-                Goal::Safety => "safety",
-            },
+            goal: advice.goal().name(),
             confidence: if is_confident(lock) { "high" } else { "low" },
         }
     }

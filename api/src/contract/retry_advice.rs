@@ -1,12 +1,43 @@
-//! The response of `GET /v1/optimize`.
+//! The query and the response of `GET /v1/optimize`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use evermind_lock::metering::fewest_retries;
 use evermind_lock::names::Key;
+use evermind_raft::statistics::advice::Goal;
 use serde::Serialize;
 use utoipa::ToSchema;
+
+use super::lock_statistics::StatisticsReply;
+use super::problem::Problem;
+use super::query::{Parameters, parameters};
+
+/// Of `GET /v1/optimize`.
+#[derive(Debug)]
+pub(crate) struct OptimizeQuery {
+    pub(crate) prefix: String,
+    /// `None`: all advice.
+    pub(crate) goal: Option<Goal>,
+}
+
+impl OptimizeQuery {
+    pub(crate) const PARAMETERS: [&str; 2] = ["prefix", "goal"];
+}
+
+impl Parameters for OptimizeQuery {
+    fn read(query: Option<&str>) -> Result<Self, Problem> {
+        let [prefix, goal] = parameters(query, &Self::PARAMETERS)?;
+        let goal = goal.map(|name| {
+            let known = Goal::ALL.into_iter().find(|goal| goal.name() == name);
+            known.ok_or_else(|| Problem::invalid("goal must be cost, latency or safety"))
+        });
+        Ok(Self {
+            prefix: prefix.unwrap_or_default(),
+            goal: goal.transpose()?,
+        })
+    }
+}
 
 /// How a request waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,18 +75,30 @@ pub(crate) struct Cost {
     pub(crate) attempts: u64,
     /// With [`RetrySettings::advised`].
     pub(crate) advised_attempts: u64,
-    /// The lock that was waited for last.
+    /// One of the locks.
     pub(crate) key: Key,
 }
 
-/// What waiting has cost at this node, by the settings of the requests.
+impl Cost {
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.waits += other.waits;
+        self.refused += other.refused;
+        self.attempts += other.attempts;
+        self.advised_attempts += other.advised_attempts;
+        self.key.clone_from(&other.key);
+    }
+}
+
+/// What waiting has cost at this node, by the settings of the requests, and the locks whose settings should change.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = RetryCosts)]
 pub(crate) struct RetryCostsReply<'a> {
     /// How far the counts go back, in ms: to the start of the node, and at most two hours.
     since_ms: u64,
+    /// Empty if the goal is not `cost`.
     settings: Vec<SettingsReply<'a>>,
+    locks: StatisticsReply<'a>,
 }
 
 /// Requests that waited with the same settings.
@@ -74,7 +117,7 @@ pub(crate) struct SettingsReply<'a> {
     refused: u64,
     /// The attempts that they were charged.
     attempts: u64,
-    /// The lock that was waited for last.
+    /// One of the locks that they waited for.
     last_key: &'a str,
     advised: AdvisedReply,
 }
@@ -94,7 +137,11 @@ pub(crate) struct AdvisedReply {
 }
 
 impl<'a> RetryCostsReply<'a> {
-    pub(crate) fn new(since: Duration, costs: &'a BTreeMap<RetrySettings, Cost>) -> Self {
+    pub(crate) fn new(
+        since: Duration,
+        costs: &'a BTreeMap<RetrySettings, Cost>,
+        locks: StatisticsReply<'a>,
+    ) -> Self {
         let settings = costs.iter().map(|(settings, cost)| {
             let advised = settings.advised();
             SettingsReply {
@@ -116,6 +163,7 @@ impl<'a> RetryCostsReply<'a> {
         Self {
             since_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
             settings: settings.collect(),
+            locks,
         }
     }
 }

@@ -1,7 +1,5 @@
 //! Collects the values of one moment.
 
-use std::time::Duration;
-
 use evermind_raft::api::{ClusterStatus, Role};
 use evermind_raft::node::NodeMetrics;
 
@@ -14,9 +12,6 @@ use super::table::{
 };
 use crate::backend::Backend;
 use crate::routes::state::AppState;
-
-/// A voter that has not answered the leader for longer counts as failed.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 pub(crate) fn page<B: Backend>(state: &AppState<B>) -> Page {
     let mut page = Page::default();
@@ -38,18 +33,15 @@ fn write_cluster(page: &mut Page, status: &ClusterStatus, has_leader: bool) {
     page.count(TERM, &[], status.term);
     page.count(APPLIED_INDEX, &[], status.applied_index);
     let voters = status.members.iter().filter(|member| member.voter);
-    let (mut all, mut alive) = (0_u64, 0_u64);
-    for voter in voters {
-        all += 1;
-        let answers = voter.silence.is_some_and(|silence| silence < SILENCE_MAX);
-        alive += u64::from(answers || voter.id == status.id);
-    }
-    page.count(VOTERS, &[], all);
+    page.count(VOTERS, &[], voters.count() as u64);
     if !leads {
         return;
     }
-    let majority = all / 2 + 1;
-    page.count(FAILURE_TOLERANCE, &[], alive.saturating_sub(majority));
+    page.count(
+        FAILURE_TOLERANCE,
+        &[],
+        status.failure_tolerance().unwrap_or(0),
+    );
     for member in &status.members {
         if let Some(lag) = member.lag {
             page.count(REPLICATION_LAG, &[&member.id.to_string()], lag);

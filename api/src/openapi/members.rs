@@ -78,7 +78,7 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
             next id.",
             Some("JoinTokenRequest"),
             (200, "The token", Some("JoinTokenResponse")),
-            vec![ADMIN, BODY],
+            vec![ADMIN, BODY, &[Code::MemberNotFound, Code::ClusterConflict]],
         ),
         Endpoint {
             parameters: vec![path("id", count("The id of the node."))],

@@ -1,5 +1,6 @@
 //! `GET /v1/locks`, `/v1/locks/{key}`, `/v1/cluster`, `/livez`, `/readyz`.
 
+use evermind_raft::statistics::advice::Goal;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::path::{HttpMethod, Parameter};
 use utoipa::openapi::schema::Object;
@@ -13,6 +14,12 @@ fn sort() -> Object {
     let mut schema = text("What comes first: the lock with the most acquires, waits and so on.");
     schema.enum_values = Some(Sort::ALL.map(|(name, _)| name.into()).into());
     schema.default = Some(Sort::ALL[0].0.into());
+    schema
+}
+
+fn goal() -> Object {
+    let mut schema = text("Return only the advice that serves this goal.");
+    schema.enum_values = Some(Goal::ALL.map(|goal| goal.name().into()).into());
     schema
 }
 
@@ -48,12 +55,16 @@ fn advice() -> Vec<Endpoint> {
         read(
             "/v1/optimize",
             "getRetryCosts",
-            "Read what waiting for locks has cost",
-            "By the settings of the requests that this node has answered, with settings that would have waited as long \
-             for fewer attempts. `evermind optimize` adds up all nodes.",
-            vec![],
+            "Read which settings would cost less",
+            "`settings`: the waits that this node has answered, with retries that would have waited as long for fewer \
+             attempts; `evermind optimize` adds up all nodes. `locks`: the locks of the whole cluster whose lease, window \
+             or key should change.",
+            vec![
+                query("prefix", text("Count only keys that start with this.")),
+                query("goal", goal()),
+            ],
             (200, "The costs and the advice", Some("RetryCosts")),
-            vec![KEY],
+            vec![KEY, &[Code::InvalidRequest]],
         ),
         read(
             "/v1/stats/keys",

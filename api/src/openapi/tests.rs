@@ -16,6 +16,7 @@ use crate::contract::code::Code;
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
 use crate::contract::lock_statistics::{ArrivalsQuery, StatisticsQuery};
 use crate::contract::query::{AuditQuery, LicencesQuery, LockQuery, LocksQuery};
+use crate::contract::retry_advice::OptimizeQuery;
 use crate::contract::semaphore::LimitBody;
 use crate::contract::session::SessionBody;
 
@@ -97,6 +98,7 @@ fn queries_have_the_parameters_that_are_read() {
         ("/v1/locks/{key}", &LockQuery::PARAMETERS),
         ("/admin/licences", &LicencesQuery::PARAMETERS),
         ("/admin/audit", &AuditQuery::PARAMETERS),
+        ("/v1/optimize", &OptimizeQuery::PARAMETERS),
         ("/v1/stats/keys", &StatisticsQuery::PARAMETERS),
         ("/v1/stats/arrivals", &ArrivalsQuery::PARAMETERS),
     ] {

@@ -264,7 +264,7 @@ fn show_limit<B: Backend>(state: &AppState<B>, identity: &IdentityId, config: &m
     }
 }
 
-/// Notes what a wait has cost, for [`super::read::retry_costs`].
+/// Notes what a wait has cost, for [`super::statistics::optimize`].
 fn note_wait<B: Backend>(
     state: &AppState<B>,
     caller: &Caller,

@@ -6,6 +6,8 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::{Action, ChangeMember};
+use evermind_lock::outcome::{MemberRefusal, Refusal};
+use evermind_raft::peer::Replaces;
 use http::{Request, Response};
 
 use super::audit::{Actor, Record, Sender};
@@ -36,9 +38,25 @@ pub(crate) async fn token<B: Backend>(
     let ttl = Duration::from_millis(wanted.ttl_ms);
     let record = Record::of(sender, Actor::AdminToken(operator.0), "create-join-token")
         .with("uses", &wanted.uses)
-        .with("ttl_ms", &wanted.ttl_ms);
+        .with("ttl_ms", &wanted.ttl_ms)
+        .with_any("replaces", wanted.replaces)
+        .with_any("no_replace", wanted.no_replace.then_some(true));
     let create = async |record: &mut Record| {
-        let created = state.backend.join_token(wanted.uses, ttl).await;
+        let is_member = |node| {
+            state
+                .backend
+                .status()
+                .members
+                .iter()
+                .any(|member| member.id == node)
+        };
+        let replaces = match wanted.replaces {
+            Some(old) if is_member(old) => Replaces::Node(old),
+            Some(old) => return Err(Refusal::Member(MemberRefusal::Unknown(old)).into()),
+            None if wanted.no_replace => Replaces::Nobody,
+            None => Replaces::ByAddress,
+        };
+        let created = state.backend.join_token(wanted.uses, ttl, replaces).await;
         let created = created.map_err(Problem::from)?;
         record.created = created.node.map(|node| format!("node {node}"));
         Ok(created)

@@ -1,4 +1,4 @@
-//! `GET /v1/locks`, `/v1/locks/{key}`, `/v1/cluster`, `/v1/optimize`, `/livez`, `/readyz`.
+//! `GET /v1/locks`, `/v1/locks/{key}`, `/v1/cluster`, `/livez`, `/readyz`.
 
 use std::sync::Arc;
 
@@ -21,7 +21,6 @@ use crate::contract::lock_replies::{
 };
 use crate::contract::problem::Problem;
 use crate::contract::query::{LockQuery, LocksQuery, cursor};
-use crate::contract::retry_advice::RetryCostsReply;
 
 pub(crate) async fn lock<B: Backend>(
     Reader(admitted): Reader,
@@ -89,17 +88,6 @@ pub(crate) async fn cluster<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
 ) -> Response<Body> {
     json(&ClusterReply::from(&state.backend.status()))
-}
-
-pub(crate) async fn retry_costs<B: Backend>(
-    Reader(admitted): Reader,
-    State(state): State<Arc<AppState<B>>>,
-) -> Result<Response<Body>, Problem> {
-    let caller = &admitted.caller;
-    // It names locks of the whole identity.
-    check_terms(caller, Permission::Read, "")?;
-    let (since, costs) = state.retry_costs.of(&caller.identity);
-    Ok(json(&RetryCostsReply::new(since, &costs)))
 }
 
 /// Says nothing about the cluster: restarting a node does not bring back a majority.

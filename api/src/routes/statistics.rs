@@ -1,11 +1,13 @@
-//! `GET /v1/stats/keys` and `/v1/stats/arrivals`.
+//! `GET /v1/optimize`, `/v1/stats/keys` and `/v1/stats/arrivals`.
 
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::key_terms::Permission;
-use evermind_lock::names::Resource;
+use evermind_lock::names::{IdentityId, Resource};
+use evermind_raft::statistics::LockSummary;
+use evermind_raft::statistics::advice::Goal;
 use http::Response;
 use tokio::task::yield_now;
 
@@ -18,6 +20,7 @@ use crate::contract::lock_statistics::{
     ArrivalsQuery, ArrivalsReply, StatisticsQuery, StatisticsReply,
 };
 use crate::contract::problem::Problem;
+use crate::contract::retry_advice::{OptimizeQuery, RetryCostsReply};
 
 /// A summary takes some microseconds. Other requests have their turn after this many.
 const SUMMARIES_AT_ONCE: usize = 32;
@@ -30,18 +33,46 @@ pub(crate) async fn keys<B: Backend>(
     let identity = &admitted.caller.identity;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
     let room = state.pages.reserve(identity)?;
-    let statistics = state.backend.statistics();
-    let now_ms = state.backend.cluster_ms();
+    let (since_ms, mut locks) = summaries(&state.backend, identity, &query.prefix).await;
+    let bytes = json_bytes(&StatisticsReply::new(since_ms, &mut locks, &query));
+    Ok(ok(Body::from(room.hold(bytes))))
+}
+
+pub(crate) async fn optimize<B: Backend>(
+    Reader(admitted): Reader,
+    State(state): State<Arc<AppState<B>>>,
+    Query(OptimizeQuery { prefix, goal }): Query<OptimizeQuery>,
+) -> Result<Response<Body>, Problem> {
+    let identity = &admitted.caller.identity;
+    check_terms(&admitted.caller, Permission::Read, &prefix)?;
+    let room = state.pages.reserve(identity)?;
+    let (since_ms, locks) = summaries(&state.backend, identity, &prefix).await;
+    let locks = StatisticsReply::advised(since_ms, &locks, goal);
+    let (since, mut costs) = state.retry_costs.of(identity, &prefix);
+    if goal.is_some_and(|goal| goal != Goal::Cost) {
+        costs.clear();
+    }
+    let bytes = json_bytes(&RetryCostsReply::new(since, &costs, locks));
+    Ok(ok(Body::from(room.hold(bytes))))
+}
+
+/// How far the statistics go back, in ms, and those of the locks that start with `prefix`.
+async fn summaries(
+    backend: &impl Backend,
+    identity: &IdentityId,
+    prefix: &str,
+) -> (u64, Vec<LockSummary>) {
+    let statistics = backend.statistics();
+    let now_ms = backend.cluster_ms();
     let (since_ms, count) = statistics.reach(now_ms);
     let mut locks = Vec::new();
     for place in 0..count {
         if place % SUMMARIES_AT_ONCE == SUMMARIES_AT_ONCE - 1 {
             yield_now().await;
         }
-        locks.extend(statistics.summary(place, identity, &query.prefix, now_ms));
+        locks.extend(statistics.summary(place, identity, prefix, now_ms));
     }
-    let bytes = json_bytes(&StatisticsReply::new(since_ms, &mut locks, &query));
-    Ok(ok(Body::from(room.hold(bytes))))
+    (since_ms, locks)
 }
 
 pub(crate) async fn arrivals<B: Backend>(

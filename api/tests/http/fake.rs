@@ -20,6 +20,7 @@ use evermind_raft::api::{
     Caller, ClusterStatus, Consistency, MemberStatus, NodeError, ReadError, Role, WantedRole,
 };
 use evermind_raft::node::{EventPosition, LockEventLog, NodeMetrics};
+use evermind_raft::peer::Replaces;
 use evermind_raft::statistics::SharedStatistics;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use sha2::{Digest, Sha256};
@@ -422,7 +423,12 @@ impl Backend for Fake {
         WALL_MS
     }
 
-    async fn join_token(&self, uses: u32, ttl: Duration) -> Result<NewJoinToken, NodeError> {
+    async fn join_token(
+        &self,
+        uses: u32,
+        ttl: Duration,
+        _: Replaces,
+    ) -> Result<NewJoinToken, NodeError> {
         self.looked(format!("token for {uses} within {ttl:?}"))?;
         Ok(NewJoinToken {
             token: "evj1_00".into(),

@@ -36,13 +36,21 @@ impl Client {
             .await
     }
 
-    /// Creates a token with which `uses` nodes can join within `ttl_ms`.
+    /// Creates a token with which `uses` nodes can join within `ttl_ms`. A node takes the place of the member that the
+    /// token `replaces`, or else of a lost member with its address; `no_replace` forbids that.
     pub async fn create_join_token(
         &self,
         uses: u32,
         ttl_ms: u64,
+        replaces: Option<u64>,
+        no_replace: bool,
     ) -> Result<Response<JoinToken>, Error> {
-        let body = json!({ "uses": uses, "ttl": ttl_ms });
+        let mut body = json!({ "uses": uses, "ttl": ttl_ms });
+        // Version 0.1.0 refuses these fields.
+        if replaces.is_some() || no_replace {
+            body["replaces"] = replaces.into();
+            body["noReplace"] = no_replace.into();
+        }
         let call = Call::new(Method::POST, "/admin/cluster/tokens").body(body.to_string());
         parse(self.send(call, None).await?)
     }

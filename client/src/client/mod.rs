@@ -245,10 +245,15 @@ impl Client {
         parse(self.ask_once(endpoint, "/v1/cluster").await?)
     }
 
-    /// Returns what waiting for locks has cost at one node, with settings that cost less. The node is asked once, without
-    /// retries.
-    pub async fn retry_costs(&self, endpoint: &Endpoint) -> Result<Response<RetryCosts>, Error> {
-        parse(self.ask_once(endpoint, "/v1/optimize").await?)
+    /// Returns what waiting for the locks that start with `prefix` has cost at one node, with settings that cost less.
+    /// The node is asked once, without retries.
+    pub async fn retry_costs(
+        &self,
+        endpoint: &Endpoint,
+        prefix: &str,
+    ) -> Result<Response<RetryCosts>, Error> {
+        let path = format!("/v1/optimize?goal=cost&prefix={}", encode(prefix));
+        parse(self.ask_once(endpoint, &path).await?)
     }
 
     /// Returns how clients use the busiest locks whose keys start with `prefix`, up to 1,000, as one node has counted it. The

@@ -16,6 +16,7 @@ use evermind_lock::licence::{ApiKeyView, FoundLicence, LicenceStatus, LicenceVie
 use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::{Decision, Granted, Outcome, Refusal};
 use evermind_lock::view::{GrantView, LockView, LocksPage, WaitersPage};
+use evermind_raft::peer::Replaces;
 use evermind_raft::api::{Caller, ClusterStatus, Consistency, NodeError, ReadError, Role};
 use evermind_raft::node::{EventPosition, LockEventLog, NodeMetrics};
 use evermind_raft::statistics::SharedStatistics;
@@ -359,7 +360,7 @@ impl evermind_api::Backend for Backend {
         }
     }
 
-    async fn join_token(&self, _: u32, _: Duration) -> Result<NewJoinToken, NodeError> {
+    async fn join_token(&self, _: u32, _: Duration, _: Replaces) -> Result<NewJoinToken, NodeError> {
         self.saw(Seen::Other);
         Ok(NewJoinToken {
             token: String::new(),

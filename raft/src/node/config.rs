@@ -18,6 +18,9 @@ use evermind_storage::disk::Disk;
 use evermind_storage::log::{LogOpenError, LogOptions};
 use evermind_storage::state_machine::{StateOpenError, TableEngine};
 
+/// The beginning of the reason for which a node with the address of a member is refused.
+pub(super) const ADDRESS_IN_USE: &str = "address_in_use";
+
 /// The configuration of a node.
 pub struct NodeConfig {
     /// The id of this node in `initial_cluster`. `None` for a node that joins: the cluster gives it one.
@@ -40,6 +43,9 @@ pub struct NodeConfig {
     /// While this node leads, a learner that has caught up takes the place of a voter that has been silent for so
     /// long. `None`: only an operator replaces nodes.
     pub replace_dead_after: Option<Duration>,
+    /// While this node leads, it raises the level once every member has run a newer version for so long. `None`:
+    /// only an operator does.
+    pub auto_level_after: Option<Duration>,
     /// The ids and peer addresses (`host:port`) of all founding members, including this one. The
     /// addresses are used at every start, the ids only at the first.
     pub initial_cluster: BTreeMap<NodeId, String>,
@@ -309,6 +315,9 @@ impl StartError {
                 "if the cluster has never served, empty the data directories of all founding nodes and start again; if \
                  this node belonged to it, its data is lost: {REPLACE_OR_RESTORE}"
             )),
+            Self::NotJoined { why } if why.starts_with(ADDRESS_IN_USE) => Some(
+                "give this node another --advertise-peer, or stop the other node and use a token that replaces it".to_owned(),
+            ),
             Self::NotJoined { .. } => {
                 Some("make a new token with `evermind cluster token`".to_owned())
             }

@@ -25,7 +25,9 @@ use tokio::time::{Instant, sleep};
 
 use super::admission::NoMembers;
 use super::config::{JoinConfig, StartError};
-use crate::peer::{Contact, EnrolReply, EnrolRequest, Listen, PeerEndpoint, ask, serve_questions};
+use crate::peer::{
+    Contact, EnrolReply, EnrolRequest, Listen, PeerEndpoint, Replaces, ask, serve_questions,
+};
 
 /// How long a founding node may take to answer.
 const FOUND_WITHIN: Duration = Duration::from_secs(2);
@@ -130,7 +132,7 @@ impl Newcomer<'_> {
         let (node, cluster, is_final) = match *request {
             EnrolRequest::Propose { cluster, node } => (node, cluster, false),
             EnrolRequest::Found { cluster, node } => (node, cluster, true),
-            EnrolRequest::Join { .. } => {
+            EnrolRequest::Join { .. } | EnrolRequest::JoinReplacing { .. } => {
                 return EnrolReply::NotNow("it belongs to no cluster itself".to_owned());
             }
         };
@@ -232,9 +234,14 @@ impl Newcomer<'_> {
     }
 
     async fn join(&self, join: &JoinConfig) -> Result<BTreeMap<NodeId, String>, StartError> {
-        let request = EnrolRequest::Join {
-            token: join.token,
-            role: join.role,
+        let (token, role) = (join.token, join.role);
+        let request = match token.replaces() {
+            Replaces::ByAddress => EnrolRequest::Join { token, role },
+            replaces => EnrolRequest::JoinReplacing {
+                token,
+                role,
+                replaces,
+            },
         };
         let mut logged_at = None;
         loop {

@@ -1,27 +1,30 @@
 //! Lets nodes join the cluster: the part of a member.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::command::{Action, AddMember, AuditEntry, AuditId};
+use evermind_lock::command::{Action, AddMember, AuditEntry, AuditId, ChangeMember, NodeId};
 use evermind_lock::limits::AUDIT_TEXT_BYTES_MAX;
-use evermind_lock::member::Role;
+use evermind_lock::member::{Member, Role};
 use evermind_lock::names::AuditText;
 use evermind_lock::outcome::{MemberRefusal, Outcome, Refusal};
 
+use super::config::ADDRESS_IN_USE;
 use super::operation_handle::OperationHandle;
 use super::state::NodeState;
 use crate::api::NodeError;
-use crate::peer::{Contact, EnrolReply, Identity, JoinToken};
+use crate::peer::{Contact, EnrolReply, JoinTerms, JoinToken, PeerEndpoint, Replaces, answers_at};
 
 /// Adds a node to the members, if its token allows it. The audit log gets an event, as for every change of the
 /// members.
 pub(super) async fn join(
-    state: &std::sync::Arc<NodeState>,
-    identity: &Identity,
+    state: &Arc<NodeState>,
+    endpoint: &PeerEndpoint,
     from: &Contact,
     token: JoinToken,
     role: Role,
 ) -> EnrolReply {
+    let identity = &endpoint.identity;
     let refused = |why: &str| EnrolReply::Refused(why.to_owned());
     let Some(terms) = token.verify(identity.secret.as_ref()) else {
         return refused("the token was not made with this cluster's secret");
@@ -41,23 +44,12 @@ pub(super) async fn join(
     if from.info.level < level {
         return refused("its version is too old for the cluster");
     }
-    let event = match begin_audit(state, from, role).await {
+    let event = match begin_audit(state, from, role, terms.replaces).await {
         Ok(event) => event,
         Err(error) => return EnrolReply::NotNow(error.to_string()),
     };
-    let added = decide(
-        state,
-        Action::AddMember(AddMember {
-            disk: from.history.disk,
-            info: from.info.clone(),
-            role,
-            token: terms.id,
-            uses: terms.uses,
-        }),
-    );
-    let outcome = added.await;
-    let (reply, text) = match outcome {
-        Ok(Outcome::MemberAdded(node)) => {
+    let (reply, text) = match add(state, endpoint, from, role, &terms).await {
+        Ok(Ok(node)) => {
             let peers = state.table.read(|table| {
                 let others = table.members().filter(|member| member.node != node);
                 others.map(|m| (m.node, m.info.peer.clone())).collect()
@@ -69,14 +61,7 @@ pub(super) async fn join(
             };
             (joined, format!("done node {node}"))
         }
-        Ok(Outcome::Refused(Refusal::Member(MemberRefusal::TokenUsed))) => {
-            let why = "the join token is used up";
-            (refused(why), why.to_owned())
-        }
-        Ok(outcome) => {
-            let why = format!("{outcome:?}");
-            (EnrolReply::Refused(why.clone()), why)
-        }
+        Ok(Err(why)) => (refused(&why), why),
         // The same data directory always gets the same id, so the node can ask again. The event has no outcome: the
         // node may have joined.
         Err(error) => return EnrolReply::NotNow(error.to_string()),
@@ -94,23 +79,116 @@ pub(super) async fn join(
     reply
 }
 
-/// Writes the event that a node joins. Returns `None` below the level that has events.
-async fn begin_audit(
-    state: &std::sync::Arc<NodeState>,
+/// Returns the id of the new member, or why the node is refused.
+async fn add(
+    state: &Arc<NodeState>,
+    endpoint: &PeerEndpoint,
     from: &Contact,
     role: Role,
+    terms: &JoinTerms,
+) -> Result<Result<NodeId, String>, NodeError> {
+    let disk = from.history.disk;
+    let members: Vec<_> = state.table.read(|table| table.members().cloned().collect());
+    let is_repeated = members.iter().any(|member| member.disk == Some(disk));
+    if !is_repeated
+        && let Some(why) = conflict(endpoint, &members, &from.info.peer, role, terms.replaces).await
+    {
+        return Ok(Err(why));
+    }
+    let add = AddMember {
+        disk,
+        info: from.info.clone(),
+        role,
+        token: terms.id,
+        uses: terms.uses,
+    };
+    let node = match decide(state, Action::AddMember(add)).await? {
+        Outcome::MemberAdded(node) => node,
+        Outcome::Refused(Refusal::Member(MemberRefusal::TokenUsed)) => {
+            return Ok(Err("the join token is used up".to_owned()));
+        }
+        outcome => return Ok(Err(format!("{outcome:?}"))),
+    };
+    if let Replaces::Node(old) = terms.replaces {
+        // The node has no id before the reply, so it cannot catch up and vote between the two entries. If the old
+        // member has left meanwhile, this is refused and the node simply joins.
+        let replaces = Some(old);
+        decide(
+            state,
+            Action::ChangeMember(ChangeMember {
+                node,
+                role,
+                replaces,
+            }),
+        )
+        .await?;
+    }
+    Ok(Ok(node))
+}
+
+/// Returns why a node with this peer address cannot join these members.
+async fn conflict(
+    endpoint: &PeerEndpoint,
+    members: &[Member],
+    address: &str,
+    role: Role,
+    replaces: Replaces,
+) -> Option<String> {
+    if let Replaces::Node(old) = replaces {
+        let Some(member) = members.iter().find(|member| member.node == old) else {
+            return Some(format!(
+                "the token replaces node {old}, which is not a member"
+            ));
+        };
+        if role != Role::Voter && member.role != Role::Learner {
+            return Some(format!(
+                "the token replaces the voter {old}, so the node cannot join with --learner"
+            ));
+        }
+    }
+    let owners: Vec<_> = members
+        .iter()
+        .filter(|member| member.info.peer == address)
+        .collect();
+    if owners.is_empty() {
+        return None;
+    }
+    let is_kept =
+        |owner: &&Member| ![Replaces::ByAddress, Replaces::Node(owner.node)].contains(&replaces);
+    if let Some(Member { node, .. }) = owners.into_iter().find(is_kept) {
+        return Some(format!(
+            "{ADDRESS_IN_USE}: node {node} has {address}, and the token does not replace it"
+        ));
+    }
+    // The joining node does not answer yet.
+    let Contact { node, .. } = answers_at(endpoint, address).await?;
+    Some(format!(
+        "{ADDRESS_IN_USE}: node {node} is running at {address}"
+    ))
+}
+
+/// Writes the event that a node joins. Returns `None` below the level that has events.
+async fn begin_audit(
+    state: &Arc<NodeState>,
+    from: &Contact,
+    role: Role,
+    replaces: Replaces,
 ) -> Result<Option<AuditId>, NodeError> {
     let details = match role {
         Role::Voter => "role=voter",
         Role::Learner => "role=learner",
         Role::Leaving => "role=leaving",
     };
+    let details = match replaces {
+        Replaces::Node(old) => format!("{details} replaces={old}"),
+        Replaces::ByAddress | Replaces::Nobody => details.to_owned(),
+    };
     let entry = AuditEntry {
         by: audit_text("join-token"),
         address: audit_text(&from.info.peer),
         request: audit_text(""),
         action: audit_text("join"),
-        details: audit_text(details),
+        details: audit_text(&details),
     };
     match decide(state, Action::BeginAudit(entry)).await {
         Ok(Outcome::Audited(event)) => Ok(Some(event)),
@@ -119,7 +197,7 @@ async fn begin_audit(
     }
 }
 
-async fn decide(state: &std::sync::Arc<NodeState>, action: Action) -> Result<Outcome, NodeError> {
+async fn decide(state: &Arc<NodeState>, action: Action) -> Result<Outcome, NodeError> {
     let mut decided = OperationHandle::submit(state, action, Duration::ZERO, None, |_| None)?;
     Ok(decided.decision().await?.outcome)
 }
@@ -134,8 +212,9 @@ fn audit_text(text: &str) -> AuditText {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::admission::NoMembers;
     use crate::node::testing;
-    use crate::peer::JoinTerms;
+    use crate::peer::AddressBook;
 
     /// The ids of the founders are not taken yet, so the node would get one of them. It has to ask again.
     #[tokio::test]
@@ -147,6 +226,7 @@ mod tests {
             id: 1,
             uses: 1,
             expires_ms: u64::MAX,
+            replaces: Replaces::ByAddress,
         };
         let from = Contact {
             node: 0,
@@ -154,7 +234,12 @@ mod tests {
             info: identity.info.clone(),
         };
         let token = JoinToken::new(None, terms);
-        let reply = join(&state, &identity, &from, token, Role::Voter).await;
+        let endpoint = PeerEndpoint::new(
+            identity,
+            AddressBook::default(),
+            Arc::<NoMembers>::default(),
+        );
+        let reply = join(&state, &endpoint, &from, token, Role::Voter).await;
         assert!(matches!(reply, EnrolReply::NotNow(_)), "{reply:?}");
     }
 }

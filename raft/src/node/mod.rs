@@ -94,7 +94,7 @@ use self::read_barrier::ReadBarrier;
 use self::shutdown::Resources;
 use self::state::NodeState;
 use crate::api::{Caller, Consistency, NodeError, ReadError};
-use crate::peer::{JoinToken, PeerClient};
+use crate::peer::{JoinToken, PeerClient, Replaces};
 
 /// How long a stopping node tries to detach its waiting clients.
 const DETACH_MAX: Duration = Duration::from_secs(1);
@@ -337,11 +337,11 @@ impl Node {
 
     /// Makes a token with which `uses` nodes can join within `ttl`. Returns it with its expiry, in ms
     /// since 1970.
-    pub fn join_token(&self, uses: u32, ttl: Duration) -> (JoinToken, u64) {
+    pub fn join_token(&self, uses: u32, ttl: Duration, replaces: Replaces) -> (JoinToken, u64) {
         let endpoint = self.inner.peers.endpoint();
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         let expires_ms = self.wall_ms().saturating_add(ttl_ms);
-        (endpoint.join_token(uses, expires_ms), expires_ms)
+        (endpoint.join_token(uses, expires_ms, replaces), expires_ms)
     }
 
     /// The level to which an operator can raise the cluster: the highest that every member knows. If that is the

@@ -247,7 +247,21 @@ impl PeerHandler for Handler {
                     EnrolReply::Refused("it belongs to a cluster".to_owned())
                 }
                 EnrolRequest::Join { token, role } => {
-                    join(&self.state, &self.endpoint.identity, &from, token, role).await
+                    join(&self.state, &self.endpoint, &from, token, role).await
+                }
+                EnrolRequest::JoinReplacing {
+                    token,
+                    role,
+                    replaces,
+                } => {
+                    join(
+                        &self.state,
+                        &self.endpoint,
+                        &from,
+                        token.with(replaces),
+                        role,
+                    )
+                    .await
                 }
             }
         })

@@ -13,7 +13,7 @@ use super::commit_notices::CommitNotices;
 use super::config::PeerConfig;
 use super::heartbeat_acks::HeartbeatAcks;
 use super::identity::Identity;
-use super::join_token::{JoinTerms, JoinToken};
+use super::join_token::{JoinTerms, JoinToken, Replaces};
 use super::liveness::{Liveness, LivenessRecorder};
 use super::stats::PeerStats;
 use super::transport::{Connect, Plain, Tcp, Wrap};
@@ -102,7 +102,7 @@ impl PeerEndpoint {
     }
 
     /// Makes a token for this cluster.
-    pub(crate) fn join_token(&self, uses: u32, expires_ms: u64) -> JoinToken {
+    pub(crate) fn join_token(&self, uses: u32, expires_ms: u64, replaces: Replaces) -> JoinToken {
         let nonce = self.nonce();
         let (id, _) = nonce.split_first_chunk().expect("it is longer");
         let terms = JoinTerms {
@@ -110,6 +110,7 @@ impl PeerEndpoint {
             id: u64::from_le_bytes(*id),
             uses,
             expires_ms,
+            replaces,
         };
         JoinToken::new(self.identity.secret.as_ref(), terms)
     }

@@ -47,6 +47,13 @@ pub(crate) async fn ask(
     answered.map_err(|_| ConnectionError::TooSlow(within))?
 }
 
+/// Returns the node that completes a handshake at `address` in time.
+pub(crate) async fn answers_at(endpoint: &PeerEndpoint, address: &str) -> Option<Contact> {
+    let handshake = authenticate(endpoint, address, 0, Purpose::Enrol);
+    let (_, _, contact) = timeout(endpoint.config.dial, handshake).await.ok()?.ok()?;
+    Some(contact)
+}
+
 /// Answers the one question of a connection.
 pub(super) async fn answer<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     reader: &mut FrameReader<R>,

@@ -5,7 +5,7 @@ use evermind_lock::member::Role;
 use evermind_storage::data_dir::ClusterId;
 use serde::{Deserialize, Serialize};
 
-use super::join_token::JoinToken;
+use super::join_token::{JoinToken, Replaces};
 
 /// A question to a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +30,15 @@ pub enum EnrolRequest {
         token: JoinToken,
         /// What the node is to be.
         role: Role,
+    },
+    /// The same with a token that says whom the node replaces. Such tokens exist from level 2 on.
+    JoinReplacing {
+        /// The operator's consent.
+        token: JoinToken,
+        /// What the node is to be.
+        role: Role,
+        /// The part of the token that its encoding leaves out.
+        replaces: Replaces,
     },
 }
 

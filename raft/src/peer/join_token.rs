@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use data_encoding::HEXLOWER;
+use evermind_lock::command::NodeId;
 use evermind_storage::codec;
 use evermind_storage::data_dir::ClusterId;
 use hmac::{Hmac, KeyInit, Mac};
@@ -14,7 +15,21 @@ use super::identity::Secret;
 
 /// The first characters of every token, with the number of its format.
 const PREFIX: &str = "evj1_";
+/// The same for a token whose [`Replaces`] is not the default.
+const PREFIX_REPLACES: &str = "evj2_";
 const LABEL: &[u8] = b"evermind join token 1";
+
+/// The member whose place a joining node takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum Replaces {
+    /// The member with the same peer address, if there is one, once it counts as lost.
+    #[default]
+    ByAddress,
+    /// This member, at any address, as soon as the new node has caught up.
+    Node(NodeId),
+    /// None. A node with the address of a member is refused.
+    Nobody,
+}
 
 /// What a token allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +42,9 @@ pub struct JoinTerms {
     pub uses: u32,
     /// When it expires, in ms since 1970.
     pub expires_ms: u64,
+    /// Not part of the encoding, which version 0.1.0 must read: it travels beside the token. The proof covers it.
+    #[serde(skip)]
+    pub replaces: Replaces,
 }
 
 /// A join token. The cluster keeps no list of them: each is authenticated by the cluster secret, which a
@@ -39,7 +57,7 @@ pub struct JoinToken {
 
 /// A text is no join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not a join token: it begins with {PREFIX}, and is longer")]
+#[error("not a join token: it begins with {PREFIX} or {PREFIX_REPLACES}, and is longer")]
 pub struct NotAToken;
 
 impl JoinToken {
@@ -70,6 +88,17 @@ impl JoinToken {
         self.terms.id
     }
 
+    /// Not verified.
+    pub(crate) fn replaces(&self) -> Replaces {
+        self.terms.replaces
+    }
+
+    /// Completes a decoded token: see [`JoinTerms::replaces`].
+    pub(crate) fn with(mut self, replaces: Replaces) -> Self {
+        self.terms.replaces = replaces;
+        self
+    }
+
     /// The cluster to join. Not verified.
     pub fn cluster(&self) -> ClusterId {
         self.terms.cluster
@@ -80,12 +109,19 @@ fn mac(key: &[u8], terms: &JoinTerms) -> Hmac<Sha256> {
     let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of every length");
     mac.update(LABEL);
     mac.update(&codec::encode(terms));
+    if terms.replaces != Replaces::ByAddress {
+        mac.update(&codec::encode(&terms.replaces));
+    }
     mac
 }
 
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PREFIX}{}", HEXLOWER.encode(&codec::encode(self)))
+        let (prefix, bytes) = match self.terms.replaces {
+            Replaces::ByAddress => (PREFIX, codec::encode(self)),
+            replaces => (PREFIX_REPLACES, codec::encode(&(self, replaces))),
+        };
+        write!(f, "{prefix}{}", HEXLOWER.encode(&bytes))
     }
 }
 
@@ -93,9 +129,19 @@ impl FromStr for JoinToken {
     type Err = NotAToken;
 
     fn from_str(text: &str) -> Result<Self, NotAToken> {
-        let digits = text.trim().strip_prefix(PREFIX).ok_or(NotAToken)?;
+        let (prefix, digits) = text
+            .trim()
+            .split_at_checked(PREFIX.len())
+            .ok_or(NotAToken)?;
         let bytes = HEXLOWER.decode(digits.as_bytes()).map_err(|_| NotAToken)?;
-        codec::decode(&bytes).map_err(|_| NotAToken)
+        let token = match prefix {
+            PREFIX => codec::decode(&bytes),
+            PREFIX_REPLACES => {
+                codec::decode(&bytes).map(|(token, replaces)| Self::with(token, replaces))
+            }
+            _ => return Err(NotAToken),
+        };
+        token.map_err(|_| NotAToken)
     }
 }
 
@@ -110,6 +156,7 @@ mod tests {
             id: 9,
             uses: 1,
             expires_ms: 1_800_000_000_000,
+            replaces: Replaces::ByAddress,
         };
         let (secret, other) = (Secret::new(*b"a secret"), Secret::new(*b"another!"));
         let token = JoinToken::new(Some(&secret), terms);
@@ -124,6 +171,20 @@ mod tests {
             ..token
         };
         assert_eq!(greedy.verify(Some(&secret)), None);
+        let all = [
+            Replaces::ByAddress,
+            Replaces::Node(2),
+            Replaces::Node(3),
+            Replaces::Nobody,
+        ];
+        for replaces in all {
+            let token = JoinToken::new(Some(&secret), JoinTerms { replaces, ..terms });
+            assert_eq!(token.to_string().parse(), Ok(token));
+            for claimed in all {
+                let is_valid = token.with(claimed).verify(Some(&secret)).is_some();
+                assert_eq!(is_valid, claimed == replaces, "{replaces:?} as {claimed:?}");
+            }
+        }
         for text in ["", "evj1_", "evk_00", &token.to_string()[..40]] {
             assert_eq!(text.parse::<JoinToken>(), Err(NotAToken), "{text}");
         }

@@ -59,7 +59,7 @@ pub use admission::{Admission, PeerRejection};
 pub(crate) use commit_notices::CommitNotices;
 pub use config::PeerConfig;
 pub use endpoint::{LEADER_PREFERENCE_DEFAULT, Nonces, PeerEndpoint};
-pub(crate) use enrolment::{ask, serve_questions};
+pub(crate) use enrolment::{answers_at, ask, serve_questions};
 pub use enrolment_messages::{EnrolReply, EnrolRequest};
 pub use handler::{
     AppendReplies, AppendRequests, ForwardReply, HandlerError, NotLeader, PeerHandler, SnapshotSink,
@@ -67,7 +67,7 @@ pub use handler::{
 pub(crate) use heartbeat_acks::HeartbeatAcks;
 pub use identity::{Contact, Identity, Secret};
 pub use inbound::{PeerServer, serve};
-pub use join_token::{JoinTerms, JoinToken, NotAToken};
+pub use join_token::{JoinTerms, JoinToken, NotAToken, Replaces};
 pub use limits::*;
 pub use openraft_network::{PeerNetwork, PeerNetworkFactory};
 pub use outbound::{ForwardError, PeerClient, ReadIndexError, SnapshotSource};

@@ -24,13 +24,29 @@ pub enum Advice {
     FinerKeys,
 }
 
-/// What a piece of advice improves. Retry settings, which decide the cost, are advised by `GET /v1/optimize`.
+/// What a piece of advice improves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
+    /// Fewer attempts. Retry settings decide that, so no [`Advice`] on a lock has this goal.
+    Cost,
     /// Clients get the lock sooner, or more of them get it.
     Latency,
     /// Fewer clients work without the lock.
     Safety,
+}
+
+impl Goal {
+    /// Every goal.
+    pub const ALL: [Self; 3] = [Self::Cost, Self::Latency, Self::Safety];
+
+    /// As the API writes it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Cost => "cost",
+            Self::Latency => "latency",
+            Self::Safety => "safety",
+        }
+    }
 }
 
 impl Advice {

@@ -331,6 +331,7 @@ pub(crate) const ROWS: &[Row] = &[
         number: 36,
         fault: "leader transfer by SIGTERM",
         setup: Setup {
+            clients: 64,
             expect: Expect::NoFailure,
             ..DEFAULT
         },
@@ -340,6 +341,7 @@ pub(crate) const ROWS: &[Row] = &[
         number: 37,
         fault: "rolling restart",
         setup: Setup {
+            clients: 64,
             expect: Expect::NoFailure,
             ..DEFAULT
         },

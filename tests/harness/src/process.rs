@@ -80,6 +80,16 @@ impl NodeProcess {
     pub fn start_joining_as(&self, command: Command, member: &str, token: &str) {
         let mut arguments = self.arguments.clone();
         arguments.retain(|argument| argument != "--found");
+        // A flag would override the variable.
+        if command
+            .get_envs()
+            .any(|(name, value)| name == "EVERMIND_ADVERTISE_PEER" && value.is_some())
+            && let Some(at) = arguments
+                .iter()
+                .position(|argument| argument == "--advertise-peer")
+        {
+            arguments.drain(at..at + 2);
+        }
         for (flag, instead, value) in [
             ("--node-id", "--join", member),
             ("--initial-cluster", "--join-token", token),

@@ -148,6 +148,7 @@ impl Machine {
             region: String::new(),
             leader_preference: self.leader_preference,
             replace_dead_after: None,
+            auto_level_after: None,
             founds: self.id == NODES[0],
             join: self.join.clone(),
             cluster_secret: Some(Secret::new(*b"a secret of the simulation")),

@@ -12,6 +12,7 @@ use evermind_lock::member::Role;
 use evermind_lock::table::ApplyBudget;
 use evermind_raft::node::{JoinConfig, LogKept, Node};
 use evermind_raft::peer::LEADER_PREFERENCE_DEFAULT;
+use evermind_raft::peer::Replaces;
 use evermind_storage::testing::SimDisk;
 use tokio::time::Instant;
 
@@ -245,7 +246,8 @@ impl World {
             let place = &self.places[other];
             let node = place.process.seen().node.clone()?;
             // Longer than the date of any machine is wrong.
-            let (token, _) = node.join_token(1, Duration::from_hours(2 * 365 * 24));
+            let (token, _) =
+                node.join_token(1, Duration::from_hours(2 * 365 * 24), Replaces::ByAddress);
             // It may come after the node that joins.
             place.host.spawn(async move {
                 let _ = node.reserve_id(&token).await;

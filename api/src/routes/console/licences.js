@@ -7,7 +7,7 @@ export class Licences extends Live {
   async read() {
     if (!this.props.visitor.operator) {
       // A key for some locks only may not see the costs of all.
-      const read = Promise.all([get('/v1/optimize'), get('/v1/stats/keys?limit=1000')]);
+      const read = Promise.all([get('/v1/optimize?goal=cost'), get('/v1/stats/keys?limit=1000')]);
       return read
         .then(([{ settings }, { keys }]) => ({ settings, keys }))
         .catch((error) => {

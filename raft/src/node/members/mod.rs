@@ -1,6 +1,7 @@
 //! Changes the members of the cluster while this node leads, and hands over to a node that is preferred to it.
 
 mod plan;
+mod probation;
 mod progress;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,8 +17,9 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::plan::{Step, View};
+use self::probation::Probation;
 use self::progress::Progress;
-use super::config::{NodeConfig, Timing};
+use super::config::{ADDRESS_IN_USE, NodeConfig, Timing};
 use super::consensus::Raft;
 use super::leader_hint::LeaderHint;
 use super::preferences::Patience;
@@ -47,6 +49,8 @@ pub(super) struct Terms {
     pub(super) preference: u8,
     /// See [`NodeConfig::replace_dead_after`].
     pub(super) replace_dead_after: Option<Duration>,
+    /// See [`NodeConfig::auto_level_after`].
+    pub(super) auto_level_after: Option<Duration>,
 }
 
 impl Terms {
@@ -55,6 +59,7 @@ impl Terms {
             timing,
             preference: config.leader_preference,
             replace_dead_after: config.replace_dead_after,
+            auto_level_after: config.auto_level_after,
         }
     }
 }
@@ -133,16 +138,20 @@ impl Leader<'_> {
         let mut members = self.state.members.subscribe();
         let mut preferences = self.state.peers.preferences.subscribe();
         let mut progress = Progress::default();
+        let mut probation = Probation::default();
         let mut stalled_since = None;
         let mut hand_over_at = self.since + self.wait;
         loop {
             members.mark_unchanged();
             preferences.mark_unchanged();
             let view = self.look(&mut progress);
+            self.raise_level(&view, &mut probation).await;
             if view.is_settled() {
                 stalled_since = None;
                 let watches_voters = self.terms.replace_dead_after.is_some() && view.has_spare();
-                if !watches_voters && self.preferred(&view.voters).is_none() {
+                let watches_level =
+                    self.terms.auto_level_after.is_some() && view.next_level().is_some();
+                if !watches_voters && !watches_level && self.preferred(&view.voters).is_none() {
                     // An idle cluster sleeps.
                     progress = Progress::default();
                     tokio::select! {
@@ -185,6 +194,19 @@ impl Leader<'_> {
         }
     }
 
+    /// Finishes an upgrade, if the operator has left that to the leader.
+    async fn raise_level(&self, view: &View, probation: &mut Probation) {
+        if let Some(time) = self.terms.auto_level_after
+            && let Some(level) = probation.passed(view, time, Instant::now())
+            && self.state.peers.older_than(level).is_none()
+        {
+            tracing::info!(level, "every node runs the new version; raising the level");
+            if let Err(why) = self.propose(Action::RaiseLevel(level)).await {
+                tracing::warn!(%why, "the level was not raised; trying again");
+            }
+        }
+    }
+
     /// Returns the node among `nodes` that is to lead instead of this one.
     fn preferred(&self, nodes: &BTreeSet<NodeId>) -> Option<NodeId> {
         let others = nodes.iter().copied().filter(|node| *node != self.state.id);
@@ -207,11 +229,11 @@ impl Leader<'_> {
         // A new leader has heard no peer yet: silence counts from its election.
         progress.observe(now, last, &followed, self.since.elapsed(), silence_max);
         let membership = membership.membership();
-        let (members, busy) = self.state.table.read(|table| {
+        let (members, busy, level) = self.state.table.read(|table| {
             let members: BTreeMap<_, _> = table.members().map(|m| (m.node, m.clone())).collect();
             let busy = members.keys().filter(|node| table.has_requests_of(**node));
             let busy = busy.copied().collect();
-            (members, busy)
+            (members, busy, table.level())
         });
         let with_me = |mut nodes: BTreeSet<NodeId>| {
             nodes.insert(me);
@@ -220,6 +242,7 @@ impl Leader<'_> {
         View {
             me,
             members,
+            level,
             is_joint: membership.get_joint_config().len() > 1,
             voters: membership.voter_ids().collect(),
             nodes: membership.nodes().map(|(node, _)| *node).collect(),
@@ -245,6 +268,13 @@ impl Leader<'_> {
             Step::RemoveNodes(nodes) => self.change(Change::RemoveNodes(nodes)).await,
             Step::HandOver(to) => transfer(self.raft, self.state, Some(to)).await,
             Step::Change(change) => self.propose(Action::ChangeMember(change)).await,
+            Step::Refuse(node) => {
+                tracing::warn!(
+                    node,
+                    "{ADDRESS_IN_USE}: removing a new node, because the member at its address is back"
+                );
+                self.propose(Action::ChangeMember(plan::leave(node))).await
+            }
             Step::Forget(node) => self.propose(Action::RemoveMember(node)).await,
         }
     }

@@ -14,6 +14,8 @@ use evermind_lock::member::{Member, Role};
 pub(super) struct View {
     pub(super) me: NodeId,
     pub(super) members: BTreeMap<NodeId, Member>,
+    /// The level of the cluster.
+    pub(super) level: u8,
     /// A change of the voters has begun and is not finished (Raft paper, section 6).
     pub(super) is_joint: bool,
     pub(super) voters: BTreeSet<NodeId>,
@@ -46,8 +48,18 @@ pub(super) enum Step {
     RemoveNodes(BTreeSet<NodeId>),
     /// Record that a member leaves, because another takes its place.
     Change(ChangeMember),
+    /// Record that a new member leaves, because its address is in use.
+    Refuse(NodeId),
     /// Forget a member that has left.
     Forget(NodeId),
+}
+
+pub(super) fn leave(node: NodeId) -> ChangeMember {
+    ChangeMember {
+        node,
+        role: Role::Leaving,
+        replaces: None,
+    }
 }
 
 impl View {
@@ -64,11 +76,10 @@ impl View {
         }
         // 2. A lost member whose address another node has taken leaves.
         if let Some(old) = self.replaced() {
-            return Some(Step::Change(ChangeMember {
-                node: old,
-                role: Role::Leaving,
-                replaces: None,
-            }));
+            return Some(Step::Change(leave(old)));
+        }
+        if let Some(new) = self.unreachable_successor() {
+            return Some(Step::Refuse(new));
         }
         if let Some((dead, spare)) = self.vacancy() {
             return Some(Step::Change(ChangeMember {
@@ -188,6 +199,27 @@ impl View {
         let ready = self.ready.iter().filter_map(|node| self.members.get(node));
         let mut old = ready.flat_map(|member| self.predecessors(member));
         old.find(|old| self.lost.contains(old))
+    }
+
+    /// A new member that cannot get the log, because the one that it was to replace answers at their address.
+    fn unreachable_successor(&self) -> Option<NodeId> {
+        let is_back = |new: &Member| {
+            let old = new.replaces.and_then(|old| self.members.get(&old));
+            old.is_some_and(|old| {
+                old.info.peer == new.info.peer
+                    && old.role != Role::Leaving
+                    && self.ready.contains(&old.node)
+            })
+        };
+        let new = self.wanted(|new| new.role != Role::Leaving && is_back(new));
+        new.into_iter()
+            .find(|node| !self.voters.contains(node) && !self.live.contains(node))
+    }
+
+    /// The highest level that every member knows, if the cluster is below it.
+    pub(super) fn next_level(&self) -> Option<u8> {
+        let known = self.members.values().map(|member| member.info.level).min();
+        known.filter(|known| *known > self.level)
     }
 
     /// A dead voter, and a learner that can vote in its place. One at a time, and none that a new node at the old

@@ -11,8 +11,8 @@ use evermind_harness::cluster::NODES;
 use evermind_harness::history::History;
 use evermind_harness::http::Request;
 use evermind_harness::load::{Load, under_load};
-use evermind_harness::process::stripped;
-use evermind_harness::until::until;
+use evermind_harness::process::{evermind, stripped};
+use evermind_harness::until::{until, until_or};
 use serde_json::json;
 
 /// A node that is asked to stop exits within this time.
@@ -91,6 +91,34 @@ fn main() {
         "it does not say why"
     );
     println!("{} cycles, 0 failures", report.cycles);
+    drop(cluster);
+    without_an_operator(old);
+}
+
+/// With `--auto-level-after`, the leader finishes the upgrade when the last node has the new version.
+fn without_an_operator(old: impl Fn() -> Command) {
+    let cluster = TestCluster::prepare();
+    for id in NODES {
+        cluster.node(id).start_as(old());
+    }
+    cluster.await_ready();
+    let is_raised = || {
+        let status = cluster.client(1).get("/v1/cluster");
+        (status.number("level") > 1).then_some(())
+    };
+    for id in NODES {
+        if id == 3 {
+            cluster.hand_over(cluster.leader(), 1);
+            assert_eq!(until_or(Duration::from_secs(3), is_raised), None);
+        }
+        assert!(cluster.terminate(id, EXIT_WITHIN).is_some());
+        let mut new = evermind();
+        new.env("EVERMIND_AUTO_LEVEL_AFTER", "1s");
+        cluster.node(id).start_as(new);
+        cluster.await_ready();
+    }
+    until("the leader raises the level", EXIT_WITHIN, is_raised);
+    println!("a second cluster has raised its level without an operator");
 }
 
 /// Stops a node while clients work.

@@ -71,6 +71,9 @@ fn run(view: &mut View) -> (Vec<Step>, Vec<BTreeSet<NodeId>>) {
                     old.role = Role::Leaving;
                 }
             }
+            Step::Refuse(node) => {
+                view.members.get_mut(node).expect("a member").role = Role::Leaving
+            }
             Step::Forget(node) => {
                 view.members.remove(node);
                 for member in view.members.values_mut() {
@@ -271,4 +274,21 @@ fn the_address_or_the_link_is_enough_to_replace_a_lost_member() {
         view.lost.insert(2);
         assert_eq!(run(&mut view).1, [[1, 2, 3].into(), [1, 3, 4].into()]);
     }
+}
+
+#[test]
+fn a_new_node_is_refused_if_the_member_at_its_address_comes_back() {
+    let mut view = three();
+    join_at(&mut view, 4, 3);
+    view.live.insert(3);
+    assert_eq!(
+        view.next(),
+        None,
+        "node 3 may have moved, and its new address is not recorded yet"
+    );
+    view.ready.insert(3);
+    let (steps, voters) = run(&mut view);
+    assert_eq!(steps[0], Step::Refuse(4));
+    assert_eq!(voters, [[1, 2, 3].into()]);
+    assert!(view.is_settled());
 }

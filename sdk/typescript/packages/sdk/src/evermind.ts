@@ -294,9 +294,9 @@ export class Evermind {
     return this.#read('/v1/stats/keys', { prefix: this.#prefix + text('prefix', prefix ?? '') }, signal);
   }
 
-  /** Returns cheaper retry settings, from the waits of the whole team that one node has answered. */
-  retryCosts({ signal }: CallOptions = {}): Promise<RetryCosts> {
-    return this.#read('/v1/optimize', {}, signal);
+  /** Returns cheaper retry settings for the same locks, from the waits that one node has answered. */
+  retryCosts({ prefix, signal }: OptimizeOptions = {}): Promise<RetryCosts> {
+    return this.#read('/v1/optimize', { goal: 'cost', prefix: this.#prefix + text('prefix', prefix ?? '') }, signal);
   }
 
   /** Returns the cluster's state as known to one node. */

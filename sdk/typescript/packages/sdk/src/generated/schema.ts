@@ -142,8 +142,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Read what waiting for locks has cost
-         * @description By the settings of the requests that this node has answered, with settings that would have waited as long for fewer attempts. `evermind optimize` adds up all nodes.
+         * Read which settings would cost less
+         * @description `settings`: the waits that this node has answered, with retries that would have waited as long for fewer attempts; `evermind optimize` adds up all nodes. `locks`: the locks of the whole cluster whose lease, window or key should change.
          */
         get: operations["getRetryCosts"];
         put?: never;
@@ -1080,6 +1080,16 @@ export interface components {
              * @description After a restore from a backup, how long no new lock is granted, in ms; otherwise 0.
              */
             holdOffMs: number;
+            /**
+             * @description Whether there is a leader, and every member has answered it within 3 s and has its role. Null if another node
+             *     leads: ask that one.
+             */
+            healthy: boolean | null;
+            /**
+             * Format: int64
+             * @description How many more voters can fail before the cluster stops; 0 while the voters change. Null unless this node leads.
+             */
+            failureTolerance: number | null;
         };
         /**
          * @description Every field but `name` can be null, which means its default.
@@ -1231,6 +1241,17 @@ export interface components {
              * @default 3600000
              */
             ttl?: number | null;
+            /**
+             * Format: int64
+             * @description The member whose place the node takes once it has caught up, at any address. `uses` must be 1. By default a
+             *     node replaces the lost member whose address it has.
+             */
+            replaces?: number | null;
+            /**
+             * @description Refuse a node that has the address of a member. Not with `replaces`.
+             * @default false
+             */
+            noReplace?: boolean | null;
             /**
              * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
              *     and 504.
@@ -1862,14 +1883,16 @@ export interface components {
             /** @description Always null. */
             message: null;
         };
-        /** @description What waiting has cost at this node, by the settings of the requests. */
+        /** @description What waiting has cost at this node, by the settings of the requests, and the locks whose settings should change. */
         RetryCosts: {
             /**
              * Format: int64
              * @description How far the counts go back, in ms: to the start of the node, and at most two hours.
              */
             sinceMs: number;
+            /** @description Empty if the goal is not `cost`. */
             settings: components["schemas"]["SettingsCost"][];
+            locks: components["schemas"]["LockStatistics"];
         };
         /**
          * @description Opens a session.
@@ -1939,7 +1962,7 @@ export interface components {
              * @description The attempts that they were charged.
              */
             attempts: number;
-            /** @description The lock that was waited for last. */
+            /** @description One of the locks that they waited for. */
             lastKey: string;
             advised: components["schemas"]["AdvisedSettings"];
         };
@@ -3287,7 +3310,12 @@ export interface operations {
     };
     getRetryCosts: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Count only keys that start with this. */
+                prefix?: string;
+                /** @description Return only the advice that serves this goal. */
+                goal?: "cost" | "latency" | "safety";
+            };
             header?: {
                 /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
@@ -3306,6 +3334,17 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["RetryCosts"];
+                };
+            };
+            /** @description `invalid_request`: The request is invalid */
+            400: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
                 };
             };
             /** @description `unauthorized`: The key or token is missing or invalid */
@@ -5064,7 +5103,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `not_found`: The path does not exist */
+            /** @description `not_found`: The path does not exist; `member_not_found`: The cluster has no such node (200 with `softFail`) */
             404: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
@@ -5077,6 +5116,17 @@ export interface operations {
             };
             /** @description `request_timeout`: The body did not arrive in time */
             408: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done (200 with `softFail`) */
+            409: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];

@@ -1,0 +1,62 @@
+//! The time for which a new version must run before the leader raises the level by itself.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::plan::View;
+
+/// The level that every member knows, and since when. Each leader counts from its own first look.
+#[derive(Debug, Default)]
+pub(super) struct Probation(Option<(u8, Instant)>);
+
+impl Probation {
+    /// Returns the level to raise the cluster to, once every member has known it for `time`. A lost member restarts
+    /// the time: the new version may be why it is down, and its operator may need the old one.
+    pub(super) fn passed(&mut self, view: &View, time: Duration, now: Instant) -> Option<u8> {
+        let before = self.0.take();
+        let level = view.next_level().filter(|_| view.lost.is_empty())?;
+        let (_, since) = *self.0.insert(
+            before
+                .filter(|(known, _)| *known == level)
+                .unwrap_or((level, now)),
+        );
+        let are_all_up = view.members.keys().all(|node| view.live.contains(node));
+        (are_all_up && now - since >= time).then_some(level)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use evermind_lock::member::Member;
+
+    use super::*;
+
+    #[test]
+    fn a_downgrade_or_a_lost_member_restarts_the_time() {
+        let (begin, mut probation) = (Instant::now(), Probation::default());
+        let mut at = |seconds, level, state| {
+            let mut member = Member::default();
+            member.info.level = level;
+            let view = View {
+                level: 1,
+                members: [(2, member)].into(),
+                live: (state == "up").then_some(2).into_iter().collect(),
+                lost: (state == "lost").then_some(2).into_iter().collect(),
+                ..View::default()
+            };
+            probation.passed(
+                &view,
+                Duration::from_secs(10),
+                begin + Duration::from_secs(seconds),
+            )
+        };
+        assert_eq!(at(0, 2, "up"), None);
+        assert_eq!(at(9, 1, "up"), None);
+        assert_eq!(at(10, 2, "up"), None);
+        assert_eq!(at(19, 2, "lost"), None);
+        assert_eq!(at(20, 2, "up"), None);
+        assert_eq!(at(30, 2, "silent"), None);
+        assert_eq!(at(31, 2, "up"), Some(2));
+    }
+}
