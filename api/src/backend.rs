@@ -104,6 +104,11 @@ pub trait Backend: Clone + Send + Sync + 'static {
 
     fn status(&self) -> ClusterStatus;
 
+    /// See [`Node::sheds_keep_alives`].
+    fn sheds_keep_alives(&self) -> bool {
+        false
+    }
+
     fn metrics(&self) -> NodeMetrics;
 
     fn is_ready(&self) -> bool;
@@ -246,6 +251,10 @@ impl Backend for Node {
 
     async fn lock_of(&self, resource: &Resource) -> Result<Option<LockView>, NodeError> {
         self.read(|table, _| table.lock(resource)).await
+    }
+
+    fn sheds_keep_alives(&self) -> bool {
+        Node::sheds_keep_alives(self)
     }
 
     fn status(&self) -> ClusterStatus {

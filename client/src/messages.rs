@@ -244,6 +244,8 @@ pub struct Session {
     /// How long it lasts without another sign of life, in ms.
     #[serde(rename = "expiresIn")]
     pub expires_in_ms: u64,
+    #[serde(default)]
+    pub(crate) prefer_other_node: bool,
 }
 
 impl Response<Session> {

@@ -1,7 +1,7 @@
 //! The nodes of a cluster, and which of them the next call should try first.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::HeaderValue;
 use parking_lot::Mutex;
@@ -24,6 +24,9 @@ const HEDGE_AFTER: Duration = Duration::from_secs(1);
 const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(500);
 pub(crate) const RELEASE: &str = "/lock/release";
 
+/// See [`NodePool::move_on`].
+const MOVE_EVERY: Duration = Duration::from_mins(1);
+
 /// What the calls of one client share.
 pub(crate) struct NodePool {
     endpoints: Vec<Endpoint>,
@@ -38,6 +41,7 @@ pub(crate) struct NodePool {
     pub(crate) response_timeout: Duration,
     /// Why the latest call has no response yet.
     last_error: Mutex<Option<String>>,
+    moved: Mutex<Option<Instant>>,
 }
 
 impl NodePool {
@@ -63,6 +67,7 @@ impl NodePool {
             counters: Counters::default(),
             response_timeout: RESPONSE_TIMEOUT,
             last_error: Mutex::new(None),
+            moved: Mutex::new(None),
         })
     }
 
@@ -81,6 +86,19 @@ impl NodePool {
     pub(crate) fn prefer(&self, endpoint: usize, sent: Moment) {
         self.route.prefer(endpoint, sent);
         self.set_last_error(None);
+    }
+
+    /// Makes later calls start at the next endpoint, because the present one is busy. Only once a minute: this client
+    /// may not reach the others. A client that prefers near nodes stays.
+    pub(crate) fn move_on(&self) {
+        let mut moved = self.moved.lock();
+        if self.nearest.is_none()
+            && moved.is_none_or(|at| at.elapsed() >= MOVE_EVERY)
+            && let Some(present) = self.route.next(|_| true)
+        {
+            *moved = Some(Instant::now());
+            self.route.avoid(present);
+        }
     }
 
     /// How long to wait for a node before the next one gets the same request.

@@ -173,6 +173,9 @@ pub enum Action {
     ReleaseSeveral(Box<OfSeveral<Release>>),
     /// Changes the number of permits that a semaphore has.
     SetLimit(SetLimit),
+    /// The keep-alives that a node has collected, each with its API key: at most
+    /// [`crate::limits::KEEP_ALIVES_PER_ENTRY_MAX`]. Each is decided as if it came alone.
+    KeepSessions(Vec<(KeyId, SessionId)>),
 }
 
 impl Action {
@@ -204,7 +207,7 @@ impl Action {
             Action::ForceRelease(_) => "force-release",
             Action::EvictWaiter(_) => "evict-waiter",
             Action::ReserveNode { .. } => "reserve-node",
-            Action::Session(_) => "session",
+            Action::Session(_) | Action::KeepSessions(_) => "session",
             Action::SetLimit(_) => "set-limit",
         }
     }
@@ -234,6 +237,7 @@ impl Action {
             | Action::Session(_)
             | Action::ExtendSeveral(_)
             | Action::ReleaseSeveral(_)
+            | Action::KeepSessions(_)
             | Action::SetLimit(_) => 2,
             _ => LEVEL_MIN,
         }

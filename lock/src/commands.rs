@@ -81,6 +81,7 @@ fn run_other(
             None,
         ) => Ok(Outcome::Stale),
         (Action::Session(command), _) => session::run(t, *command),
+        (Action::KeepSessions(all), _) => Ok(session::keep_all(t, all)),
         (Action::ForceRelease(force), _) => force::release(t, force),
         (Action::EvictWaiter(evict), _) => force::evict(t, evict),
         (Action::SetLimit(set), _) => force::set_limit(t, set),

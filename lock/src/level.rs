@@ -8,7 +8,7 @@
 //! | level | since | adds |
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 | |
-//! | 2 | | [`crate::command::Action::UpdateLicence`], [`crate::command::Action::CreateLimitedKey`], [`crate::command::Action::BeginAudit`], [`crate::command::Action::AcquireAs`], [`crate::command::Action::ForceRelease`], [`crate::command::Action::EvictWaiter`], [`crate::command::Action::ReserveNode`], [`crate::command::Action::Session`], [`crate::command::Action::ExtendSeveral`], [`crate::command::Action::SetLimit`] |
+//! | 2 | | [`crate::command::Action::UpdateLicence`], [`crate::command::Action::CreateLimitedKey`], [`crate::command::Action::BeginAudit`], [`crate::command::Action::AcquireAs`], [`crate::command::Action::ForceRelease`], [`crate::command::Action::EvictWaiter`], [`crate::command::Action::ReserveNode`], [`crate::command::Action::Session`], [`crate::command::Action::ExtendSeveral`], [`crate::command::Action::SetLimit`], [`crate::command::Action::KeepSessions`] |
 //!
 //! From level 1 on, no encoding changes. What is new is a new variant at the end of its enum, with a
 //! higher level. A changed rule applies from its level on.

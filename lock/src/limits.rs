@@ -153,3 +153,6 @@ pub const ANSWER_COST: u32 = 11;
 ///
 /// The command itself may also grant a shared lock to twice as many waiters.
 pub const COMMAND_BUDGET: u32 = 16;
+
+/// Keep-alives in one log entry.
+pub const KEEP_ALIVES_PER_ENTRY_MAX: usize = 1_000;

@@ -59,6 +59,8 @@ pub enum Outcome {
         /// The permits in use when the limit changed. They can exceed a lowered limit.
         permits: u64,
     },
+    /// For each keep-alive, in order: how long its session lasts, as in [`Outcome::SessionOpen`].
+    SessionsKept(Vec<Result<u64, Refusal>>),
 }
 
 /// See [`Outcome::Granted`].

@@ -82,3 +82,55 @@ fn a_shell_keeps_many_locks_with_one_command() {
     assert_eq!(late.status.code(), Some(3), "{late:?}");
     assert!(late.stderr.contains("session open"), "{late:?}");
 }
+
+#[test]
+fn keep_alives_share_entries_and_each_gets_its_own_answer() {
+    const SESSIONS: u64 = 48;
+    const TIMES: u64 = 10;
+    let cluster = TestCluster::start();
+    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
+    let applied = |node| {
+        cluster
+            .client(node)
+            .get("/v1/cluster")
+            .number("appliedIndex")
+    };
+    // Returns whether the node asked the client to move on.
+    let keep = |node, number: u64| {
+        let (client, ttl) = (cluster.client(node), 60_000 + number);
+        let id = client
+            .post("/v1/sessions", &json!({ "ttl": ttl }))
+            .text("id");
+        let is_closed = number.is_multiple_of(8);
+        if is_closed {
+            client.send(
+                &Request::new("DELETE", format!("/v1/sessions/{id}")).bearer(&cluster.api_key),
+            );
+        }
+        let mut is_sent_away = false;
+        for _ in 0..TIMES {
+            let kept = client
+                .post(&format!("/v1/sessions/{id}/keepalive"), &json!({}))
+                .json();
+            assert_eq!(
+                kept["expiresIn"].as_u64(),
+                (!is_closed).then_some(ttl),
+                "{kept}"
+            );
+            is_sent_away |= kept["preferOtherNode"] == true;
+        }
+        is_sent_away
+    };
+    assert!(!keep(leader, 1), "one session is no load");
+    for node in [leader, follower] {
+        let before = applied(node);
+        let is_sent_away = std::thread::scope(|scope| {
+            let all: Vec<_> = (0..SESSIONS)
+                .map(|number| scope.spawn(move || keep(node, number)))
+                .collect();
+            all.into_iter().any(|client| client.join().unwrap())
+        });
+        assert_eq!(is_sent_away, node == leader);
+        assert!(applied(node) - before < SESSIONS * TIMES);
+    }
+}

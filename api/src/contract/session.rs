@@ -66,4 +66,7 @@ pub(crate) struct SessionReply {
     /// How long it lasts without another sign of life, in ms, at the log entry that decided this response.
     #[schema(maximum = 86400000)]
     pub(crate) expires_in: u64,
+    /// True if the next keep-alive should go to another node, because this one leads and gets many. It is served here
+    /// all the same.
+    pub(crate) prefer_other_node: bool,
 }

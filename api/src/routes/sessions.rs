@@ -57,6 +57,7 @@ async fn decide<B: Backend>(
     id: SessionId,
     step: SessionStep,
 ) -> Result<Response<Body>, Problem> {
+    let is_keep_alive = step == SessionStep::KeepAlive;
     let command = Action::Session(Box::new(SessionCommand {
         caller: admitted.caller.key,
         id,
@@ -66,6 +67,7 @@ async fn decide<B: Backend>(
         Outcome::SessionOpen { expires_in_ms } => Ok(json(&SessionReply {
             id: session_text(id),
             expires_in: expires_in_ms,
+            prefer_other_node: is_keep_alive && state.backend.sheds_keep_alives(),
         })),
         other => respond::done(other),
     };

@@ -52,7 +52,11 @@ impl Client {
     /// [`Code::SessionNotFound`] if it is over, and all its locks with it.
     pub async fn keep_session(&self, id: &str) -> Result<Response<Session>, Error> {
         let path = format!("/v1/sessions/{}/keepalive", encode(id));
-        parse(self.send(Call::new(Method::POST, path), None).await?)
+        let kept: Response<Session> = parse(self.send(Call::new(Method::POST, path), None).await?)?;
+        if kept.value.prefer_other_node {
+            self.nodes.move_on();
+        }
+        Ok(kept)
     }
 
     /// Ends a session. Its locks are free from then on. Returns `false` if it was over already, or never existed.

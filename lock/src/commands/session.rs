@@ -1,9 +1,21 @@
 //! Opens, keeps and ends the sessions of clients.
 
+use crate::ids::{KeyId, SessionId};
 use crate::key_terms::Permission;
 use crate::outcome::{Outcome, Refusal};
 use crate::session::{Session, SessionCommand, SessionStep};
 use crate::transition::Transition;
+
+pub(super) fn keep_all(t: &mut Transition<'_>, all: Vec<(KeyId, SessionId)>) -> Outcome {
+    let keep = |(caller, id)| {
+        let step = SessionStep::KeepAlive;
+        match run(t, SessionCommand { caller, id, step })? {
+            Outcome::SessionOpen { expires_in_ms } => Ok(expires_in_ms),
+            other => unreachable!("a keep-alive has the outcome {other:?}"),
+        }
+    };
+    Outcome::SessionsKept(all.into_iter().map(keep).collect())
+}
 
 pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Outcome, Refusal> {
     let (now_ms, wall_ms) = (t.now_ms(), t.state.wall_ms);

@@ -36,7 +36,7 @@ pub(crate) struct Attachments {
 impl Attachments {
     /// Derives the attachments from the queues and the generations of the nodes.
     pub(crate) fn of(
-        locks: &CowMap<Resource, Lock>,
+        locks: &CowMap<Resource, Arc<Lock>>,
         node_records: &BTreeMap<NodeId, Arc<NodeRecord>>,
     ) -> Self {
         let mut attachments = Self::default();

@@ -42,24 +42,36 @@ impl SoleRequest {
     }
 }
 
-/// The names of one wait's requests. Nearly always one at most, which then takes a pointer and the
-/// name.
+/// The names of one wait's requests. Nearly always one at most, which needs no allocation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "Vec<RequestId>")]
-pub(crate) struct WaitNames(Option<Box<(RequestId, Box<[RequestId]>)>>);
+pub(crate) enum WaitNames {
+    #[default]
+    None,
+    One(RequestId),
+    Several(Box<[RequestId]>),
+}
 
 impl WaitNames {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &RequestId> {
-        let names = self.0.iter();
-        names.flat_map(|names| std::iter::once(&names.0).chain(&names.1))
+        match self {
+            Self::None => [].iter(),
+            Self::One(name) => std::slice::from_ref(name).iter(),
+            Self::Several(names) => names.iter(),
+        }
     }
 }
 
 impl FromIterator<RequestId> for WaitNames {
     fn from_iter<I: IntoIterator<Item = RequestId>>(names: I) -> Self {
         let mut names = names.into_iter();
-        let first = names.next();
-        Self(first.map(|first| Box::new((first, names.collect()))))
+        let Some(first) = names.next() else {
+            return Self::None;
+        };
+        match names.next() {
+            None => Self::One(first),
+            Some(second) => Self::Several([first, second].into_iter().chain(names).collect()),
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Every resource that is held or waited for, and their deadlines.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::changed::Changed;
 use super::grant::Grant;
@@ -28,7 +29,8 @@ use index::{Index, Indexed};
 /// The store of all locks.
 #[derive(Debug)]
 pub(crate) struct Locks {
-    records: CowMap<Resource, Lock>,
+    /// Behind pointers, so that a shard that changes during a snapshot is copied without its locks.
+    records: CowMap<Resource, Arc<Lock>>,
     next_token: u64,
     next_ticket: u64,
     index: Index,
@@ -42,7 +44,7 @@ impl Locks {
 
     /// The store of these records.
     pub(crate) fn restore(
-        records: CowMap<Resource, Lock>,
+        records: CowMap<Resource, Arc<Lock>>,
         next_token: u64,
         next_ticket: u64,
     ) -> Self {
@@ -55,7 +57,7 @@ impl Locks {
         }
     }
 
-    pub(crate) fn records(&self) -> &CowMap<Resource, Lock> {
+    pub(crate) fn records(&self) -> &CowMap<Resource, Arc<Lock>> {
         &self.records
     }
 
@@ -76,7 +78,7 @@ impl Locks {
     }
 
     pub(crate) fn get(&self, resource: &Resource) -> Option<&Lock> {
-        self.records.get(resource)
+        self.records.get(resource).map(AsRef::as_ref)
     }
 
     pub(crate) fn waiter(&self, resource: &Resource, ticket: u64) -> Option<&Waiter> {
@@ -354,6 +356,7 @@ impl Locks {
         let (mut session_before, mut session_after) = (None, None);
         let ((changed, before, after), was_there, is_there) =
             self.records.alter(resource, |lock| {
+                let lock = Arc::make_mut(lock);
                 let before = Indexed::of(lock, resource);
                 session_before = lock.contended_session(resource);
                 let changed = change(lock);

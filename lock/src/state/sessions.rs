@@ -1,6 +1,7 @@
 //! Every session, with what its client holds and waits for.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::changed::Changed;
 use super::grant::Grant;
@@ -49,7 +50,7 @@ impl Sessions {
 
     pub(crate) fn restore(
         records: CowMap<SessionId, Session>,
-        locks: &CowMap<Resource, Lock>,
+        locks: &CowMap<Resource, Arc<Lock>>,
     ) -> Self {
         let mut shares = Shares::default();
         let mut text_bytes = 0;
@@ -203,7 +204,7 @@ impl Sessions {
     }
 
     /// Whether everything derived is what follows from the records.
-    pub(crate) fn is_index_true(&self, locks: &CowMap<Resource, Lock>) -> bool {
+    pub(crate) fn is_index_true(&self, locks: &CowMap<Resource, Arc<Lock>>) -> bool {
         let restored = Self::restore(self.records.clone(), locks);
         restored.ends == self.ends
             && restored.shares == self.shares
@@ -237,7 +238,7 @@ pub(crate) fn end_ms(sessions: &CowMap<SessionId, Session>, grants: &Grants, gra
     session_ms.min(grant.expires_at_ms)
 }
 
-fn claims(locks: &CowMap<Resource, Lock>) -> BTreeMap<SessionId, BTreeSet<Claim>> {
+fn claims(locks: &CowMap<Resource, Arc<Lock>>) -> BTreeMap<SessionId, BTreeSet<Claim>> {
     let mut claims: BTreeMap<SessionId, BTreeSet<Claim>> = BTreeMap::new();
     for (resource, lock) in locks.iter() {
         let leads = (lock.grants.keys()).is_none_or(|keys| keys.is_led_by(resource));

@@ -57,7 +57,7 @@ pub enum RestoreError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frozen {
     pub(super) meta: Meta,
-    pub(super) locks: CowMap<Resource, Lock>,
+    pub(super) locks: CowMap<Resource, Arc<Lock>>,
     idempotency: CowMap<IdempotencyId, IdempotencyRecord>,
     node_records: Arc<BTreeMap<NodeId, Arc<NodeRecord>>>,
     licences: CowMap<LicenceId, Licence>,
@@ -94,7 +94,8 @@ impl Frozen {
             (RecordKey::Node(node), Record::Node(record))
         });
         let locks = self.locks.into_entries();
-        let locks = locks.map(|(resource, lock)| (RecordKey::Lock(resource), lock.into()));
+        let locks = locks
+            .map(|(resource, lock)| (RecordKey::Lock(resource), Arc::unwrap_or_clone(lock).into()));
         let idempotency = self.idempotency.into_entries();
         let idempotency =
             idempotency.map(|(id, r)| (RecordKey::Idempotency(id), Record::Idempotency(r)));
@@ -138,7 +139,10 @@ impl Frozen {
     pub fn record(&self, key: &RecordKey) -> Option<Record> {
         match key {
             RecordKey::Meta => Some(Record::Meta(self.meta.clone())),
-            RecordKey::Lock(resource) => self.locks.get(resource).cloned().map(Record::from),
+            RecordKey::Lock(resource) => self
+                .locks
+                .get(resource)
+                .map(|lock| Lock::clone(lock).into()),
             RecordKey::Node(node) => {
                 let record = self.node_records.get(node)?;
                 Some(Record::Node(record.as_ref().clone()))
@@ -256,6 +260,16 @@ impl LockTable {
         }
     }
 
+    /// About how many records [`Self::take_changes`] would return: it counts the kinds of which there can be many.
+    pub fn changed_records(&self) -> usize {
+        let state = &self.state;
+        state.locks.changed.len()
+            + state.sessions.changed.len()
+            + state.descriptions.changed.len()
+            + state.requests.keys.changed.len()
+            + state.requests.clients.changed.len()
+    }
+
     /// The table with these records, for tests: its hash key is known.
     ///
     /// # Errors
@@ -311,12 +325,14 @@ impl Frozen {
             }
             (RecordKey::Lock(mut resource), Record::Lock(lock)) => {
                 resource.identity = identities.shared(resource.identity);
-                self.locks.insert(resource, lock).is_some()
+                self.locks.insert(resource, Arc::new(lock)).is_some()
             }
             (RecordKey::Lock(mut resource), Record::TermedLock(mut lock)) => {
                 resource.identity = identities.shared(resource.identity);
                 lock.share_keys(|keys| key_sets.shared(keys));
-                self.locks.insert(resource, (*lock).into()).is_some()
+                self.locks
+                    .insert(resource, Arc::new((*lock).into()))
+                    .is_some()
             }
             (RecordKey::Node(node), Record::Node(record)) => {
                 let node_records = Arc::make_mut(&mut self.node_records);
@@ -431,7 +447,7 @@ impl<T: Ord + Clone> Shared<T> {
 
 /// The next token, as if it followed from the leases that live.
 #[cfg(evermind_mutants)]
-fn guessed_token(locks: &CowMap<Resource, Lock>) -> u64 {
+fn guessed_token(locks: &CowMap<Resource, Arc<Lock>>) -> u64 {
     let grants = locks.iter().flat_map(|(_, lock)| lock.grants.iter());
     1 + grants.map(|grant| grant.fencing_token).max().unwrap_or(0)
 }

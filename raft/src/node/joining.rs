@@ -1,7 +1,6 @@
 //! Lets nodes join the cluster: the part of a member.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use evermind_lock::command::{Action, AddMember, AuditEntry, AuditId, ChangeMember, NodeId};
 use evermind_lock::limits::AUDIT_TEXT_BYTES_MAX;
@@ -198,8 +197,7 @@ async fn begin_audit(
 }
 
 async fn decide(state: &Arc<NodeState>, action: Action) -> Result<Outcome, NodeError> {
-    let mut decided = OperationHandle::submit(state, action, Duration::ZERO, None, |_| None)?;
-    Ok(decided.decision().await?.outcome)
+    Ok(OperationHandle::decide(state, action).await?.outcome)
 }
 
 fn audit_text(text: &str) -> AuditText {

@@ -92,17 +92,11 @@ impl LockEventLog {
             };
             last = EventPosition { log_index, count };
             state.subscribers.wake(&event.resource, before);
+            state.make_room(bytes(&event));
             state.bytes += bytes(&event);
             state.events.push_back((last, event));
         }
         state.upto = upto.max(state.upto);
-        while state.events.len() > LOCK_EVENTS_MAX || state.bytes > BYTES_MAX {
-            let Some((position, dropped)) = state.events.pop_front() else {
-                return;
-            };
-            state.bytes -= bytes(&dropped);
-            state.oldest = position;
-        }
     }
 
     /// A snapshot replaced the table: the events in between are unknown here.
@@ -114,6 +108,18 @@ impl LockEventLog {
         state.oldest = EventPosition::behind(upto);
         state.upto = upto;
         state.subscribers.wake_all(EventPosition::default());
+    }
+}
+
+impl State {
+    /// Drops the oldest events until one of this size fits. One too many would double the memory of the ring.
+    fn make_room(&mut self, event_bytes: usize) {
+        while (self.events.len() >= LOCK_EVENTS_MAX || self.bytes + event_bytes > BYTES_MAX)
+            && let Some((position, dropped)) = self.events.pop_front()
+        {
+            self.bytes -= bytes(&dropped);
+            self.oldest = position;
+        }
     }
 }
 

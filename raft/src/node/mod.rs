@@ -25,6 +25,7 @@ mod enrolment;
 mod in_progress;
 mod inflight;
 mod joining;
+mod keep_alives;
 mod leader_hint;
 mod leader_liveness;
 mod leader_tasks;
@@ -62,7 +63,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use evermind_lock::claim::Details;
-use evermind_lock::command::{Acquire, Action, Description, KeyHash, KeyId, NodeId};
+use evermind_lock::command::{Acquire, Action, Description, KeyHash, KeyId, NodeId, SessionStep};
 use evermind_lock::level::{LEVEL_MAX, LEVEL_MIN};
 use evermind_lock::licence::FoundLicence;
 use evermind_lock::names::{IdentityId, Key, Resource};
@@ -87,6 +88,7 @@ pub use evermind_storage::histogram::{BOUNDS_US, Distribution, Histogram};
 
 use self::authenticator::Authenticator;
 use self::consensus::Raft;
+use self::keep_alives::KeepAlives;
 use self::listings::ListingQueue;
 use self::operation_handle::OperationHandle;
 use self::peer_witness::PeerWitness;
@@ -112,6 +114,7 @@ struct Inner {
     witness: Arc<PeerWitness>,
     read_barrier: ReadBarrier,
     authenticator: Authenticator,
+    keep_alives: KeepAlives,
     /// A linearizable read has succeeded: everything that was committed at the start is applied.
     is_caught_up: Arc<AtomicBool>,
     /// The name of the timing profile.
@@ -172,8 +175,25 @@ impl Node {
                 outcome: Outcome::Refused(refusal),
             });
         }
-        let mut operation = OperationHandle::submit(state, action, Duration::ZERO, None, |_| None)?;
-        operation.decision().await
+        if let Action::Session(command) = &action
+            && command.step == SessionStep::KeepAlive
+        {
+            return self
+                .inner
+                .keep_alives
+                .keep(command.caller, command.id)
+                .await;
+        }
+        OperationHandle::decide(state, action).await
+    }
+
+    /// Whether clients should send their keep-alives to another node. Serving one costs several times as much as
+    /// applying it, so a busy leader of a healthy cluster leaves that to its followers.
+    pub fn sheds_keep_alives(&self) -> bool {
+        self.inner.keep_alives.is_busy() && self.leader() == Some(self.id()) && {
+            let status = self.status();
+            status.members.len() > 1 && status.is_healthy() == Some(true)
+        }
     }
 
     /// The date that licences are judged by, in ms since 1970: this machine's, unless it is far ahead

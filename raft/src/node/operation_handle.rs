@@ -68,6 +68,13 @@ impl OperationHandle {
         })
     }
 
+    /// Submits an operation that waits in no queue, and returns its decision.
+    pub(crate) async fn decide(state: &Arc<NodeState>, action: Action) -> Answer {
+        Self::submit(state, action, Duration::ZERO, None, |_| None)?
+            .decision()
+            .await
+    }
+
     pub(crate) fn id(&self) -> OpId {
         self.id
     }

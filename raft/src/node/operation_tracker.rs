@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_lock::command::{Action, Attachment, Command, NodeId, OpId, SessionStep};
+use evermind_lock::command::{Action, Attachment, Command, NodeId, OpId};
 use evermind_lock::outcome::{Decision, Event, Outcome};
 use evermind_lock::table::AttachmentState;
 use evermind_storage::state_machine::{Applied, StateMachineHandle};
@@ -90,18 +90,12 @@ impl OperationTracker {
         attachment: impl FnOnce(OpId) -> Option<Attachment>,
     ) -> Result<OpId, NodeError> {
         let mut operations = self.lock();
-        // Nothing waits for a keep-alive. While other operations keep the proposer sweeping, its next sweep sends them
-        // all as one batch.
-        let can_wait = operations.has_open()
-            && matches!(&action, Action::Session(command) if command.step == SessionStep::KeepAlive);
         let id = operations.open(action, expires, caller)?;
         if let Some(attachment) = attachment(id) {
             operations.attach(attachment);
         }
         drop(operations);
-        if !can_wait {
-            self.propose(id);
-        }
+        self.propose(id);
         Ok(id)
     }
 
@@ -237,37 +231,5 @@ impl OperationTracker {
             };
             self.lock().resolve(attachment.operation.sequence, answer);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use evermind_lock::command::{KeyId, SessionCommand, SessionId};
-
-    use super::*;
-    use crate::node::testing;
-
-    #[test]
-    fn only_a_keep_alive_on_a_busy_node_waits_for_the_sweep() {
-        let (state, mut queue) = testing::state();
-        let steps = [
-            SessionStep::KeepAlive,
-            SessionStep::KeepAlive,
-            SessionStep::Close,
-        ];
-        let wakes_proposer = steps.map(|step| {
-            let (caller, id) = (KeyId(1), SessionId([0; 16]));
-            let action = Action::Session(Box::new(SessionCommand { caller, id, step }));
-            let submitted =
-                state
-                    .operations
-                    .submit(action, Duration::MAX, oneshot::channel().0, |_| None);
-            submitted.is_ok() && queue.unsent.try_recv().is_ok()
-        });
-        assert_eq!(wakes_proposer, [true, false, true]);
-        assert_eq!(
-            state.operations.lock().due(state.leader(), Duration::ZERO),
-            [1, 2, 3]
-        );
     }
 }

@@ -22,6 +22,7 @@ use super::authenticator::Authenticator;
 use super::config::{Environment, NodeConfig, StartError, Timing};
 use super::consensus::{self, Raft, initialize};
 use super::enrolment::Newcomer;
+use super::keep_alives::KeepAlives;
 use super::leader_tasks::{Bootstrap, LeaderTasks};
 use super::peer_handler::Handler;
 use super::peer_witness::PeerWitness;
@@ -108,10 +109,7 @@ impl Node {
         // 4. Start the background tasks.
         let background = BackgroundTasks::default();
         let shared = || (Arc::clone(&state), raft.clone(), peers.clone());
-        let read_barrier = {
-            let (state, raft, peers) = shared();
-            ReadBarrier::start(state, raft, peers)
-        };
+        let read_barrier = ReadBarrier::start(Arc::clone(&state), raft.clone(), peers.clone());
         let is_caught_up = Arc::new(AtomicBool::new(false));
         start_cluster_tasks(&background, shared(), terms);
         start_peer_tasks(&background, &state, &peers, &witness, &storage.log);
@@ -144,6 +142,7 @@ impl Node {
         Ok(Node {
             inner: Arc::new(Inner {
                 authenticator: Authenticator::new(Arc::clone(&state), read_barrier.clone()),
+                keep_alives: KeepAlives::start(Arc::clone(&state)),
                 state,
                 raft,
                 peers,

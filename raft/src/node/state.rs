@@ -129,6 +129,7 @@ fn concerns(entry: &Applied, follower: NodeId) -> bool {
             | Outcome::Extended { .. }
             | Outcome::Released
             | Outcome::SessionOpen { .. }
+            | Outcome::SessionsKept(_)
     );
     !is_routine || entry.operation.is_some_and(|id| id.node == follower)
 }

@@ -6,6 +6,7 @@
 //! own too.
 
 use evermind_lock::command::{Action, Command, NodeId};
+use evermind_lock::limits::KEEP_ALIVES_PER_ENTRY_MAX;
 use evermind_lock::limits::NODE_STEP_MAX;
 use evermind_storage::types::Vote;
 
@@ -53,6 +54,9 @@ pub(super) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::RecordMember(_)
         | Action::RemoveMember(_)
         | Action::AddApiKey { .. } => Err("an action of the leader"),
+        Action::KeepSessions(all) if all.len() > KEEP_ALIVES_PER_ENTRY_MAX => {
+            Err("too many keep-alives")
+        }
         Action::Acquire(_)
         | Action::AcquireAs(_)
         | Action::Resume(_)
@@ -76,6 +80,7 @@ pub(super) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::AddMember(_)
         | Action::ReserveNode { .. }
         | Action::Session(_)
+        | Action::KeepSessions(_)
         | Action::ChangeMember(_)
         | Action::RaiseLevel(_) => Ok(()),
     }

@@ -41,6 +41,19 @@ describe.concurrent('a session', () => {
     await session.close();
   });
 
+  test('moves to another node once if its node asks for that', async ({ expect }) => {
+    const hosts: string[] = [];
+    const busy: typeof fetch = (url) => {
+      hosts.push(new URL(url as string).host);
+      return Promise.resolve(Response.json({ id: 'evs_1', expiresIn: 1_500, preferOtherNode: true }));
+    };
+    const session = await client({ fetch: busy }).session({ ttl: 1_500 });
+    await until('three keep-alives were sent', () => hosts.length > 3);
+    await session.close();
+    expect(hosts[2]).not.toBe(hosts[1]);
+    expect(hosts[3]).toBe(hosts[2]);
+  });
+
   test('ends even if no node can be reached', async ({ expect }) => {
     let cut = false;
     const cuttable: typeof fetch = (url, init) =>

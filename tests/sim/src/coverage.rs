@@ -28,6 +28,7 @@ const EXPECTED: &[&str] = &[
     "action Expire",
     "action Extend",
     "action ForceRelease",
+    "action KeepSessions",
     "action Bootstrap",
     "action Reattach",
     "action RecordMember",

@@ -428,3 +428,20 @@ fn invalid_arguments_are_rejected_without_a_request() {
         Err(Error::Endpoint { .. })
     ));
 }
+
+#[tokio::test]
+async fn a_client_moves_on_once_if_its_node_asks_for_that() {
+    let busy = || {
+        Step::Answer(
+            200,
+            r#"{"id":"evs_1","expiresIn":1000,"preferOtherNode":true}"#,
+        )
+    };
+    let first = Node::new(vec![busy(), busy()]).await;
+    let second = Node::new(vec![busy(), busy()]).await;
+    let client = client(&[&first, &second]);
+    for _ in 0..3 {
+        client.keep_session("evs_1").await.unwrap();
+    }
+    assert_eq!((first.seen().len(), second.seen().len()), (1, 2));
+}

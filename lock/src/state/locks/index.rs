@@ -1,6 +1,7 @@
 //! Deadlines, grantable resources, and counts per identity. Derived from the locks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::collections::{ChunkedMap, CowMap};
 use crate::ids::SessionId;
@@ -83,7 +84,7 @@ pub(crate) enum Due {
 }
 
 impl Index {
-    pub(super) fn of(locks: &CowMap<Resource, Lock>) -> Self {
+    pub(super) fn of(locks: &CowMap<Resource, Arc<Lock>>) -> Self {
         let mut index = Self::default();
         for (resource, lock) in locks.iter() {
             let sharing = lock.queue.iter().filter(|waiter| waiter.adds_lease());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use evermind_lock::table::LockTable;
 use evermind_storage::state_machine::CheckpointTask;
 use tokio::time::sleep;
 
@@ -11,6 +12,13 @@ use crate::node::state::NodeState;
 
 /// The shortest time between two checkpoints.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
+
+/// A checkpoint waits one more period for each so many changed records. Leases that are extended and sessions that are
+/// kept alive change again meanwhile, and are written once.
+const RECORDS_PER_PERIOD: usize = 1_024;
+
+/// With so many it does not wait, because the list of changes takes memory. So it waits for 16 s at most.
+const RECORDS_MAX: usize = 16 * RECORDS_PER_PERIOD;
 
 /// Requests checkpoints until the last one covers everything that is applied, then waits for new
 /// entries.
@@ -21,7 +29,13 @@ pub(crate) async fn run(state: Arc<NodeState>, checkpoints: SharedCheckpoints) {
         if let Some(checkpoints) = &*checkpoints.lock() {
             checkpoints.tick();
         }
-        sleep(CHECKPOINT_EVERY).await;
+        for periods in 1.. {
+            sleep(CHECKPOINT_EVERY).await;
+            let changed = state.table.read(LockTable::changed_records);
+            if changed <= periods * RECORDS_PER_PERIOD || changed >= RECORDS_MAX {
+                break;
+            }
+        }
         let is_complete = checkpoints
             .lock()
             .as_ref()

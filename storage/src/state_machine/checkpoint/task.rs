@@ -75,7 +75,7 @@ impl CheckpointTask {
         }
     }
 
-    /// Requests a checkpoint. Called about once a second.
+    /// Requests a checkpoint. Called at most once a second.
     pub fn tick(&self) {
         self.control.requested.fetch_add(1, Ordering::Release);
         self.control.signal.notify();

@@ -282,6 +282,7 @@ impl Model {
                 | Action::ReleaseSeveral(_),
                 None,
             ) => Outcome::Stale,
+            (Action::KeepSessions(all), _) => self.keep_sessions(&all),
             (Action::Session(command), _) => self.session(&command),
             (Action::ForceRelease(force), _) => self.force_release(&force),
             (Action::EvictWaiter(evict), _) => self.evict(&evict),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use evermind_lock::command::SessionId;
+use evermind_lock::command::{KeyId, SessionId};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::{LockChange, WaitEnd};
 use evermind_lock::names::{IdentityId, Resource};
@@ -20,6 +20,19 @@ use crate::records::{HeldRecord, SessionRecord};
 type Claim<'a> = (bool, &'a Resource, u64);
 
 impl Model {
+    pub(super) fn keep_sessions(&mut self, all: &[(KeyId, SessionId)]) -> Outcome {
+        let mut kept = Vec::new();
+        for &(caller, id) in all {
+            let step = SessionStep::KeepAlive;
+            kept.push(match self.session(&SessionCommand { caller, id, step }) {
+                Outcome::SessionOpen { expires_in_ms } => Ok(expires_in_ms),
+                Outcome::Refused(refusal) => Err(refusal),
+                other => return other,
+            });
+        }
+        Outcome::SessionsKept(kept)
+    }
+
     pub(super) fn session(&mut self, command: &SessionCommand) -> Outcome {
         let may_acquire = Some((Permission::Acquire, None));
         let caller = match self.caller(command.caller, may_acquire) {

@@ -174,6 +174,7 @@ const WANTED: &[&str] = &[
     "LimitSet",
     "WaitEnded Refused LimitMismatch",
     "SessionOpen",
+    "SessionsKept",
     "WaitEnded Refused SessionNotFound",
     "WaitEnded Refused LockHeld",
     "Refused LockHeld NoWait",

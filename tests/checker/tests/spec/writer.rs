@@ -348,6 +348,10 @@ impl Writer {
                 token,
                 uses: 2,
             }),
+            What::Session(caller, id, None, true) if id % 2 == 1 => Action::KeepSessions(vec![
+                (KeyId(caller + 1), session(id - 1)),
+                (KeyId(caller), session(id)),
+            ]),
             What::Session(caller, id, ttl_ms, goes_on) => {
                 Action::Session(Box::new(SessionCommand {
                     caller: KeyId(caller),

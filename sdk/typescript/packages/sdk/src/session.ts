@@ -80,6 +80,7 @@ export class Session implements Reliance {
       });
       if (reply.error) throw reply.error;
       if (!hasNumbers(reply, 'expiresIn')) throw notUnderstood();
+      if ((reply.body as SessionResponse).preferOtherNode) this.#transport.moveOn();
       this.#renew(reply);
       this.#keeping = false;
     } catch (error) {

@@ -39,6 +39,9 @@ const SETBACK = 40_000;
 /** The time in ms for which a `fetch` may hang after its abort. */
 const HANG = 1_000;
 
+/** See {@link Transport.moveOn}, in ms. */
+const MOVE_EVERY = 60_000;
+
 /** One call. Every try sends the same request. */
 export interface Call {
   readonly method: 'GET' | 'POST' | 'DELETE';
@@ -80,6 +83,7 @@ export class Transport {
   readonly #fetch: Fetch | undefined;
   readonly #nearest: Nearest | undefined;
   readonly #counters = new Set<Counter>();
+  #moved = -Infinity;
 
   /** @throws TypeError for an endpoint or a `fetch` that cannot be used. */
   constructor(
@@ -126,6 +130,16 @@ export class Transport {
       unfollow();
       end.abort();
     }
+  }
+
+  /**
+   * Lets later calls start at the next endpoint, because the present one is busy. Only once a minute: this
+   * client may not reach the others. A client that prefers near nodes stays.
+   */
+  moveOn(): void {
+    if (this.#nearest || monotonic() - this.#moved < MOVE_EVERY) return;
+    this.#moved = monotonic();
+    this.#endpoints.leave(this.#endpoints.current);
   }
 
   async #call(call: Call, operation: Operation | undefined, end: AbortSignal): Promise<Reply> {
