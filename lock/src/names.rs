@@ -3,8 +3,8 @@
 
 use std::cmp::Ordering;
 use std::fmt;
-use std::sync::Arc;
 
+use arcstr::ArcStr;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::collections::{HashKey, ShardKey};
@@ -20,56 +20,21 @@ pub use error::NameError;
 use error::visible_ascii;
 pub use holder::{Holder, HolderText};
 
-/// Text that clones share.
-trait Shared: Clone {
-    fn share(text: Arc<str>) -> Self;
-    fn text(&self) -> &str;
-    fn is(&self, other: &Self) -> bool;
-}
-
-impl Shared for Arc<str> {
-    fn share(text: Arc<str>) -> Self {
-        text
-    }
-
-    fn text(&self) -> &str {
-        self
-    }
-
-    fn is(&self, other: &Self) -> bool {
-        Arc::ptr_eq(self, other)
-    }
-}
-
-/// A pointer of half the size, for names that every lease refers to.
-impl Shared for Arc<Box<str>> {
-    fn share(text: Arc<str>) -> Self {
-        Arc::new(Box::from(&*text))
-    }
-
-    fn text(&self) -> &str {
-        self
-    }
-
-    fn is(&self, other: &Self) -> bool {
-        Arc::ptr_eq(self, other)
-    }
-}
-
+// `ArcStr` is half the size of `Arc<str>`, and each lease refers to its identity and its key twice.
 macro_rules! name {
-    ($(#[$doc:meta])* $name:ident($shared:ty), $error:ident, $allowed:expr) => {
+    ($(#[$doc:meta])* $name:ident, $error:ident, $allowed:expr) => {
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq, Eq, Hash, Deserialize)]
-        #[serde(try_from = "Arc<str>")]
-        pub struct $name($shared);
+        #[serde(try_from = "ArcStr")]
+        pub struct $name(ArcStr);
 
         /// Compares the texts. Names that share one, as most do, are equal without reading it.
         impl Ord for $name {
             fn cmp(&self, other: &Self) -> Ordering {
-                if self.0.is(&other.0) {
+                if ArcStr::ptr_eq(&self.0, &other.0) {
                     return Ordering::Equal;
                 }
-                self.0.text().cmp(other.0.text())
+                self.0.cmp(&other.0)
             }
         }
 
@@ -85,21 +50,21 @@ macro_rules! name {
             /// # Errors
             /// Says what is allowed.
             pub fn new(text: &str) -> Result<Self, NameError> {
-                Self::try_from(Arc::from(text))
+                Self::try_from(ArcStr::from(text))
             }
 
             /// The name as text.
             pub fn as_str(&self) -> &str {
-                self.0.text()
+                &self.0
             }
         }
 
-        impl TryFrom<Arc<str>> for $name {
+        impl TryFrom<ArcStr> for $name {
             type Error = NameError;
 
-            fn try_from(text: Arc<str>) -> Result<Self, NameError> {
+            fn try_from(text: ArcStr) -> Result<Self, NameError> {
                 let allowed: fn(&str) -> bool = $allowed;
-                if allowed(&text) { Ok(Self(Shared::share(text))) } else { Err(NameError::$error) }
+                if allowed(&text) { Ok(Self(text)) } else { Err(NameError::$error) }
             }
         }
 
@@ -119,52 +84,52 @@ macro_rules! name {
 
 name!(
     /// The owner of locks: `[A-Za-z0-9_-]{1,64}`.
-    IdentityId(Arc<Box<str>>),
+    IdentityId,
     Identity,
     |text| (1..=IDENTITY_BYTES_MAX).contains(&text.len())
         && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
 );
 name!(
     /// The name of a lock within its identity: 1 to 512 bytes of UTF-8, no control characters.
-    Key(Arc<str>),
+    Key,
     Key,
     |text| (1..=KEY_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
 name!(
     /// The client's name for one HTTP operation: 1 to 128 visible ASCII characters.
-    IdempotencyKey(Arc<str>),
+    IdempotencyKey,
     IdempotencyKey,
     visible_ascii
 );
 name!(
     /// The operator's name for a licence: 1 to 128 bytes of UTF-8, no control characters.
-    LicenceName(Arc<str>),
+    LicenceName,
     LicenceName,
     |text| (1..=LICENCE_NAME_BYTES_MAX).contains(&text.len())
         && !text.chars().any(char::is_control)
 );
 name!(
     /// The name of an API key, for people: 1 to 128 bytes of UTF-8, no control characters.
-    KeyName(Arc<str>),
+    KeyName,
     KeyName,
     |text| (1..=KEY_NAME_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
 name!(
     /// A text of the audit log: up to 160 bytes of UTF-8, no control characters.
-    AuditText(Arc<str>),
+    AuditText,
     AuditText,
     |text| text.len() <= AUDIT_TEXT_BYTES_MAX && !text.chars().any(char::is_control)
 );
 
 name!(
     /// Who holds a lock or waits for it, for people: 1 to 128 bytes of UTF-8, no control characters.
-    Owner(Arc<str>),
+    Owner,
     Owner,
     |text| (1..=OWNER_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
 name!(
     /// What else a client shows of itself: a JSON object without spaces, up to 1024 bytes. Only the edge parses JSON.
-    Metadata(Arc<str>),
+    Metadata,
     Metadata,
     |text| (2..=METADATA_BYTES_MAX).contains(&text.len())
         && text.starts_with('{')
@@ -173,7 +138,7 @@ name!(
 );
 name!(
     /// Why a lock was released by force: 1 to 256 bytes of UTF-8, no control characters.
-    Reason(Arc<str>),
+    Reason,
     Reason,
     |text| (1..=REASON_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );

@@ -315,15 +315,17 @@ impl Worker {
         if op == Op::KeepAlive {
             return;
         }
-        let uuid = (self.benchmark.run, self.number, self.uuid);
+        let run = self.benchmark.run;
+        // As our clients send it: a node keeps a UUID in 16 bytes.
+        let uuid = uuid::Uuid::from_u64_pair(run ^ self.number, self.uuid);
         match self.benchmark.workload {
             // The run is part of the key, because the locks of an earlier run may not have expired.
             Workload::Hold | Workload::Extend => {
-                write!(self.body, r#"{{"key":"bench-{:x}-{}""#, uuid.0, self.key)
+                write!(self.body, r#"{{"key":"bench-{run:x}-{}""#, self.key)
             }
             _ => write!(self.body, r#"{{"key":"bench-{}""#, self.key),
         }
-        .and_then(|()| write!(self.body, r#","uuid":"{:x}-{}-{}""#, uuid.0, uuid.1, uuid.2))
+        .and_then(|()| write!(self.body, r#","uuid":"{uuid}""#))
         .and_then(|()| match (op, self.benchmark.workload) {
             (Op::Release | Op::KeepAlive, _) => write!(self.body, "}}"),
             (Op::Extend, _) => write!(self.body, r#","extendBy":1}}"#),

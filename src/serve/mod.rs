@@ -121,11 +121,8 @@ async fn serve(
     let gauges = Arc::new(Gauges::default());
     let credentials = config.tls.clone().map(Credentials::open).transpose()?;
     let credentials = credentials.map(Arc::new);
-    let audit_file = config
-        .audit_log
-        .clone()
-        .map(JsonLines::create)
-        .transpose()?;
+    let audit_file = config.audit_log.clone().map(JsonLines::create);
+    let audit_file = audit_file.transpose()?;
     let listener = listener::for_clients("--listen", &config.listen).await?;
     let peer_listener = listener::bind("--peer-listen", &config.peer_listen).await?;
     let unknown_address = |error: std::io::Error| Failure::new(error.to_string());

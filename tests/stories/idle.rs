@@ -1,4 +1,4 @@
-//! An idle cluster hardly uses the CPU.
+//! An idle cluster hardly uses the CPU or the memory.
 
 use std::fs;
 use std::thread;
@@ -50,4 +50,16 @@ fn an_idle_cluster_sleeps() {
         "wake-ups per second of nodes 1, 2, 3: {fewest:?}, at most {WAKE_UPS_A_SECOND_MAX} are allowed; \
          `strace -f -p PID` shows their causes"
     );
+}
+
+/// It needs 30 MB. A feature flag of the storage engine once added 22 MB of histograms.
+#[test]
+fn an_empty_node_takes_little_memory() {
+    let cluster = TestCluster::start();
+    let status = fs::read_to_string(format!("/proc/{}/status", cluster.node(1).pid())).unwrap();
+    let mut words = status
+        .split_whitespace()
+        .skip_while(|word| *word != "RssAnon:");
+    let kib: u64 = words.nth(1).unwrap().parse().unwrap();
+    assert!(kib < 45_000, "{kib} KiB");
 }

@@ -50,6 +50,8 @@ enum Part {
     Backup,
     /// 64 clients beside 1,000 subscribers to other locks
     Subscribers,
+    /// 10,000 sessions, each kept alive once a second
+    Sessions,
     /// Nothing at all
     Idle,
 }
@@ -126,6 +128,9 @@ pub(crate) async fn all(plan: &Plan) -> Result<()> {
     }
     if wanted(Part::Subscribers) {
         rows.push(subscribers(plan, &setup).await?);
+    }
+    if wanted(Part::Sessions) {
+        rows.extend(sessions(plan, &setup).await?);
     }
     if wanted(Part::Idle) {
         rows.extend(idle(plan, &setup).await?);
@@ -317,6 +322,42 @@ async fn subscribers(plan: &Plan, setup: &Setup) -> Result<Row> {
             cpu()
         },
     )
+}
+
+async fn sessions(plan: &Plan, setup: &Setup) -> Result<[Row; 2]> {
+    /// The sessions are open by then.
+    const OPENING: Duration = Duration::from_secs(6);
+    /// Covers two checkpoints.
+    const MEASURED: Duration = Duration::from_secs(20);
+    let mut rows = [
+        Row::new("10,000 sessions: CPU of the leader", "% of a core", 1),
+        Row::new("the same: both followers together", "% of a core", 1),
+    ];
+    for _ in 0..plan.bench.rounds {
+        let cluster = cluster(setup).await?;
+        let cpu_after = |time| -> Result<[f64; 2]> {
+            std::thread::sleep(time);
+            let mut seconds = [0.0; 2];
+            for (number, server) in cluster.servers().iter().enumerate() {
+                seconds[usize::from(number != cluster.leader())] += server.cpu_seconds()?;
+            }
+            Ok(seconds)
+        };
+        let workload = ["--workload", "sessions", "--clients", "10000"];
+        let (before, after) = std::thread::scope(|scope| {
+            let load = scope.spawn(|| load::run(setup, &cluster, OPENING + MEASURED, &workload));
+            let seconds = (cpu_after(OPENING)?, cpu_after(MEASURED)?);
+            load.join()
+                .ok()
+                .context("keeping the sessions")?
+                .map(|_| seconds)
+        })?;
+        for (at, row) in rows.iter_mut().enumerate() {
+            row.figures
+                .push(100.0 * (after[at] - before[at]) / MEASURED.as_secs_f64());
+        }
+    }
+    Ok(rows)
 }
 
 async fn idle(plan: &Plan, setup: &Setup) -> Result<[Row; 1]> {

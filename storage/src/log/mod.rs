@@ -73,8 +73,8 @@ impl Default for LogOptions {
         Self {
             segment_bytes: 16 << 20,
             frame_bytes_max: 4 << 20,
-            // A few seconds at full load. A decoded entry takes about four times its encoded size.
-            cache_bytes_max: 4 << 20,
+            // Half a second at full load. A decoded entry takes about four times its encoded size.
+            cache_bytes_max: 2 << 20,
         }
     }
 }

@@ -72,7 +72,7 @@ fn run(view: &mut View) -> (Vec<Step>, Vec<BTreeSet<NodeId>>) {
                 }
             }
             Step::Refuse(node) => {
-                view.members.get_mut(node).expect("a member").role = Role::Leaving
+                view.members.get_mut(node).expect("a member").role = Role::Leaving;
             }
             Step::Forget(node) => {
                 view.members.remove(node);
