@@ -1,6 +1,6 @@
 //! The open operations of each node. They make sure that an operation takes effect once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use crate::outcome::{Decision, Limit, Outcome, Refusal};
 const CHUNK: u64 = 256;
 
 /// The open operations of a node's newest incarnation, with their decisions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Eq, Serialize, Deserialize)]
 #[serde(from = "NodeRecordFormat", into = "NodeRecordFormat")]
 pub struct NodeRecord {
     incarnation: u64,
@@ -28,8 +28,31 @@ pub struct NodeRecord {
     generation: u64,
     /// Cluster time of the last of these.
     detached_ms: u64,
-    /// In chunks of [`CHUNK`] sequences. No chunk is empty.
-    chunks: BTreeMap<u64, Arc<BTreeMap<u64, Decision>>>,
+    /// In chunks of [`CHUNK`] sequences, each in order. The first may be empty: the next decision will use it.
+    chunks: BTreeMap<u64, Arc<VecDeque<(u64, Decision)>>>,
+}
+
+/// Compares the decisions, not their chunks.
+impl PartialEq for NodeRecord {
+    fn eq(&self, other: &Self) -> bool {
+        let head = |of: &Self| {
+            (
+                of.incarnation,
+                of.answered_below,
+                of.generation,
+                of.detached_ms,
+            )
+        };
+        head(self) == head(other) && self.iter().eq(other.iter())
+    }
+}
+
+/// As a binary search. Nearly every sequence is higher than all before it.
+fn find(chunk: &VecDeque<(u64, Decision)>, sequence: u64) -> Result<usize, usize> {
+    if chunk.back().is_none_or(|(last, _)| *last < sequence) {
+        return Err(chunk.len());
+    }
+    chunk.binary_search_by_key(&sequence, |(known, _)| *known)
 }
 
 /// The format of a [`NodeRecord`].
@@ -105,12 +128,18 @@ impl NodeRecord {
     }
 
     fn get(&self, sequence: u64) -> Option<&Decision> {
-        self.chunks.get(&(sequence / CHUNK))?.get(&sequence)
+        let chunk = self.chunks.get(&(sequence / CHUNK))?;
+        Some(&chunk[find(chunk, sequence).ok()?].1)
     }
 
     fn insert(&mut self, sequence: u64, decision: Decision) {
         let chunk = self.chunks.entry(sequence / CHUNK).or_default();
-        Arc::make_mut(chunk).insert(sequence, decision);
+        let chunk = Arc::make_mut(chunk);
+        match find(chunk, sequence) {
+            Ok(at) => chunk[at].1 = decision,
+            Err(at) if at == chunk.len() => chunk.push_back((sequence, decision)),
+            Err(at) => chunk.insert(at, (sequence, decision)),
+        }
     }
 
     /// Raises `answered_below`, and drops the decisions below it.
@@ -127,11 +156,8 @@ impl NodeRecord {
             return;
         };
         let chunk = Arc::make_mut(chunk);
-        while chunk.first_key_value().is_some_and(|(s, _)| *s < below) {
-            chunk.pop_first();
-        }
-        if chunk.is_empty() {
-            self.chunks.remove(&first_kept);
+        while chunk.front().is_some_and(|(s, _)| *s < below) {
+            chunk.pop_front();
         }
     }
 }

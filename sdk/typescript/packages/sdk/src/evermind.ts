@@ -296,7 +296,11 @@ export class Evermind {
 
   /** Returns cheaper retry settings for the same locks, from the waits that one node has answered. */
   retryCosts({ prefix, signal }: OptimizeOptions = {}): Promise<RetryCosts> {
-    return this.#read('/v1/optimize', { goal: 'cost', prefix: this.#prefix + text('prefix', prefix ?? '') }, signal);
+    return this.#read(
+      '/v1/optimize',
+      { goal: 'cost', prefix: this.#prefix + text('prefix', prefix ?? '') },
+      signal,
+    );
   }
 
   /** Returns the cluster's state as known to one node. */

@@ -1932,6 +1932,11 @@ export interface components {
              * @description How long it lasts without another sign of life, in ms, at the log entry that decided this response.
              */
             expiresIn: number;
+            /**
+             * @description True if the next keep-alive should go to another node, because this one leads and gets many. It is served here
+             *     all the same.
+             */
+            preferOtherNode: boolean;
         };
         /** @description Requests that waited with the same settings. */
         SettingsCost: {
