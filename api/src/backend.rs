@@ -14,7 +14,7 @@ use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::licence::{ApiKeyView, FoundLicence, LicenceView};
 use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::{Decision, Refusal};
-use evermind_lock::view::{LockView, LocksPage, WaitersPage};
+use evermind_lock::view::{LockView, LocksPage, PageSize, Standing, WaitersPage};
 use evermind_raft::api::{Caller, ClusterStatus, Consistency, NodeError, ReadError};
 use evermind_raft::node::{Acquisition, EventPosition, LockEventLog, Node, NodeMetrics};
 use evermind_raft::peer::Replaces;
@@ -50,6 +50,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     fn description(&self, resource: &Resource, fencing_token: u64) -> Option<Description>;
 
     fn fence_from(&self, resource: &Resource, fencing_token: u64) -> Option<u64>;
+
+    fn standing(&self, resource: &Resource, fencing_token: u64) -> Standing;
 
     fn pinned_limit(&self, resource: &Resource) -> Option<u32>;
 
@@ -93,7 +95,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
         identity: &IdentityId,
         prefix: &str,
         after: Option<&Key>,
-        limit: usize,
+        size: PageSize,
     ) -> impl Future<Output = Result<(LocksPage, EventPosition), NodeError>> + Send;
 
     /// A lock, for the operator.
@@ -188,6 +190,10 @@ impl Backend for Node {
         Node::fence_from(self, resource, fencing_token)
     }
 
+    fn standing(&self, resource: &Resource, fencing_token: u64) -> Standing {
+        Node::standing(self, resource, fencing_token)
+    }
+
     fn pinned_limit(&self, resource: &Resource) -> Option<u32> {
         Node::pinned_limit(self, resource)
     }
@@ -244,9 +250,9 @@ impl Backend for Node {
         identity: &IdentityId,
         prefix: &str,
         after: Option<&Key>,
-        limit: usize,
+        size: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
-        Node::lock_snapshot(self, identity, prefix, after, limit).await
+        Node::lock_snapshot(self, identity, prefix, after, size).await
     }
 
     async fn lock_of(&self, resource: &Resource) -> Result<Option<LockView>, NodeError> {

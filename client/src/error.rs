@@ -325,6 +325,12 @@ struct ProblemBody {
 const LINE_BYTES_MAX: usize = 200;
 
 impl Problem {
+    /// With [`Code::MaxHold`]: by how much the lease can still be extended, in ms.
+    pub fn max_hold_left_ms(&self) -> Option<u64> {
+        let body: serde_json::Value = serde_json::from_str(&self.body).ok()?;
+        body["maxHoldLeft"].as_u64()
+    }
+
     /// Whether the response has an error code of Evermind. Otherwise it comes from a proxy.
     pub(crate) fn is_from_node(&self) -> bool {
         !matches!(&self.code, Code::Other(code) if code.is_empty() || code.starts_with("http_"))

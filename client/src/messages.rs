@@ -303,6 +303,9 @@ pub struct LockInfo {
     /// What else the holder shows.
     #[serde(default)]
     pub metadata: Option<Map<String, Value>>,
+    /// Set if the lease has expired: the rest of its lock delay, in ms.
+    #[serde(default, rename = "delay")]
+    pub delay_ms: Option<u64>,
     /// `shared` for a shared lock.
     #[serde(default)]
     pub mode: Option<String>,
@@ -353,7 +356,7 @@ pub struct LocksPage {
 }
 
 /// The cluster as one node sees it.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterInfo {
     /// The id of the node that responded.
@@ -378,12 +381,18 @@ pub struct ClusterInfo {
     /// After a restore from a backup, how long no new lock is granted, in ms.
     #[serde(default)]
     pub hold_off_ms: u64,
+    /// The timing profile of the node: `lan` or `wan`. Empty for version 0.1.0.
+    #[serde(default)]
+    pub timing: String,
 }
 
 /// A member of the cluster, as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberInfo {
+    /// The highest level that its program knows; 0 if that is unknown.
+    #[serde(default)]
+    pub level: u8,
     /// The number given by `--node-id`.
     pub id: u64,
     /// The address for clients, `http://host:port`. Empty until the member has announced it.
@@ -413,7 +422,7 @@ pub struct MemberInfo {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct JoinToken {
-    /// The token, `evj1_…`.
+    /// The token, `evj1_…` or `evj2_…`.
     pub token: String,
     /// When it expires, in UTC.
     pub expires_at: String,

@@ -92,12 +92,9 @@ impl NodePool {
     /// may not reach the others. A client that prefers near nodes stays.
     pub(crate) fn move_on(&self) {
         let mut moved = self.moved.lock();
-        if self.nearest.is_none()
-            && moved.is_none_or(|at| at.elapsed() >= MOVE_EVERY)
-            && let Some(present) = self.route.next(|_| true)
-        {
+        if self.nearest.is_none() && moved.is_none_or(|at| at.elapsed() >= MOVE_EVERY) {
             *moved = Some(Instant::now());
-            self.route.avoid(present);
+            self.route.advance();
         }
     }
 

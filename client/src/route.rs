@@ -24,7 +24,7 @@ struct Order {
     endpoints: Vec<usize>,
     /// The place in `endpoints` that the next call tries first.
     first: usize,
-    /// When the endpoints were last sorted.
+    /// When the endpoints were last sorted, or advanced.
     sorted: Option<Moment>,
 }
 
@@ -79,6 +79,13 @@ impl Route {
         if order.endpoints[order.first] == endpoint {
             order.first = (order.first + 1) % order.endpoints.len();
         }
+    }
+
+    /// Makes later calls begin at the next endpoint, even if the present one still answers earlier calls.
+    pub(crate) fn advance(&self) {
+        let mut order = self.0.lock();
+        order.first = (order.first + 1) % order.endpoints.len();
+        order.sorted = Some(Moment::now());
     }
 
     fn sort(&self, distances: &[Distance]) {

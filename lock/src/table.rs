@@ -10,6 +10,7 @@ use crate::state::State;
 use crate::transition::Transition;
 
 mod invariants;
+mod listing;
 mod read;
 mod restored;
 mod snapshot;

@@ -8,17 +8,72 @@ use crate::names::Key;
 /// How many of the holders of one resource a view has.
 pub const GRANTS_SHOWN_MAX: usize = 100;
 
+/// A page ends with the item that brings it to about 1 MiB.
+pub(crate) const PAGE_BYTES: usize = 1 << 20;
+
+/// About how many bytes of a response a holder or a waiter takes.
+pub(crate) fn shown_bytes(description: &Description, keys: Option<&KeySet>) -> usize {
+    let keys = keys.into_iter().flat_map(KeySet::iter);
+    100 + description.text_bytes() + keys.map(|key| key.as_str().len()).sum::<usize>()
+}
+
+/// The bounds of a [`LocksPage`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PageSize {
+    /// The most locks.
+    pub locks: usize,
+    /// The most holders that are shown of each.
+    pub(crate) grants: usize,
+    pub(crate) bytes: usize,
+}
+
+impl PageSize {
+    /// For a listing: 1 MiB, and [`GRANTS_SHOWN_MAX`] holders of each lock.
+    pub fn listing(locks: usize) -> Self {
+        Self {
+            locks,
+            grants: GRANTS_SHOWN_MAX,
+            bytes: PAGE_BYTES,
+        }
+    }
+
+    /// For a client that then follows the events: 4 MiB, and every holder.
+    pub fn snapshot(locks: usize) -> Self {
+        Self {
+            locks,
+            grants: usize::MAX,
+            bytes: 4 * PAGE_BYTES,
+        }
+    }
+}
+
+/// See [`crate::table::LockTable::standing`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// The grant is exclusive, or has ended.
+    Plain,
+    /// Its lease has expired, and its lock delay keeps the lock closed.
+    Delayed,
+    /// It is of a shared lock or a semaphore.
+    Sharing {
+        /// How many wait in the queue.
+        waiting: u64,
+    },
+}
+
 /// A held lock. One whose lease has expired looks held until its [`crate::claim::ClaimTerms::lock_delay_ms`] have passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockView {
     /// The locked key.
     pub key: Key,
-    /// The live grants, oldest first: at least one, and at most [`GRANTS_SHOWN_MAX`].
+    /// The live grants, oldest first: at least one. See [`PageSize`].
     pub grants: Vec<GrantView>,
-    /// How many holders there are.
+    /// How many holders there are; 0 during a lock delay.
     pub holders: u64,
     /// The permits of a semaphore that are held; 0 for a lock.
     pub permits: u64,
+    /// Of a shared lock: see [`crate::table::LockTable::fence_from`].
+    pub fence_from: Option<u64>,
     /// How many wait in the queue. Those whose clients have all disconnected are not counted.
     pub waiting: u64,
 }

@@ -60,6 +60,10 @@ pub struct MemberStatus {
     pub voter: bool,
     /// What it is to be; `None` before the cluster is bootstrapped.
     pub wanted: Option<WantedRole>,
+    /// The member whose place it is to take.
+    pub replaces: Option<NodeId>,
+    /// The highest level that its program knows; 0 until it was met.
+    pub level: u8,
     /// The operator's label for its place.
     pub region: String,
     /// The version of its program; empty until it was met.
@@ -100,8 +104,24 @@ pub struct ClusterStatus {
 
 /// A member that has not answered the leader for so long counts as failed.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// So does one that lacks more entries: if the majority needed it, commits would wait until it has caught up.
+const LAG_MAX: u64 = 10_000;
 
 impl ClusterStatus {
+    /// The voter that would leave without a successor if `node` were no longer to vote.
+    pub fn left_without(&self, node: NodeId) -> Option<NodeId> {
+        let joining = || {
+            self.members
+                .iter()
+                .filter(|m| !m.voter && m.wanted == Some(WantedRole::Voter))
+        };
+        let old = joining().find(|m| m.id == node)?.replaces?;
+        let is_only_successor = joining().all(|m| m.id == node || m.replaces != Some(old));
+        let leaves =
+            |m: &MemberStatus| m.id == old && m.voter && m.wanted == Some(WantedRole::Leaving);
+        (is_only_successor && self.members.iter().any(leaves)).then_some(old)
+    }
+
     /// How many more voters can fail before the cluster stops; 0 while the voters change. Only a leader knows.
     pub fn failure_tolerance(&self) -> Option<u64> {
         let voters = || self.members.iter().filter(|member| member.voter);
@@ -127,7 +147,8 @@ impl ClusterStatus {
     }
 
     fn is_up(&self, member: &MemberStatus) -> bool {
-        member.id == self.id || member.silence.is_some_and(|silence| silence < SILENCE_MAX)
+        let answers = member.silence.is_some_and(|silence| silence < SILENCE_MAX);
+        member.id == self.id || (answers && member.lag.is_some_and(|lag| lag <= LAG_MAX))
     }
 }
 

@@ -14,6 +14,7 @@
 use std::thread;
 
 use evermind_lock::lock_event::Asked;
+use evermind_lock::metering::retries;
 use evermind_lock::names::IdentityId;
 use evermind_raft::statistics::advice::{Advice, advise};
 use evermind_raft::statistics::replay::{self, Job, Replay, run};
@@ -172,6 +173,21 @@ fn take(advice: &[Advice], asked: Asked) -> Asked {
     then
 }
 
+/// The advice on retries alone changes no wait, and costs what the recorded waits had predicted.
+fn check_retries(seed: u64, jobs: &[Job], asked: Asked, before: &Replay) {
+    let then = take(&[], asked);
+    let after = run(jobs, then, &mut |_| ());
+    assert!(
+        after.waits_ms == before.waits_ms && after.attempts <= before.attempts,
+        "seed {seed}"
+    );
+    let window_ms = then.window_ms.into();
+    let cost = |waited_ms: &u64| u64::from(1 + retries(*waited_ms, then.retry_attempts, window_ms));
+    let predicted =
+        before.waits_ms.iter().map(cost).sum::<u64>() + before.refused * cost(&window_ms);
+    assert_eq!(error(after.attempts, predicted), 0, "seed {seed}");
+}
+
 /// The difference in percent.
 fn error(real: u64, forecast: u64) -> u64 {
     real.abs_diff(forecast) * 100 / real.max(1)
@@ -190,6 +206,10 @@ struct Tally {
     attempts_before: u64,
     attempts_after: u64,
     seeds_that_cost_more: u64,
+    /// Those of them in which a longer lease lets clients finish that had lost the lock. Others now wait for them.
+    cost_more_for_safety: u64,
+    /// The largest rise of the attempts, in percent.
+    worst_rise: u64,
     refused_before: u64,
     refused_after: u64,
     seeds_that_wait_longer: u64,
@@ -225,6 +245,7 @@ impl Outcome {
         let few = world.jobs(190);
         assert_eq!(advise(&watched(&few, asked).2), [], "seed {seed}");
         let (before, statistics, lock) = watched(&jobs, asked);
+        check_retries(seed, &jobs, asked, &before);
         let advice = advise(&lock);
         let then = take(&advice, asked);
         let recorded = replay::jobs(&statistics.arrivals(&lock.resource));
@@ -260,7 +281,11 @@ impl Tally {
         self.seeds_with_late += u64::from(outcome.late[1] > 20);
         self.attempts_before += before.attempts;
         self.attempts_after += after.attempts;
-        self.seeds_that_cost_more += u64::from(after.attempts * 100 > before.attempts * 102);
+        if after.attempts * 100 > before.attempts * 102 {
+            self.seeds_that_cost_more += 1;
+            self.cost_more_for_safety += u64::from(after.expired_at_work < before.expired_at_work);
+            self.worst_rise = self.worst_rise.max(error(before.attempts, after.attempts));
+        }
         self.refused_before += before.refused;
         self.refused_after += after.refused;
         let is_slower = after.p99_wait_ms() * 100 > before.p99_wait_ms() * 105;
@@ -316,7 +341,8 @@ fn check(failing: f64) -> Tally {
     let few = seeds / 20;
     assert!(tally.late_after <= seeds * 20 && tally.seeds_with_late <= few);
     assert!(tally.attempts_after * 2 <= tally.attempts_before);
-    assert!(tally.seeds_that_cost_more == 0 && tally.seeds_that_wait_longer <= few);
+    assert!(tally.seeds_that_cost_more == tally.cost_more_for_safety && tally.worst_rise < 10);
+    assert!(tally.seeds_that_wait_longer <= few);
     assert!(tally.refused_after <= tally.refused_before);
     assert!(tally.worst_attempts_forecast <= 10 && tally.wait_forecasts_off <= few);
     assert!(

@@ -1,6 +1,7 @@
 //! `evermind cluster`: the state of the cluster, and its members.
 
 mod members;
+pub(crate) mod mixture;
 pub(crate) mod status;
 
 use std::process::ExitCode;

@@ -9,6 +9,7 @@ use evermind_client::{Client, ClusterInfo, Endpoint, Error, MemberInfo, Response
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
+use super::mixture;
 use crate::cli::connection::Connection;
 use crate::cli::exit::{Failure, UNAVAILABLE};
 use crate::cli::runtime::single_threaded;
@@ -39,7 +40,18 @@ pub(super) fn run(connection: &Connection, json: bool) -> Result<ExitCode, Failu
         "MEMBER", "VOTES", "VERSION", "LAG", "REGION", "HTTP", "PEER",
     ];
     let members = table::render(&header, &members(&views));
-    output::write(&format!("{nodes}\n{members}"))?;
+    let known = views
+        .iter()
+        .filter_map(|(_, view)| Some(&view.as_ref().ok()?.value));
+    // Version 0.1.0 does not show the levels of the members.
+    let best = known.max_by_key(|info| {
+        (
+            info.members.iter().any(|member| member.level > 0),
+            info.applied_index,
+        )
+    });
+    let level = best.map(mixture::level).unwrap_or_default();
+    output::write(&format!("{nodes}\n{members}\n{level}\n"))?;
     check_quorum(&views)
 }
 
@@ -85,7 +97,10 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     let mut known = views
         .iter()
         .filter_map(|(_, view)| Some(&view.as_ref().ok()?.value));
-    if let Some(why) = hold_off(known.clone()) {
+    for why in hold_off(known.clone())
+        .into_iter()
+        .chain(mixture::timings(known.clone()))
+    {
         say!("warning: {why}");
     }
     if known.any(|info| info.role == "leader" && info.joint) {
@@ -278,9 +293,7 @@ mod tests {
                 term: 1,
                 members: (1..=3).map(member).collect(),
                 applied_index: 1,
-                level: 1,
-                joint: false,
-                hold_off_ms: 0,
+                ..ClusterInfo::default()
             },
             body: String::new(),
             sent: Moment::now(),

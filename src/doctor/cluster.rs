@@ -10,6 +10,7 @@ use evermind_lock::level::LEVEL_MAX;
 use super::finding::Finding;
 use crate::cli::connection::Connection;
 use crate::cli::exit::Failure;
+use crate::cluster::mixture;
 use crate::cluster::status::{Quorum, View, hold_off, query_all};
 
 /// Clocks are read to the second, and a request takes a moment.
@@ -28,6 +29,13 @@ pub(super) async fn check(connection: &Connection, is_node: bool) -> Vec<Finding
         .iter()
         .filter_map(|(_, view)| Some(&view.as_ref().ok()?.value));
     findings.extend(restoring(known.clone()));
+    if let Some(finding) = mixture::timings(known.clone()) {
+        findings.push(Finding::warning(
+            "timing",
+            finding,
+            "restart one node after the other with the same --timing",
+        ));
+    }
     if let Some(newest) = known.max_by_key(|info| (info.term, info.applied_index)) {
         findings.push(versions(newest));
         findings.push(names(newest, is_node));

@@ -25,8 +25,16 @@ pub(super) struct OwnLock {
 }
 
 impl OwnLock {
+    /// Extends by less if the maximum hold allows no more.
     pub(super) async fn extend(&self, by_ms: u64) -> Result<Response<Extended>, Error> {
-        self.extender.extend(&self.key, &self.uuid, by_ms).await
+        let extend = |by_ms| self.extender.extend(&self.key, &self.uuid, by_ms);
+        let extended = extend(by_ms).await;
+        if let Err(Error::Refused(problem)) = &extended
+            && let Some(left_ms @ 1..) = problem.max_hold_left_ms()
+        {
+            return extend(left_ms).await;
+        }
+        extended
     }
 
     pub(super) async fn release(&self) -> Released {

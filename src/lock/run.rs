@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{Acquire, Code, Error, Grant, Moment, Response};
+use evermind_client::{Acquire, Code, Error, Grant, Moment, Response, Share};
 use evermind_lock::limits::HOLDER_BYTES_MAX;
 use nix::sys::signal::Signal;
 use uuid::Uuid;
@@ -240,15 +240,16 @@ async fn run_command(
         held.extended(&extension);
     }
     let token = grant.value.fencing_token;
+    let fence_from = match args.lock.share.share() {
+        // Its tokens do not order its holders.
+        Share::Permits { .. } => 0,
+        Share::Exclusive | Share::Shared => grant.value.fence_from.unwrap_or(token),
+    };
     let set = [
         // No name has a line break.
         ("EVERMIND_LOCK_KEY", args.lock.keys.join("\n")),
         ("EVERMIND_FENCING_TOKEN", token.to_string()),
-        // The same, unless the lock is shared.
-        (
-            "EVERMIND_FENCE_FROM",
-            grant.value.fence_from.unwrap_or(token).to_string(),
-        ),
+        ("EVERMIND_FENCE_FROM", fence_from.to_string()),
     ];
     let unset = if args.pass_api_key { &[] } else { CREDENTIALS };
     let blocked = signals.blocked_before();

@@ -43,6 +43,7 @@ fn share(lock: &LockInfo) -> String {
 pub(crate) fn owners(lock: &LockInfo) -> String {
     let owner = shown(lock.owner.as_deref());
     match lock.holder_count {
+        _ if lock.delay_ms.is_some() => "(expired; lock delay)".to_owned(),
         Some(count @ 2..) => format!("{owner} +{}", count - 1),
         _ => owner,
     }

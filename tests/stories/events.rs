@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use evermind_client::{Acquire, Client};
 use nix::sys::signal::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::harness::TestCluster;
 use crate::harness::command::Running;
 use crate::harness::process::evermind;
+use crate::harness::{TestCluster, until};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -178,4 +178,42 @@ fn another_candidate_leads_when_the_leader_is_killed() {
         observer.line(SOON).as_deref(),
         Some("bob no longer leads (released)")
     );
+}
+
+#[test]
+fn others_see_every_holder_and_why_a_lock_is_closed() {
+    let cluster = TestCluster::start();
+    let client = cluster.client(1);
+    client.acquire(&json!({ "key": "delayed", "lease": 1, "lockDelay": 60_000 }));
+    until("the lease has expired", SOON, || {
+        client.get("/v1/locks/delayed").json()["delay"].as_u64()
+    });
+    let refused = client.acquire(&json!({ "key": "delayed", "retryAttempts": 0 }));
+    assert!(refused.number("delay") > 0);
+
+    let read = |uuid| {
+        client.acquire(&json!({ "key": "shared", "uuid": uuid, "mode": "shared", "lease": 60_000, "maxHold": 61_000 })).token()
+    };
+    let tokens = ["a", "b"].map(read);
+    assert_eq!(
+        client.get("/v1/locks/shared").number("fenceFrom"),
+        tokens[0]
+    );
+    let extend = || {
+        client.post(
+            "/lock/extend",
+            &json!({ "key": "shared", "uuid": "b", "extendBy": 600 }),
+        )
+    };
+    assert_eq!(extend().number("waiting"), 0);
+    assert_eq!(extend().number("maxHoldLeft"), 400);
+
+    let watch = watch(&cluster, &[]);
+    for token in tokens {
+        let line = watch.line(SOON).expect("a holder");
+        assert!(
+            line.contains(&format!(r#""shared","fencingToken":{token},"#)),
+            "{line}"
+        );
+    }
 }

@@ -208,3 +208,20 @@ fn the_command_gets_credentials_only_on_request() {
         assert_eq!(run(command, ENDS_WITHIN).stdout, printed);
     }
 }
+
+#[test]
+fn the_last_extension_uses_what_is_left_of_the_maximum_hold() {
+    let node = Node::new(|path, body| match body["extendBy"].as_u64() {
+        Some(8..) => Some((
+            409,
+            json!({ "code": "max_hold", "message": "too long", "maxHoldLeft": 7 }),
+        )),
+        _ => obliging(path, body),
+    });
+    node.run(&["--lease", "1s", "--", "sleep", "1.5"]);
+    let seen = node.seen.lock().unwrap();
+    assert!(
+        seen.iter().any(|(_, body)| body["extendBy"] == 7),
+        "{seen:?}"
+    );
+}

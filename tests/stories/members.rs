@@ -230,15 +230,13 @@ fn a_token_says_whom_a_node_replaces() {
             (status["healthy"] == healthy && status["failureTolerance"] == tolerance).then_some(())
         });
     };
-    let refused_at_its_address = |terms, why| {
+    let refused_at_its_address = |token: &str, why| {
         let mut command = evermind();
         command.env(
             "EVERMIND_ADVERTISE_PEER",
             cluster.peer_address(old).to_string(),
         );
-        cluster
-            .node(5)
-            .start_joining_as(command, &through, &token(terms).text("token"));
+        cluster.node(5).start_joining_as(command, &through, token);
         assert!(cluster.node(5).exit(SOON).is_some());
         assert!(cluster.log_says(5, &format!("address_in_use: node {old} {why}"), SOON));
         assert_eq!(cluster.members(leader).len(), 3);
@@ -246,15 +244,45 @@ fn a_token_says_whom_a_node_replaces() {
     await_health(true, 1);
     assert_eq!(token(json!({ "replaces": 99 })).status, 404);
     assert_eq!(token(json!({ "replaces": old, "uses": 2 })).status, 400);
-    refused_at_its_address(json!({}), "is running");
+    let replacing = token(json!({ "replaces": old })).text("token");
+    refused_at_its_address(&replacing, "is running");
     cluster.kill(old);
-    refused_at_its_address(json!({ "noReplace": true }), "has");
+    refused_at_its_address(&token(json!({ "noReplace": true })).text("token"), "has");
     await_health(false, 0);
 
-    cluster
-        .node(4)
-        .start_joining(&through, &token(json!({ "replaces": old })).text("token"));
+    cluster.node(4).start_joining(&through, &replacing);
     cluster.await_removed(leader, old);
     cluster.await_voters(leader, 3);
     await_health(true, 1);
+}
+
+#[test]
+fn a_failed_replacement_does_not_cost_the_old_voter() {
+    let cluster = TestCluster::start();
+    let (leader, old) = (cluster.leader(), cluster.followers()[0]);
+    let token = cluster.admin(
+        leader,
+        "POST",
+        "/admin/cluster/tokens",
+        &json!({ "replaces": old }),
+    );
+    let mut unreachable = evermind();
+    unreachable.env("EVERMIND_ADVERTISE_PEER", "127.0.0.1:1");
+    cluster.node(4).start_joining_as(
+        unreachable,
+        &cluster.peer_address(leader).to_string(),
+        &token.text("token"),
+    );
+    assert!(cluster.log_says(4, "joined the cluster", SOON));
+    for role in ["leaving", "learner"] {
+        let change = Request::json_by("PUT", "/admin/cluster/members/4", &json!({ "role": role }));
+        let refused = cluster
+            .client(leader)
+            .send(&change.bearer(&cluster.admin_token));
+        assert_eq!(refused.status, 409, "{refused}");
+    }
+    cluster.change_member(leader, old, "voter");
+    cluster.change_member(leader, 4, "leaving");
+    cluster.await_removed(leader, 4);
+    assert_eq!(cluster.await_voters(leader, 3), NODES.into());
 }

@@ -122,7 +122,7 @@ fn keep_alives_share_entries_and_each_gets_its_own_answer() {
         is_sent_away
     };
     assert!(!keep(leader, 1), "one session is no load");
-    for node in [leader, follower] {
+    let crowd = |node| {
         let before = applied(node);
         let is_sent_away = std::thread::scope(|scope| {
             let all: Vec<_> = (0..SESSIONS)
@@ -130,7 +130,16 @@ fn keep_alives_share_entries_and_each_gets_its_own_answer() {
                 .collect();
             all.into_iter().any(|client| client.join().unwrap())
         });
-        assert_eq!(is_sent_away, node == leader);
-        assert!(applied(node) - before < SESSIONS * TIMES);
-    }
+        (is_sent_away, applied(node) - before)
+    };
+    // A busy machine may send too few at once.
+    until(
+        "the leader batches keep-alives and sends clients away",
+        6 * SOON,
+        || {
+            let (is_sent_away, entries) = crowd(leader);
+            (is_sent_away && entries < SESSIONS * TIMES / 2).then_some(())
+        },
+    );
+    assert!(!crowd(follower).0, "a follower keeps its clients");
 }

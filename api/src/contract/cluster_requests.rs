@@ -79,7 +79,7 @@ impl JoinTokenBody {
 #[serde(rename_all = "camelCase")]
 #[schema(as = JoinTokenResponse)]
 pub(crate) struct JoinTokenReply {
-    /// The token, as in `evj1_…`, for `evermind serve --join-token-file`.
+    /// The token, as in `evj1_…` or `evj2_…`, for `evermind serve --join-token-file`.
     pub(crate) token: String,
     /// When it expires, in UTC.
     pub(crate) expires_at: String,

@@ -7,7 +7,7 @@ use evermind_lock::command::Description;
 use evermind_lock::lock_event::{LockChange, LockEvent, WaitEnd};
 use evermind_lock::names::Key;
 use evermind_lock::outcome::HeldReason;
-use evermind_lock::view::LockView;
+use evermind_lock::view::GrantView;
 use evermind_raft::node::EventPosition;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -24,7 +24,7 @@ use super::share::ShareReply;
 pub(crate) const WAIT_MAX: Duration = Duration::from_mins(1);
 
 /// The value of `type`.
-pub(crate) const TYPES: [&str; 9] = [
+pub(crate) const TYPES: [&str; 10] = [
     "held",
     "granted",
     "released",
@@ -34,6 +34,7 @@ pub(crate) const TYPES: [&str; 9] = [
     "wait_ended",
     "progress",
     "lagged",
+    "error",
 ];
 
 /// A change of a lock, or a mark in a stream of them.
@@ -44,7 +45,7 @@ pub(crate) struct EventReply<'a> {
     #[serde(rename = "type")]
     #[schema(schema_with = event_type)]
     pub(crate) kind: &'static str,
-    /// The parameter `after` with which a client goes on behind this event, at any node. Absent from `held` and `lagged`.
+    /// The parameter `after` with which a client goes on behind this event, at any node. Absent from `held`, `lagged` and `error`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String, required = false)]
     pub(crate) cursor: Option<String>,
@@ -86,6 +87,10 @@ pub(crate) struct EventReply<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = u64, required = false)]
     cluster_ms: Option<u64>,
+    /// Of `error`: 401 or 403, as a new request would get.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u64, required = false)]
+    status: Option<u16>,
 }
 
 impl<'a> EventReply<'a> {
@@ -118,12 +123,11 @@ impl<'a> EventReply<'a> {
         reply
     }
 
-    pub(crate) fn held(lock: &'a LockView) -> Self {
-        let grant = lock.oldest();
+    pub(crate) fn held(key: &'a Key, grant: &'a GrantView) -> Self {
         let described: &Description = &grant.description;
         Self {
             kind: "held",
-            key: Some(lock.key.as_str()),
+            key: Some(key.as_str()),
             fencing_token: Some(grant.fencing_token),
             expires_in: Some(grant.expires_in_ms),
             owner: owner(described),
@@ -137,6 +141,14 @@ impl<'a> EventReply<'a> {
         Self {
             kind: "progress",
             cursor: Some(cursor),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn error(problem: &Problem) -> Self {
+        Self {
+            kind: "error",
+            status: Some(problem.code().row().status.as_u16()),
             ..Self::default()
         }
     }
@@ -173,10 +185,10 @@ fn wait_end(why: WaitEnd) -> &'static str {
 }
 
 fn event_type() -> Object {
-    let about = "`held`: the lock is held as the stream begins. `granted`, `released`, `expired`, `force_released`: a \
+    let about = "`held`: a client holds the lock as the stream begins. `granted`, `released`, `expired`, `force_released`: a \
         client got or lost it. `queued`, `wait_ended`: a client began to wait for it, or stopped without it. \
         `progress`: everything up to `cursor` was sent. `lagged`: the stream ends, because the client read too slowly or \
-        the node has no older events.";
+        the node has no older events. `error`: the stream ends, because its API key is no longer valid.";
     one_of(about, &TYPES)
 }
 

@@ -110,6 +110,10 @@ pub(crate) struct ExtendedReply {
     pub(crate) expires_in: u64,
     #[schema(schema_with = fencing_token)]
     pub(crate) fencing_token: u64,
+    /// Only of a shared lock or a semaphore: the number of requests that wait for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u64, required = false)]
+    pub(crate) waiting: Option<u64>,
 }
 
 /// A released lock, or an ended wait.
@@ -202,6 +206,14 @@ pub(crate) struct LockReply<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = u64, required = false)]
     holder_count: Option<u64>,
+    /// Only of a shared lock: the `fenceFrom` of all its holders.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u64, required = false)]
+    fence_from: Option<u64>,
+    /// Only if the lease has expired: the rest of its `lockDelay`, in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u64, required = false)]
+    delay: Option<u64>,
 }
 
 impl<'a> From<&'a LockView> for LockReply<'a> {
@@ -226,6 +238,8 @@ impl<'a> From<&'a LockView> for LockReply<'a> {
             keys: grant.keys.as_ref(),
             holders: holders.map(HolderReply::from).collect(),
             holder_count: is_shared.then_some(view.holders),
+            fence_from: view.fence_from,
+            delay: (view.holders == 0).then_some(grant.expires_in_ms),
         }
     }
 }
@@ -279,7 +293,7 @@ pub(crate) struct ClusterReply<'a> {
     timing: &'static str,
     /// After a restore from a backup, how long no new lock is granted, in ms; otherwise 0.
     hold_off_ms: u64,
-    /// Whether there is a leader, and every member has answered it within 3 s and has its role. Null if another node
+    /// Whether there is a leader, and every member keeps up with it and has its role. Null if another node
     /// leads: ask that one.
     #[schema(required = true)]
     healthy: Option<bool>,
@@ -308,6 +322,8 @@ pub(crate) struct MemberReply<'a> {
     region: &'a str,
     /// The version of its program; empty until it was met.
     version: &'a str,
+    /// The highest level that its program knows; 0 until it was met.
+    level: u8,
     /// How many log entries it lacks. Null unless this node leads.
     #[schema(required = true)]
     lag: Option<u64>,
@@ -335,6 +351,7 @@ impl<'a> From<&'a ClusterStatus> for ClusterReply<'a> {
             wanted: member.wanted.map_or("voter", role_text),
             region: &member.region,
             version: &member.version,
+            level: member.level,
             lag: member.lag,
             silence_ms: member
                 .silence

@@ -28,6 +28,20 @@ const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy"
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyRefused;
 
+/// What only one kind of failure says. [`ProblemBody`] explains the rest.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Facts {
+    /// Which of several locks the holder has.
+    pub(crate) key: Option<Key>,
+    /// What the holder says about itself.
+    pub(crate) description: Option<Description>,
+    pub(crate) expires_in: Option<u64>,
+    pub(crate) max_hold_left: Option<u64>,
+    pub(crate) limit: Option<u32>,
+    pub(crate) delay: Option<u64>,
+    pub(crate) oldest: Option<String>,
+}
+
 /// A failure to report to the client.
 #[derive(Debug, Clone)]
 pub(crate) struct Problem {
@@ -36,8 +50,7 @@ pub(crate) struct Problem {
     /// In whole seconds.
     retry_after: Option<u64>,
     holder: Option<CurrentGrant>,
-    /// Which of several locks the holder has, and what it says about itself.
-    described: Option<Box<(Option<Key>, Option<Description>)>>,
+    facts: Option<Box<Facts>>,
     /// Boxed because it is rare, and every function that reads a request returns a problem.
     rate_limit: Option<Box<RateLimited>>,
     /// The attempts that an acquire is charged.
@@ -63,7 +76,7 @@ impl Problem {
             detail: detail.into(),
             retry_after: passes.then_some(1),
             holder: None,
-            described: None,
+            facts: None,
             rate_limit: None,
             attempts: 0,
             log_index: None,
@@ -100,9 +113,8 @@ impl Problem {
         self
     }
 
-    pub(crate) fn described(mut self, described: (Option<Key>, Option<Description>)) -> Self {
-        let has_any = described.0.is_some() || described.1.is_some();
-        self.described = has_any.then(|| Box::new(described));
+    pub(crate) fn facts(mut self, facts: Facts) -> Self {
+        self.facts = Some(Box::new(facts));
         self
     }
 
@@ -201,9 +213,10 @@ impl Problem {
         let known = !self.is_unknown();
         let failed = |of| (operation == of).then_some(known.then_some(false));
         let attempts = known.then_some(self.attempts);
-        let described = self.described.as_deref();
-        let key = described.and_then(|(key, _)| key.as_ref());
-        let description = described.and_then(|(_, description)| description.as_ref());
+        let facts = self.facts.as_deref();
+        let key = facts.and_then(|facts| facts.key.as_ref());
+        let description = facts.and_then(|facts| facts.description.as_ref());
+        let facts = facts.cloned().unwrap_or_default();
         ProblemBody {
             acquired: failed(LockOperation::Acquire),
             extended: failed(LockOperation::Extend),
@@ -217,6 +230,11 @@ impl Problem {
             detail: &self.detail,
             code: row.code,
             request_id,
+            expires_in: facts.expires_in,
+            max_hold_left: facts.max_hold_left,
+            limit: facts.limit,
+            delay: facts.delay,
+            oldest: facts.oldest,
             holder: self.holder.map(|current| Holder {
                 expires_in: current.expires_in_ms,
                 fencing_token: current.fencing_token,
@@ -280,6 +298,26 @@ pub(crate) struct ProblemBody<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Holder, required = false)]
     holder: Option<Holder<'a>>,
+    /// With `max_hold`: the rest of the lease, which has not changed, in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u64, required = false)]
+    expires_in: Option<u64>,
+    /// With `max_hold`: by how much the lease can still be extended, in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u64, required = false)]
+    max_hold_left: Option<u64>,
+    /// With `limit_mismatch`: the limit of the semaphore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u32, required = false)]
+    limit: Option<u32>,
+    /// With `lock_held`, if the lease of `holder` has expired: the rest of its `lockDelay`, in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u64, required = false)]
+    delay: Option<u64>,
+    /// With `cursor_gone`: the oldest cursor that this node can continue from.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String, required = false)]
+    oldest: Option<String>,
 }
 
 /// Only with `lock_held`: the current grant. Never the holder's uuid, which is the right to release it.

@@ -11,7 +11,7 @@ use evermind_raft::api::NodeError;
 
 use super::code::Code;
 use super::dates;
-use super::problem::Problem;
+use super::problem::{Facts, Problem};
 
 /// The longest `Retry-After` of a held lock: it may be released long before its lease expires.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
@@ -129,7 +129,7 @@ impl From<Refusal> for Problem {
             ),
             Refusal::KindMismatch => Problem::new(Code::KindMismatch, KIND_MISMATCH),
             Refusal::LimitMismatch { limit, attempts } => {
-                Problem::new(Code::LimitMismatch, other_limit(limit)).attempts(attempts)
+                other_limit(limit).attempts(attempts)
             }
             Refusal::UuidInUse => Problem::new(Code::UuidInUse, UUID_IN_USE),
             Refusal::WouldDeadlock => Problem::new(Code::WouldDeadlock, WOULD_DEADLOCK),
@@ -143,7 +143,7 @@ impl From<Refusal> for Problem {
             Refusal::MaxHold {
                 left_ms,
                 extendable_ms,
-            } => Problem::new(Code::MaxHold, max_hold(left_ms, extendable_ms)),
+            } => max_hold(left_ms, extendable_ms),
             Refusal::GrantEnded { attempts } => Problem::new(
                 Code::GrantEnded,
                 "this request took effect before, and its grant has ended since",
@@ -164,17 +164,26 @@ const UUID_IN_USE: &str = "this uuid holds the lock or waits for it with another
 const WOULD_DEADLOCK: &str = "this uuid has a shared lock: release it first. Two holders that waited for an exclusive one \
     would wait for each other";
 
-fn other_limit(limit: u32) -> String {
-    format!(
+fn other_limit(limit: u32) -> Problem {
+    let detail = format!(
         "the semaphore has {limit} permits at the moment: send this limit, and ask for no more permits"
-    )
+    );
+    Problem::new(Code::LimitMismatch, detail).facts(Facts {
+        limit: Some(limit),
+        ..Facts::default()
+    })
 }
 
-fn max_hold(left_ms: u64, extendable_ms: u64) -> String {
-    format!(
+fn max_hold(left_ms: u64, extendable_ms: u64) -> Problem {
+    let detail = format!(
         "the lease ends in {left_ms} ms and can be extended by {extendable_ms} ms at most: maxHold is reached, or others \
          wait for a shared lock or a semaphore"
-    )
+    );
+    Problem::new(Code::MaxHold, detail).facts(Facts {
+        expires_in: Some(left_ms),
+        max_hold_left: Some(extendable_ms),
+        ..Facts::default()
+    })
 }
 
 fn lock_held(reason: HeldReason, current: Option<CurrentGrant>) -> Problem {

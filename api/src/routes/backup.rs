@@ -17,7 +17,7 @@ use crate::backend::Backend;
 use crate::contract::code::Code;
 use crate::contract::problem::Problem;
 
-/// Sends a backup as fast as the client reads it.
+/// Sends a backup at a pace that does not delay requests.
 pub(crate) async fn download<B: Backend>(
     operator: Operator,
     sender: Sender,

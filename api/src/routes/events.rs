@@ -11,7 +11,7 @@ use axum::extract::State;
 use bytes::Bytes;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockEvent;
-use evermind_lock::view::LockView;
+use evermind_lock::view::{LockView, PageSize};
 use evermind_raft::node::{
     EventFilter, EventPosition, EventsLost, SUBSCRIBERS_MAX, SUBSCRIBERS_PER_IDENTITY_MAX,
     Subscription,
@@ -30,8 +30,7 @@ use crate::backend::Backend;
 use crate::contract::code::Code;
 use crate::contract::events::{EventCursor, EventReply, EventsQuery, EventsReply};
 use crate::contract::lock_replies::{json, json_bytes};
-use crate::contract::problem::Problem;
-use crate::contract::query::PAGE_MAX;
+use crate::contract::problem::{Facts, Problem};
 
 /// How often a quiet stream says how far it is. Proxies close connections that are quiet for longer than a minute.
 const MARK_EVERY: Duration = Duration::from_secs(15);
@@ -164,19 +163,20 @@ async fn answer<B: Backend>(
     if let (true, Some(identity)) = (query.snapshot, &identity) {
         let room = state.pages.reserve(identity)?;
         // The lock with the whole key comes before those whose keys begin with it.
-        let limit = if query.is_exact { 1 } else { PAGE_MAX };
-        let snapshot = (state.backend).lock_snapshot(identity, &query.prefix, None, limit);
+        let size = PageSize::snapshot(if query.is_exact { 1 } else { usize::MAX });
+        let snapshot = (state.backend).lock_snapshot(identity, &query.prefix, None, size);
         let (page, position) = respond::read(state.limits.answer_margin, snapshot).await?;
         if page.next_after.is_some() && !query.is_exact {
-            let detail = format!(
-                "more than {PAGE_MAX} locks are held: choose a longer prefix, or read them page by page after a first request with wait=0, whose cursor is for after"
-            );
+            let detail = "the held locks take more than 4 MiB: choose a longer prefix, or read them page by page after a first request with wait=0, whose cursor is for after";
             return Err(Problem::new(Code::LimitReached, detail));
         }
         let is_wanted = |lock: &&LockView| !query.is_exact || lock.key.as_str() == query.prefix;
         let mut text = Vec::new();
         for lock in page.locks.iter().filter(is_wanted) {
-            format.write(&EventReply::held(lock), &mut text);
+            // The grant behind a lock delay has had its `expired`.
+            for grant in lock.grants.iter().filter(|_| lock.holders > 0) {
+                format.write(&EventReply::held(&lock.key, grant), &mut text);
+            }
         }
         (locks, after) = (Some(room.hold(text.into())), Some(position));
     }
@@ -219,7 +219,10 @@ fn problem(lost: EventsLost, cluster: &[u8; 16]) -> Problem {
             let detail = format!(
                 "this node has the events after {oldest}: read the present locks, and go on from there"
             );
-            Problem::new(Code::CursorGone, detail)
+            Problem::new(Code::CursorGone, detail).facts(Facts {
+                oldest: Some(oldest),
+                ..Facts::default()
+            })
         }
         EventsLost::TooMany => {
             let detail = format!(
@@ -320,7 +323,11 @@ impl<B: Backend> Feed<B> {
                 self.format.write(&EventReply::lagged(), &mut text);
                 break;
             };
-            self.check().ok()?;
+            if let Err(problem) = self.check() {
+                self.has_ended = true;
+                self.format.write(&EventReply::error(&problem), &mut text);
+                break;
+            }
             for (at, event) in &batch.events {
                 let event = self.reply(*at, event);
                 if self.query.has(event.kind) {

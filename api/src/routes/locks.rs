@@ -18,6 +18,7 @@ use evermind_lock::key_set::KeySet;
 use evermind_lock::mutant;
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 use evermind_lock::outcome::{Decision, HeldReason, Outcome, Refusal};
+use evermind_lock::view::Standing;
 use evermind_raft::api::Caller;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use uuid::Uuid;
@@ -25,6 +26,7 @@ use uuid::Uuid;
 use super::auth::{Admitted, Authentication, authenticate};
 use super::connection::ClientConnection;
 use super::delivery::{DeliveryBody, WaitedGrant};
+use super::holder::describe_holder;
 use super::respond::{self, decided, refused};
 use super::state::AppState;
 use super::{body, window};
@@ -189,8 +191,9 @@ async fn wait_for_grant<B: Backend>(
                 // Otherwise it joined the wait of a request that another node has answered too.
                 note_wait(state, caller, config, (window_ms, None), *attempts);
             }
-            let holder = describe_holder(state, &caller.identity, config, &other);
-            let problem = refused(state, log_index, other).described(holder);
+            let problem = refused(state, log_index, other.clone());
+            let problem =
+                describe_holder(&state.backend, &caller.identity, config, &other, problem);
             state.refusal_log.note(caller.licence, &problem);
             if !problem.is_unknown() {
                 // The wait ended without a grant: there is nothing to release.
@@ -287,34 +290,6 @@ fn note_wait<B: Backend>(
     });
 }
 
-/// Which of several keys the holder in a refusal has, and what it says about itself. The log entry of the refusal does not
-/// have it, so it is missing if the grant has ended just now.
-fn describe_holder<B: Backend>(
-    state: &AppState<B>,
-    identity: &IdentityId,
-    config: &Config,
-    outcome: &Outcome,
-) -> (Option<Key>, Option<Description>) {
-    let Outcome::Refused(Refusal::LockHeld {
-        current: Some(current),
-        ..
-    }) = outcome
-    else {
-        return (None, None);
-    };
-    let (backend, token) = (&state.backend, current.fencing_token);
-    let Some(keys) = &config.keys else {
-        return (
-            None,
-            backend.description(&resource(identity, &config.key), token),
-        );
-    };
-    let mut held = keys.iter().map(|key| resource(identity, key));
-    let held = held.find(|resource| backend.fence_from(resource, token).is_some());
-    let description = (held.as_ref()).and_then(|resource| backend.description(resource, token));
-    (held.map(|resource| resource.key), description)
-}
-
 pub(crate) async fn extend<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,
@@ -329,6 +304,7 @@ pub(crate) async fn extend<B: Backend>(
     })?;
     let extended = async {
         let Admitted { caller, .. } = &caller.admitted()?;
+        let resource = resource(&caller.identity, &wanted.key);
         let extend = Extend {
             caller: caller.key,
             key: wanted.key,
@@ -352,6 +328,10 @@ pub(crate) async fn extend<B: Backend>(
                 message: (),
                 expires_in: expires_in_ms,
                 fencing_token,
+                waiting: match state.backend.standing(&resource, fencing_token) {
+                    Standing::Sharing { waiting } => Some(waiting),
+                    Standing::Plain | Standing::Delayed => None,
+                },
             })),
             other => Err(other),
         };

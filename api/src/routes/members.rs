@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::{Action, ChangeMember};
+use evermind_lock::member::Role;
 use evermind_lock::outcome::{MemberRefusal, Refusal};
 use evermind_raft::peer::Replaces;
 use http::{Request, Response};
@@ -16,6 +17,7 @@ use super::state::AppState;
 use super::{audit, body, respond};
 use crate::backend::Backend;
 use crate::contract::cluster_requests::{JoinTokenBody, JoinTokenReply, LeaderBody, MemberBody};
+use crate::contract::code::Code;
 use crate::contract::dates;
 use crate::contract::lock_replies::{ClusterReply, json, role_text};
 use crate::contract::problem::Problem;
@@ -85,6 +87,15 @@ pub(crate) async fn change<B: Backend>(
         replaces: wanted.replaces,
     });
     let status = state.backend.status();
+    if let Some(old) = status
+        .left_without(node)
+        .filter(|_| wanted.role != Role::Voter)
+    {
+        let detail = format!(
+            "node {node} is to replace node {old}, which would leave without a successor: first cancel that with `evermind cluster promote {old}`"
+        );
+        return Err(Problem::new(Code::ClusterConflict, detail).soften(wanted.soft_fail));
+    }
     let member = status.members.iter().find(|member| member.id == node);
     let before = member.and_then(|member| member.wanted).map(role_text);
     let record = Record::new(sender, Actor::AdminToken(operator.0), &action);

@@ -8,6 +8,7 @@ use evermind_lock::command::{Action, EvictWaiter, ForceRelease, KeyId, SetLimit}
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::Owner;
 use evermind_lock::outcome::Outcome;
+use evermind_lock::view::PageSize;
 use http::{Request, Response};
 
 use super::audit::{Actor, Record, Sender};
@@ -79,7 +80,8 @@ pub(crate) async fn locks<B: Backend>(
         return Err(Problem::invalid("for one lock, add its name to the path"));
     };
     let room = state.pages.reserve(&identity)?;
-    let read = (state.backend).lock_snapshot(&identity, &prefix, after.as_ref(), limit);
+    let read =
+        (state.backend).lock_snapshot(&identity, &prefix, after.as_ref(), PageSize::listing(limit));
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     let cursor = page.next_after.as_ref().map(cursor);
     let bytes = json_bytes(&LocksReply::new(&page, cursor));

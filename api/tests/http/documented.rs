@@ -234,6 +234,7 @@ async fn exactly_the_documented_operations_exist() {
 
 /// Also the optional ones, whose absence [`check`] accepts.
 #[tokio::test]
+#[allow(clippy::too_many_lines, reason = "a table of requests")]
 async fn successful_responses_have_every_documented_property() {
     let server = Server::start(Answer::Grant).await;
     let licence = r#"{"name":"a"}"#;
@@ -270,6 +271,14 @@ async fn successful_responses_have_every_documented_property() {
         ("GET", "/v1/locks", API_KEY, None, "LocksPage"),
         ("GET", "/v1/locks/semaphore", API_KEY, None, "LockView"),
         ("GET", "/v1/locks/shared", API_KEY, None, "LockView"),
+        (
+            "POST",
+            "/lock/extend",
+            API_KEY,
+            Some(r#"{"key":"shared","uuid":"u","extendBy":1}"#),
+            "ExtendResponse",
+        ),
+        ("GET", "/v1/locks/delayed", API_KEY, None, "LockView"),
         ("GET", "/v1/locks/several", API_KEY, None, "LockView"),
         (
             "DELETE",

@@ -130,9 +130,9 @@ async fn a_snapshot_comes_before_the_changes() {
     let many = server.get("/v1/events?snapshot=true&prefix=many").await;
     assert_eq!((many.status, many.code().as_str()), (429, "limit_reached"));
     let looks = [
-        "snapshot of tests  1000",
-        "snapshot of tests a 1",
-        "snapshot of tests many 1000",
+        format!("snapshot of tests  {}", usize::MAX),
+        "snapshot of tests a 1".to_owned(),
+        format!("snapshot of tests many {}", usize::MAX),
     ];
     assert_eq!(server.fake.looks(), looks);
 }
@@ -193,6 +193,7 @@ async fn a_stream_ends_with_its_api_key() {
     // The last chunk is empty, and the connection can be used again.
     let rest = read_until(&mut stream, "0\r\n\r\n").await;
     assert!(!rest.contains("granted"), "{rest}");
+    assert!(rest.contains(r#"{"type":"error","status":403}"#), "{rest}");
 }
 
 #[tokio::test]
@@ -272,4 +273,29 @@ async fn a_client_that_reads_too_slowly_learns_that_it_missed_events() {
     }
     let text = read_until(&mut stream, "0\r\n\r\n").await;
     assert!(text.contains(r#"{"type":"lagged"}"#), "{text}");
+}
+
+#[tokio::test]
+async fn a_client_that_stops_reading_resumes_without_a_gap() {
+    use tokio::io::{AsyncBufReadExt as _, BufReader};
+
+    let server = Server::start(Answer::Grant).await;
+    let mut stream = open(&server, "/v1/events", "").await;
+    read_until(&mut stream, "progress").await;
+    // 12 MB: more than the socket takes, and less than the node keeps.
+    let (key, mut tokens) = ("k".repeat(500), 10..20_000);
+    for index in tokens.clone() {
+        happens(&server.fake, index, &key, LockChange::Released(index));
+        if index % 100 == 0 {
+            tokio::task::yield_now().await;
+        }
+    }
+    let mut lines = BufReader::new(stream).lines();
+    while !tokens.is_empty() {
+        let line = within(lines.next_line()).await.unwrap().unwrap();
+        if line.starts_with(r#"{"type":"released""#) {
+            let event: serde_json::Value = serde_json::from_str(&line).unwrap();
+            assert_eq!(event["fencingToken"].as_u64(), tokens.next());
+        }
+    }
 }

@@ -46,8 +46,9 @@ pub(crate) fn view(key: Key) -> LockView {
         KeySet::try_from(vec![key.clone(), other]).unwrap()
     });
     LockView {
+        holders: (key.as_str() != "delayed").into(),
         key,
-        holders: 1,
+        fence_from: (share == Share::Shared).then_some(40),
         permits: share.permits().into(),
         grants: vec![GrantView {
             share,

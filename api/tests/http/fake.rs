@@ -15,7 +15,7 @@ use evermind_lock::command::{
 use evermind_lock::licence::{ApiKeyView, FoundLicence, LicenceStatus, LicenceView};
 use evermind_lock::names::{IdentityId, Key, Metadata, Owner, Resource};
 use evermind_lock::outcome::{Decision, Granted, Outcome, Refusal};
-use evermind_lock::view::{LockView, LocksPage, WaiterView, WaitersPage};
+use evermind_lock::view::{LockView, LocksPage, PageSize, Standing, WaiterView, WaitersPage};
 use evermind_raft::api::{
     Caller, ClusterStatus, Consistency, MemberStatus, NodeError, ReadError, Role, WantedRole,
 };
@@ -270,6 +270,13 @@ impl Backend for Fake {
         }
     }
 
+    fn standing(&self, resource: &Resource, _: u64) -> Standing {
+        match resource.key.as_str() {
+            "shared" => Standing::Sharing { waiting: 2 },
+            _ => Standing::Plain,
+        }
+    }
+
     fn fence_from(&self, _: &Resource, fencing_token: u64) -> Option<u64> {
         Some(fencing_token)
     }
@@ -339,9 +346,9 @@ impl Backend for Fake {
         identity: &IdentityId,
         prefix: &str,
         _: Option<&Key>,
-        limit: usize,
+        size: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
-        self.looked(format!("snapshot of {identity} {prefix} {limit}"))?;
+        self.looked(format!("snapshot of {identity} {prefix} {}", size.locks))?;
         let keys = ["a", "a/b"].map(|key| Key::new(key).unwrap());
         let next_after = (prefix == "many").then(|| keys[1].clone());
         let locks = keys.into_iter().map(view).collect();
@@ -395,6 +402,8 @@ impl Backend for Fake {
                 wanted: Some(WantedRole::Voter),
                 region: "eu".into(),
                 version: "0.1.0".into(),
+                replaces: None,
+                level: 1,
                 lag: None,
                 silence: None,
             }],

@@ -150,7 +150,7 @@ async fn the_cluster() {
             "id": 1, "role": "leader", "leader": 1, "term": 3,
             "members": [{
                 "id": 1, "http": "http://127.0.0.1:1", "peer": "127.0.0.1:2", "voter": true, "wanted": "voter",
-                "region": "eu", "version": "0.1.0", "lag": null, "silenceMs": null,
+                "region": "eu", "version": "0.1.0", "level": 1, "lag": null, "silenceMs": null,
             }],
             "appliedIndex": 9, "globalPrefix": "Evermind", "level": 1, "joint": false,
             "timing": "lan", "holdOffMs": 0, "healthy": true, "failureTolerance": 0,

@@ -70,8 +70,8 @@ impl LockEvents<'_> {
                 self.is_within_snapshot = self.cursor.is_none();
                 match event.kind.as_str() {
                     "progress" if had_cursor => {}
-                    // The node closes the stream. Another one may still have the events.
-                    "lagged" => self.download = None,
+                    // The node closes the stream. Another one may still have the events, or will refuse the API key.
+                    "lagged" | "error" => self.download = None,
                     _ => return Ok(event),
                 }
             }

@@ -4,8 +4,8 @@ use arbitrary::Arbitrary;
 use evermind_lock::command::{
     Acquire, Action, AddMember, Attachment, ChangeMember, ClaimTerms, CreateLicence,
     CreateLimitedKey, Description, Detailed, Details, EvictWaiter, Extend, ForceRelease,
-    Idempotency, KeyHash, KeyId, KeySet, LicenceId, MemberReport, OpId, Release, SessionCommand, SessionId,
-    SessionStep, SetLimit, Share, UpdateLicence,
+    Idempotency, KeyHash, KeyId, KeySet, LicenceId, MemberReport, OpId, Release, SessionCommand,
+    SessionId, SessionStep, SetLimit, Share, UpdateLicence,
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
@@ -228,37 +228,37 @@ pub(super) fn action(what: &What) -> Action {
             let keys = keys.filter(|_| caller / 32 % 2 == 1);
             let first = keys.as_ref().map(|keys| keys.first().clone());
             Action::AcquireAs(Box::new(Detailed {
-            details: Details {
-                description: Description {
-                    owner: Owner::new(&format!("o{by}")).ok(),
-                    metadata: None,
-                },
-                terms: ClaimTerms {
-                    share: match caller / 8 % 4 {
-                        0 | 1 => Share::Shared,
-                        2 => Share::Permits {
-                            permits: u32::from(by % 3),
-                            limit: 3,
-                        },
-                        _ => Share::Exclusive,
+                details: Details {
+                    description: Description {
+                        owner: Owner::new(&format!("o{by}")).ok(),
+                        metadata: None,
                     },
-                    session: (by % 3 == 0).then(|| session(by)),
-                    max_hold_ms: (by % 2 == 0).then_some(20),
-                    lock_delay_ms: u64::from(caller / 64) * 10,
-                    keys,
+                    terms: ClaimTerms {
+                        share: match caller / 8 % 4 {
+                            0 | 1 => Share::Shared,
+                            2 => Share::Permits {
+                                permits: u32::from(by % 3),
+                                limit: 3,
+                            },
+                            _ => Share::Exclusive,
+                        },
+                        session: (by % 3 == 0).then(|| session(by)),
+                        max_hold_ms: (by % 2 == 0).then_some(20),
+                        lock_delay_ms: u64::from(caller / 64) * 10,
+                        keys,
+                    },
                 },
-            },
-            request: Acquire {
-                caller: KeyId(u64::from(caller % 8)),
-                key: first.unwrap_or_else(|| key(on)),
-                holder: holder(by),
-                lease_ms: 5,
-                retry_attempts: 1,
-                window_ms: 60_000,
-                fifo: false,
-                idempotency: None,
-            },
-        }))
+                request: Acquire {
+                    caller: KeyId(u64::from(caller % 8)),
+                    key: first.unwrap_or_else(|| key(on)),
+                    holder: holder(by),
+                    lease_ms: 5,
+                    retry_attempts: 1,
+                    window_ms: 60_000,
+                    fifo: false,
+                    idempotency: None,
+                },
+            }))
         }
         What::SetLimit(caller, on, limit) => Action::SetLimit(SetLimit {
             caller: (caller > 8).then_some(KeyId(u64::from(caller % 8))),
@@ -276,6 +276,10 @@ pub(super) fn action(what: &What) -> Action {
             resource: resource(on),
             ticket: number.value(),
         }),
+        What::Session(caller, id, step) if step % 8 == 5 => {
+            let keep = |id| (KeyId(u64::from(caller % 8)), session(id));
+            Action::KeepSessions([id, step / 8].map(keep).into())
+        }
         What::Session(caller, id, step) => Action::Session(Box::new(SessionCommand {
             caller: KeyId(u64::from(caller % 8)),
             id: session(id),

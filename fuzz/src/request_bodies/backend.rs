@@ -15,10 +15,10 @@ use evermind_lock::command::{
 use evermind_lock::licence::{ApiKeyView, FoundLicence, LicenceStatus, LicenceView};
 use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::{Decision, Granted, Outcome, Refusal};
-use evermind_lock::view::{GrantView, LockView, LocksPage, WaitersPage};
-use evermind_raft::peer::Replaces;
+use evermind_lock::view::{GrantView, LockView, LocksPage, PageSize, Standing, WaitersPage};
 use evermind_raft::api::{Caller, ClusterStatus, Consistency, NodeError, ReadError, Role};
 use evermind_raft::node::{EventPosition, LockEventLog, NodeMetrics};
+use evermind_raft::peer::Replaces;
 use evermind_raft::statistics::SharedStatistics;
 
 use futures_util::StreamExt;
@@ -246,6 +246,7 @@ impl evermind_api::Backend for Backend {
             key: key.clone(),
             holders: 1,
             permits: 0,
+            fence_from: None,
             grants: vec![GrantView {
                 share: Share::Exclusive,
                 keys: None,
@@ -279,6 +280,10 @@ impl evermind_api::Backend for Backend {
 
     fn pinned_limit(&self, _: &Resource) -> Option<u32> {
         None
+    }
+
+    fn standing(&self, _: &Resource, _: u64) -> Standing {
+        Standing::Plain
     }
 
     fn fence_from(&self, _: &Resource, fencing_token: u64) -> Option<u64> {
@@ -330,7 +335,7 @@ impl evermind_api::Backend for Backend {
         _: &IdentityId,
         _: &str,
         _: Option<&Key>,
-        _: usize,
+        _: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
         self.saw(Seen::Other);
         let page = LocksPage {
@@ -360,7 +365,12 @@ impl evermind_api::Backend for Backend {
         }
     }
 
-    async fn join_token(&self, _: u32, _: Duration, _: Replaces) -> Result<NewJoinToken, NodeError> {
+    async fn join_token(
+        &self,
+        _: u32,
+        _: Duration,
+        _: Replaces,
+    ) -> Result<NewJoinToken, NodeError> {
         self.saw(Seen::Other);
         Ok(NewJoinToken {
             token: String::new(),
@@ -419,7 +429,9 @@ impl evermind_api::Backend for Backend {
                 },
             ),
             Action::Release(release) => (Seen::Release(release), Outcome::Released),
-            Action::ExtendSeveral(_) | Action::ReleaseSeveral(_) => (Seen::Other, Outcome::Released),
+            Action::ExtendSeveral(_) | Action::ReleaseSeveral(_) => {
+                (Seen::Other, Outcome::Released)
+            }
             Action::CreateLicence(create) => (
                 Seen::CreateLicence(create),
                 Outcome::LicenceCreated(LicenceId(7)),

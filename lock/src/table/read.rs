@@ -1,24 +1,22 @@
 //! Reads. None changes anything.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
-use std::ops::Bound;
-
-use super::{Frozen, LockTable};
+use super::LockTable;
+use super::listing::view;
 use crate::audit::AuditEvent;
 use crate::claim::Share;
-use crate::description::{ClaimId, Description};
+use crate::description::Description;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, OpId};
 use crate::licence::{ApiKeyView, FoundKey, FoundLicence, LicenceView};
 use crate::member::Member;
-use crate::names::{Holder, IdentityId, Key, Resource};
+use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::{Granted, Refusal};
 use crate::state::grant::Grant;
 use crate::state::grants::Grants;
 use crate::state::lock::Lock;
 use crate::state::queue::Waiter;
-use crate::state::sessions::end_ms;
-use crate::view::{GRANTS_SHOWN_MAX, GrantView, LockView, LocksPage, WaiterView, WaitersPage};
+use crate::view::{
+    GRANTS_SHOWN_MAX, LockView, PAGE_BYTES, Standing, WaiterView, WaitersPage, shown_bytes,
+};
 
 /// The state of one acquire, for a node that installed a snapshot and so missed events.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -163,7 +161,13 @@ impl LockTable {
         let lock = self.state.locks.get(resource)?;
         let describe = |holder: &Holder| self.state.descriptions.get(resource, holder).cloned();
         let end_ms = |grant: &Grant| self.state.end_ms(lock, grant);
-        view(&resource.key, lock, self.now_ms(), (end_ms, describe))
+        view(
+            &resource.key,
+            lock,
+            self.now_ms(),
+            GRANTS_SHOWN_MAX,
+            (end_ms, describe),
+        )
     }
 
     /// What the holder of this grant says about itself; `None` if it says nothing, or the grant has ended.
@@ -187,6 +191,22 @@ impl LockTable {
         let lock = self.state.locks.get(resource)?;
         lock.grants.with_token(fencing_token)?;
         lock.grants.fence_from()
+    }
+
+    /// What responses say about a grant beyond its token and its lease.
+    pub fn standing(&self, resource: &Resource, fencing_token: u64) -> Standing {
+        match self.state.locks.get(resource) {
+            Some(Lock {
+                grants: Grants::Delayed(_, token),
+                ..
+            }) if *token == fencing_token => Standing::Delayed,
+            Some(lock) if lock.grants.share_of(fencing_token) != Share::Exclusive => {
+                Standing::Sharing {
+                    waiting: lock.queue.waiting() as u64,
+                }
+            }
+            _ => Standing::Plain,
+        }
     }
 
     /// The limit that a semaphore has, whatever requests say; `None` if nobody has set one.
@@ -217,7 +237,14 @@ impl LockTable {
             keys: waiter.keys().cloned(),
             connected: !waiter.attached.is_empty(),
         };
-        let waiters: Vec<_> = waiting.by_ref().take(limit.max(1)).map(view).collect();
+        let (mut waiters, mut bytes) = (Vec::new(), 0);
+        while waiters.len() < limit.max(1)
+            && bytes < PAGE_BYTES
+            && let Some(waiter) = waiting.next().map(view)
+        {
+            bytes += shown_bytes(&waiter.description, waiter.keys.as_ref());
+            waiters.push(waiter);
+        }
         let last = waiters.last().map(|waiter| waiter.ticket);
         WaitersPage {
             next_after: last.filter(|_| waiting.next().is_some()),
@@ -320,130 +347,4 @@ impl LockTable {
         let lock = self.state.locks.get(resource)?;
         lock.queue.of(holder).map(|waiter| waiter.ticket)
     }
-}
-
-/// A held lock; `None` if every grant is over. `end_ms`: the last ms of a grant.
-fn view(
-    key: &Key,
-    lock: &Lock,
-    now_ms: u64,
-    (end_ms, describe): (
-        impl Fn(&Grant) -> u64,
-        impl Fn(&Holder) -> Option<Description>,
-    ),
-) -> Option<LockView> {
-    let show = |grant: &Grant| GrantView {
-        fencing_token: grant.fencing_token,
-        expires_in_ms: end_ms(grant) - now_ms,
-        fifo: grant.fifo,
-        description: describe(&grant.holder).unwrap_or_default(),
-        share: lock.grants.share_of(grant.fencing_token),
-        keys: lock.grants.keys().cloned(),
-    };
-    let live = || lock.grants.iter().filter(|grant| end_ms(grant) >= now_ms);
-    let mut grants: Vec<_> = live().take(GRANTS_SHOWN_MAX).map(show).collect();
-    if let Grants::Delayed(until_ms, fencing_token) = lock.grants
-        && let Some(expires_in_ms) = until_ms.checked_sub(now_ms)
-    {
-        grants.push(GrantView {
-            fencing_token,
-            expires_in_ms,
-            fifo: false,
-            description: Description::default(),
-            share: Share::Exclusive,
-            keys: None,
-        });
-    }
-    (!grants.is_empty()).then(|| LockView {
-        key: key.clone(),
-        grants,
-        holders: live().count() as u64,
-        permits: lock.grants.permits(),
-        waiting: lock.queue.waiting() as u64,
-    })
-}
-
-impl Frozen {
-    /// The last ms of a grant.
-    pub(super) fn end_ms(&self, lock: &Lock, grant: &Grant) -> u64 {
-        end_ms(&self.sessions, &lock.grants, grant)
-    }
-
-    fn description(&self, resource: &Resource, holder: &Holder) -> Option<Description> {
-        if self.descriptions.len() == 0 {
-            return None;
-        }
-        let id = ClaimId::new(resource, holder);
-        self.descriptions.get(&id).cloned()
-    }
-
-    /// At most `limit` held locks of an identity (at least 1) whose keys start with `prefix` and
-    /// come after `after`. Costs the number of shards that have a lock, and what is returned. That
-    /// is milliseconds in a large table, so only a view can be listed.
-    pub fn locks(
-        &self,
-        identity: &IdentityId,
-        prefix: &str,
-        after: Option<&Key>,
-        limit: usize,
-    ) -> LocksPage {
-        let mut page = LocksPage {
-            locks: Vec::new(),
-            next_after: None,
-        };
-        let Some(first) = first_key(prefix) else {
-            return page;
-        };
-        let from = match after {
-            Some(after) if *after >= first => Bound::Excluded(after.clone()),
-            _ => Bound::Included(first),
-        };
-        let from = from.map(|key| Resource {
-            identity: identity.clone(),
-            key,
-        });
-        let range = (from, Bound::Unbounded);
-        // Each shard yields its locks in order. Merge them: `views` has the next lock of each
-        // shard, and `heads` their keys.
-        let mut shards: Vec<_> = self
-            .locks
-            .ranges(&range)
-            .map(|range| {
-                range
-                    .take_while(|(resource, _)| {
-                        resource.identity == *identity && resource.key.as_str().starts_with(prefix)
-                    })
-                    .filter_map(|(resource, lock)| {
-                        let describe = |holder: &Holder| self.description(resource, holder);
-                        let end_ms = |grant: &Grant| self.end_ms(lock, grant);
-                        view(&resource.key, lock, self.now_ms(), (end_ms, describe))
-                    })
-            })
-            .collect();
-        let mut heads = BinaryHeap::new();
-        let mut views: Vec<Option<LockView>> = Vec::new();
-        for (shard, locks) in shards.iter_mut().enumerate() {
-            let view = locks.next();
-            heads.extend(view.as_ref().map(|view| Reverse((view.key.clone(), shard))));
-            views.push(view);
-        }
-        while let Some(Reverse((_, shard))) = heads.pop() {
-            if page.locks.len() >= limit.max(1) {
-                page.next_after = page.locks.last().map(|view| view.key.clone());
-                break;
-            }
-            let next = shards[shard].next();
-            heads.extend(next.as_ref().map(|view| Reverse((view.key.clone(), shard))));
-            page.locks
-                .extend(std::mem::replace(&mut views[shard], next));
-        }
-        page
-    }
-}
-
-/// The lowest key that can start with `prefix`; `None` if no key can.
-fn first_key(prefix: &str) -> Option<Key> {
-    // Keys have no control characters, so none comes before a blank.
-    let first = if prefix.is_empty() { " " } else { prefix };
-    Key::new(first).ok()
 }

@@ -8,6 +8,7 @@ use crate::names::{Holder, IdentityId, Key, Resource};
 use crate::outcome::Outcome;
 use crate::record::RecordKey;
 use crate::table::{EntryContext, Frozen, LockTable};
+use crate::view::PageSize;
 
 const LEASES: u64 = 200_000;
 
@@ -157,9 +158,10 @@ fn a_listing_is_in_order_and_complete() {
     let mut keys = Vec::new();
     let mut after = None;
     loop {
-        let page = table
-            .freeze()
-            .locks(&identity(), "key/12", after.as_ref(), 50);
+        let page =
+            table
+                .freeze()
+                .locks(&identity(), "key/12", after.as_ref(), PageSize::listing(50));
         keys.extend(page.locks.into_iter().map(|lock| lock.key));
         let Some(next) = page.next_after else {
             break;

@@ -103,6 +103,10 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
                 other => return Err(format!("no such step: {other}")),
             },
         })),
+        "keep-sessions" => Action::KeepSessions(vec![
+            (line.caller()?, session(line.number(1)?)),
+            (line.caller()?, session(line.number(2)?)),
+        ]),
         "force-release" => Action::ForceRelease(ForceRelease {
             caller: line.given("by")?.map(KeyId),
             resource: line.resource(1)?,

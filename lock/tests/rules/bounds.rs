@@ -10,6 +10,10 @@ use evermind_lock::member::NodeInfo;
 use evermind_lock::names::{Holder, IdempotencyKey, IdentityId, Key, LicenceName, Resource};
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
 use evermind_lock::table::{EntryContext, LockTable};
+use evermind_lock::view::PageSize;
+
+use crate::actions::action;
+use crate::line::Line;
 
 struct Log {
     table: LockTable,
@@ -51,7 +55,7 @@ impl Log {
 
     /// As an operation of node 1. Its sequence is the index of the entry, and all earlier ones are
     /// answered.
-    fn acquire(&mut self, key: &str, holder: &str, named: Option<&str>) -> Outcome {
+    fn operate(&mut self, action: Action) -> Outcome {
         let sequence = self.index + 1;
         let operation = Operation {
             id: OpId {
@@ -61,6 +65,28 @@ impl Log {
             },
             answered_below: sequence,
         };
+        self.enter(Some(operation), action).0
+    }
+
+    /// Runs a command of the scripts, without their check of the whole table.
+    fn run(&mut self, text: &str) -> Outcome {
+        let words = text.split(' ').filter(|word| !word.contains('=')).collect();
+        let options = text
+            .split(' ')
+            .filter_map(|word| word.split_once('='))
+            .collect();
+        self.operate(action(&Line { words, options }).unwrap())
+    }
+
+    /// Returns how many commands succeed, and the outcome of the first that does not.
+    fn fill(&mut self, command: impl Fn(usize) -> String) -> (usize, Outcome) {
+        let mut outcomes = (0..300_000).map(|number| (number, self.run(&command(number))));
+        outcomes
+            .find(|(_, outcome)| matches!(outcome, Outcome::Refused(_) | Outcome::Queued))
+            .expect("there is a bound")
+    }
+
+    fn acquire(&mut self, key: &str, holder: &str, named: Option<&str>) -> Outcome {
         let acquire = Acquire {
             caller: KeyId(1),
             key: Key::new(key).unwrap(),
@@ -74,7 +100,7 @@ impl Log {
                 fingerprint: [0; 16],
             }),
         };
-        self.enter(Some(operation), Action::Acquire(acquire)).0
+        self.operate(Action::Acquire(acquire))
     }
 }
 
@@ -309,4 +335,56 @@ fn a_long_detached_queue_is_skipped() {
             "{event:?}"
         );
     }
+}
+
+#[test]
+fn sessions_their_locks_and_pinned_limits_are_bounded() {
+    let mut log = Log::new();
+    log.run("session open 0");
+    let locks = log.fill(|n| format!("acquire k{n} u session=0"));
+    assert_eq!(
+        locks,
+        (
+            limits::CLAIMS_PER_SESSION_MAX,
+            limit(Limit::ClaimsPerSession)
+        )
+    );
+    let sessions = log.fill(|n| format!("session open {n}"));
+    assert_eq!(
+        sessions,
+        (limits::SESSIONS_PER_IDENTITY_MAX, limit(Limit::Sessions))
+    );
+    let pins = log.fill(|n| format!("set-limit pool{n} 2"));
+    assert_eq!(
+        pins,
+        (
+            limits::PINNED_LIMITS_PER_IDENTITY_MAX,
+            limit(Limit::PinnedLimits)
+        )
+    );
+}
+
+#[test]
+fn holders_descriptions_and_the_pages_that_show_them_are_bounded() {
+    let mut log = Log::new();
+    let metadata = format!(r#"{{"a":"{}"}}"#, "x".repeat(1_016));
+    let holders = log.fill(|n| format!("acquire all u{n} shared"));
+    assert_eq!(holders, (limits::HOLDERS_PER_RESOURCE_MAX, Outcome::Queued));
+    let described = log.fill(|n| format!("acquire k{} u{n} shared metadata={metadata}", n / 100));
+    let each = metadata.len() + limits::DESCRIPTION_OVERHEAD_BYTES;
+    assert_eq!(
+        described,
+        (
+            limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX / each,
+            limit(Limit::Descriptions)
+        )
+    );
+
+    let list = |prefix, size| log.table.freeze().locks(&identity(), prefix, None, size);
+    let page = list("k", PageSize::listing(1_000));
+    assert_eq!((page.locks.len(), page.next_after.is_some()), (10, true));
+    assert_eq!(
+        list("all", PageSize::snapshot(1)).locks[0].grants.len(),
+        holders.0
+    );
 }

@@ -5,6 +5,7 @@
 mod actions;
 mod bounds;
 mod fairness;
+mod formats;
 mod histories;
 mod line;
 mod masses;

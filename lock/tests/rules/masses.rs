@@ -10,6 +10,7 @@ use evermind_lock::limits::{ANSWER_COST, COMMAND_BUDGET, EXPIRE_BUDGET};
 use evermind_lock::names::{Holder, IdentityId, Key, LicenceName, Resource};
 use evermind_lock::outcome::{Event, Outcome, Refusal};
 use evermind_lock::table::{EntryContext, LockTable};
+use evermind_lock::view::PageSize;
 
 const MANY: usize = 5_000;
 const END_MS: u64 = 10_000;
@@ -156,7 +157,10 @@ fn leases_that_expire_together_are_gone_at_once_and_removed_in_pieces() {
         key: Key::new("k4000").unwrap(),
     };
     assert_eq!(log.table.lock(&free), None);
-    let page = log.table.freeze().locks(&identity, "", None, 10);
+    let page = log
+        .table
+        .freeze()
+        .locks(&identity, "", None, PageSize::listing(10));
     assert_eq!(page.locks.len(), 1, "{page:?}");
     assert!(matches!(
         log.acquire("k4000", "cat", 1, 0),

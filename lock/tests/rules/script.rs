@@ -17,9 +17,10 @@ use evermind_lock::member::Member;
 use evermind_lock::names::Key;
 use evermind_lock::outcome::{Event, Outcome};
 use evermind_lock::table::{ApplyBudget, AttachmentState, EntryContext, LockTable, Restoration};
-use evermind_lock::view::{WaiterView, WaitersPage};
+use evermind_lock::view::{PageSize, WaiterView, WaitersPage};
 
 use crate::actions::action;
+use crate::formats::Samples;
 use crate::line::{Line, number, op};
 use crate::text::{decision_text, licence_text, outcome_text};
 
@@ -34,6 +35,7 @@ pub(crate) struct Script {
     /// The next sequence of node 1, incarnation 1.
     sequence: u64,
     lock_events: Vec<LockEvent>,
+    pub(crate) samples: Samples,
 }
 
 impl Script {
@@ -47,6 +49,7 @@ impl Script {
             wall_ms: 0,
             sequence: 1,
             lock_events: Vec::new(),
+            samples: Samples::default(),
         };
         for line in ["add-key 1 acme", "add-key 2 beta"] {
             script.run(line).unwrap();
@@ -91,6 +94,7 @@ impl Script {
             _ if line.options.contains_key("op") => Some(self.operation(line)?),
             _ => None,
         };
+        self.samples.add(&action);
         self.log_index += 1;
         let at = EntryContext {
             log_index: self.log_index,
@@ -106,6 +110,14 @@ impl Script {
             .table
             .apply(at, Command { operation, action }, &mut events);
         self.table.check_invariants();
+        self.samples.add(&decision.outcome);
+        if let Outcome::Refused(refusal) = &decision.outcome {
+            self.samples.add(refusal);
+        }
+        for (key, record) in self.table.freeze().into_records() {
+            self.samples.add(&key);
+            self.samples.add(&record);
+        }
         self.lock_events.extend(self.table.take_lock_events());
         let mut out = format!("#{}", self.log_index);
         if let Some(Operation { id, .. }) = operation {
@@ -168,6 +180,7 @@ impl Script {
                     ", description: Description { owner: None, metadata: None }",
                     ", share: Exclusive",
                     ", keys: None",
+                    ", fence_from: None",
                     ", holders: 1, permits: 0",
                 ]
                 .into_iter()
@@ -283,7 +296,7 @@ fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
         &line.resource(0)?.identity,
         line.options.get("prefix").unwrap_or(&""),
         after.as_ref(),
-        usize::try_from(line.option("limit", 100)?).unwrap(),
+        PageSize::listing(usize::try_from(line.option("limit", 100)?).unwrap()),
     );
     let keys: Vec<_> = page.locks.iter().map(|lock| lock.key.as_str()).collect();
     let next = page.next_after.map(|key| key.to_string());

@@ -6,6 +6,7 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
+use crate::formats::Samples;
 use crate::script::Script;
 
 fn folder() -> PathBuf {
@@ -13,8 +14,9 @@ fn folder() -> PathBuf {
 }
 
 /// The script with its present output.
-fn rerun(text: &str) -> Result<String, String> {
+fn rerun(text: &str, samples: &mut Samples) -> Result<String, String> {
     let mut script = Script::new();
+    script.samples = std::mem::take(samples);
     let mut now = String::new();
     let mut printed = String::new();
     let mut in_output = false;
@@ -36,6 +38,7 @@ fn rerun(text: &str) -> Result<String, String> {
             }
         }
     }
+    *samples = script.samples;
     Ok(format!("{}\n", now.trim_end()))
 }
 
@@ -49,9 +52,10 @@ fn scripts_have_their_recorded_output() {
     assert!(!names.is_empty(), "no scripts in {}", folder().display());
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
     let mut failures = String::new();
+    let mut samples = Samples::default();
     for path in names {
         let before = std::fs::read_to_string(&path).unwrap();
-        let now = match rerun(&before) {
+        let now = match rerun(&before, &mut samples) {
             Ok(now) => now,
             Err(why) => {
                 writeln!(failures, "{}: {why}", path.display()).unwrap();
@@ -75,4 +79,5 @@ fn scripts_have_their_recorded_output() {
         "{failures}\nreproduce: cargo test -p evermind-lock --test rules scripts\n\
          accept the new output: UPDATE_GOLDEN=1 cargo test -p evermind-lock --test rules scripts"
     );
+    samples.check(update);
 }

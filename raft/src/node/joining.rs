@@ -7,6 +7,7 @@ use evermind_lock::limits::AUDIT_TEXT_BYTES_MAX;
 use evermind_lock::member::{Member, Role};
 use evermind_lock::names::AuditText;
 use evermind_lock::outcome::{MemberRefusal, Outcome, Refusal};
+use futures_util::future::join_all;
 
 use super::config::ADDRESS_IN_USE;
 use super::operation_handle::OperationHandle;
@@ -88,8 +89,8 @@ async fn add(
 ) -> Result<Result<NodeId, String>, NodeError> {
     let disk = from.history.disk;
     let members: Vec<_> = state.table.read(|table| table.members().cloned().collect());
-    let is_repeated = members.iter().any(|member| member.disk == Some(disk));
-    if !is_repeated
+    let known = members.iter().find(|member| member.disk == Some(disk));
+    if known.is_none()
         && let Some(why) = conflict(endpoint, &members, &from.info.peer, role, terms.replaces).await
     {
         return Ok(Err(why));
@@ -108,7 +109,13 @@ async fn add(
         }
         outcome => return Ok(Err(format!("{outcome:?}"))),
     };
-    if let Replaces::Node(old) = terms.replaces {
+    // A repeated request must not undo what an operator has done since, or act on terms that were not checked.
+    let is_as_added = known.is_none_or(|known| {
+        known.token == Some(terms.id) && [known.role, role] == [Role::Voter; 2]
+    });
+    if let Replaces::Node(old) = terms.replaces
+        && is_as_added
+    {
         // The node has no id before the reply, so it cannot catch up and vote between the two entries. If the old
         // member has left meanwhile, this is refused and the node simply joins.
         let replaces = Some(old);
@@ -139,28 +146,32 @@ async fn conflict(
                 "the token replaces node {old}, which is not a member"
             ));
         };
-        if role != Role::Voter && member.role != Role::Learner {
+        if role != Role::Voter || member.role == Role::Learner {
             return Some(format!(
-                "the token replaces the voter {old}, so the node cannot join with --learner"
+                "the token replaces node {old}, so neither that node nor this one may be a learner"
             ));
         }
     }
-    let owners: Vec<_> = members
-        .iter()
-        .filter(|member| member.info.peer == address)
-        .collect();
-    if owners.is_empty() {
-        return None;
+    let mut probes = Vec::new();
+    for owner in members {
+        if owner.info.peer != address {
+            continue;
+        }
+        let node = owner.node;
+        let is_replaced = match replaces {
+            Replaces::ByAddress => true,
+            // An earlier successor may have failed at this address.
+            Replaces::Node(old) => node == old || owner.replaces == Some(old),
+            Replaces::Nobody => false,
+        };
+        if !is_replaced {
+            return Some(format!(
+                "{ADDRESS_IN_USE}: node {node} has {address}, and the token does not replace it"
+            ));
+        }
+        probes.push(async move { answers_at(endpoint, node, address).await.then_some(node) });
     }
-    let is_kept =
-        |owner: &&Member| ![Replaces::ByAddress, Replaces::Node(owner.node)].contains(&replaces);
-    if let Some(Member { node, .. }) = owners.into_iter().find(is_kept) {
-        return Some(format!(
-            "{ADDRESS_IN_USE}: node {node} has {address}, and the token does not replace it"
-        ));
-    }
-    // The joining node does not answer yet.
-    let Contact { node, .. } = answers_at(endpoint, address).await?;
+    let node = join_all(probes).await.into_iter().flatten().next()?;
     Some(format!(
         "{ADDRESS_IN_USE}: node {node} is running at {address}"
     ))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use evermind_lock::command::KeyId;
 use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::outcome::Refusal;
-use evermind_lock::view::LocksPage;
+use evermind_lock::view::{LocksPage, PageSize};
 use evermind_storage::data_dir::ClusterId;
 
 use super::state::applied_index;
@@ -38,7 +38,7 @@ impl Node {
         self.inner.state.table.read(|table| table.check_key(key))
     }
 
-    /// Returns the first `limit` (1 to 1000) locks of an identity whose keys start with `prefix` and come after `after`, as
+    /// Returns a page of the locks of an identity whose keys start with `prefix` and come after `after`, as
     /// of a linearizable read, and the place where their later changes begin.
     ///
     /// # Errors
@@ -49,14 +49,14 @@ impl Node {
         identity: &IdentityId,
         prefix: &str,
         after: Option<&Key>,
-        limit: usize,
+        size: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
         self.wait_for(Consistency::Linearizable).await?;
         let (node, owner, prefix) = (self.clone(), identity.clone(), prefix.to_owned());
         let after = after.cloned();
         let list = move || {
             let (view, progress) = node.inner.state.table.freeze();
-            let page = view.locks(&owner, &prefix, after.as_ref(), limit);
+            let page = view.locks(&owner, &prefix, after.as_ref(), size);
             (page, EventPosition::behind(applied_index(&progress)))
         };
         self.run_listing(identity, list).await

@@ -69,7 +69,7 @@ use evermind_lock::licence::FoundLicence;
 use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::{Decision, MemberRefusal, Outcome, Refusal};
 use evermind_lock::table::LockTable;
-use evermind_lock::view::{LockView, LocksPage, WaitersPage};
+use evermind_lock::view::{LockView, LocksPage, PageSize, Standing, WaitersPage};
 use evermind_storage::blocking::BlockingExecutor;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -248,6 +248,12 @@ impl Node {
         table.read(|table| table.fence_from(resource, fencing_token))
     }
 
+    /// See [`LockTable::standing`]. As this node knows it.
+    pub fn standing(&self, resource: &Resource, fencing_token: u64) -> Standing {
+        let table = &self.inner.state.table;
+        table.read(|table| table.standing(resource, fencing_token))
+    }
+
     /// The limit of a semaphore that counts in place of those that requests name, as this node knows it.
     pub fn pinned_limit(&self, resource: &Resource) -> Option<u32> {
         let table = &self.inner.state.table;
@@ -328,7 +334,7 @@ impl Node {
         let table = &self.inner.state.table;
         let view = table.read(|table| table.check_key(caller.key).map(|()| table.freeze()))?;
         // The table is unlocked by now.
-        Ok(view.locks(&caller.identity, prefix, after, limit))
+        Ok(view.locks(&caller.identity, prefix, after, PageSize::listing(limit)))
     }
 
     async fn wait_for(&self, consistency: Consistency) -> Result<(), NodeError> {

@@ -71,6 +71,8 @@ impl Node {
                     peer: state.peers.address(id).unwrap_or(info.peer),
                     voter: voters.contains(&id),
                     wanted: recorded.map(|member| member.role),
+                    replaces: recorded.and_then(|member| member.replaces),
+                    level: info.level,
                     region: info.region,
                     version: info.version,
                     lag: followed.map(|followed| followed.lag),

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use evermind_lock::command::NodeId;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -47,11 +48,11 @@ pub(crate) async fn ask(
     answered.map_err(|_| ConnectionError::TooSlow(within))?
 }
 
-/// Returns the node that completes a handshake at `address` in time.
-pub(crate) async fn answers_at(endpoint: &PeerEndpoint, address: &str) -> Option<Contact> {
-    let handshake = authenticate(endpoint, address, 0, Purpose::Enrol);
-    let (_, _, contact) = timeout(endpoint.config.dial, handshake).await.ok()?.ok()?;
-    Some(contact)
+/// Returns whether this node completes a handshake at `address` in time.
+pub(crate) async fn answers_at(endpoint: &PeerEndpoint, node: NodeId, address: &str) -> bool {
+    let handshake = authenticate(endpoint, address, node, Purpose::Enrol);
+    let answered = timeout(endpoint.config.dial, handshake).await;
+    matches!(answered, Ok(Ok((_, _, contact))) if contact.node == node)
 }
 
 /// Answers the one question of a connection.

@@ -26,6 +26,25 @@ async function both(key: string, words: string[], env: NodeJS.ProcessEnv = {}): 
 }
 
 describe.concurrent('lock acquire, extend, release', () => {
+  test.for([['--shared'], ['--limit=4', '--permits=2'], ['--max-hold=1m', '--lock-delay=1s']])(
+    'send %s like the server’s own command',
+    async (flags, { expect }) => {
+      const configs = [evermind, rust].map(async (command, number) => {
+        const { stdout } = await command([
+          'lock',
+          'acquire',
+          `terms${flags.join()}${number}`,
+          '--json',
+          '--uuid=u',
+          '--owner=o',
+          ...flags,
+        ]);
+        return { ...(JSON.parse(stdout) as { config: object }).config, key: '' };
+      });
+      expect(await configs[0]).toEqual(await configs[1]);
+    },
+  );
+
   test('have the same output as the server’s own command', async ({ expect }) => {
     for (const words of [
       ['lock', 'acquire', 'KEY', '--lease', '1h', '--uuid', 'me'],

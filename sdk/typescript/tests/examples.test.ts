@@ -156,3 +156,16 @@ describe('locks beyond one holder of one key', () => {
     await watching;
   });
 });
+
+test('a fenced store admits readers in any order, and no earlier holder', async () => {
+  const admits = sharing.fence();
+  const take = (mode: 'shared' | 'exclusive') => client().lock({ key: 'fenced-readers', mode });
+  const writer = await take('exclusive');
+  await writer.release();
+  const [first, second] = [await take('shared'), await take('shared')];
+  expect([second, first, writer].map(admits)).toEqual([true, true, false]);
+  await Promise.all([first.release(), second.release()]);
+  const next = await take('exclusive');
+  expect([next, second].map(admits)).toEqual([true, false]);
+  await next.release();
+});

@@ -45,9 +45,9 @@ describe.concurrent('a session', () => {
     const hosts: string[] = [];
     const busy: typeof fetch = (url) => {
       hosts.push(new URL(url as string).host);
-      return Promise.resolve(Response.json({ id: 'evs_1', expiresIn: 1_500, preferOtherNode: true }));
+      return Promise.resolve(Response.json({ id: 'evs_1', expiresIn: 6_000, preferOtherNode: true }));
     };
-    const session = await client({ fetch: busy }).session({ ttl: 1_500 });
+    const session = await client({ fetch: busy }).session({ ttl: 6_000 });
     await until('three keep-alives were sent', () => hosts.length > 3);
     await session.close();
     expect(hosts[2]).not.toBe(hosts[1]);

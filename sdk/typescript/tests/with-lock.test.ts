@@ -23,6 +23,22 @@ function aborted(signal: AbortSignal): Promise<unknown> {
 }
 
 describe.concurrent('withLock', () => {
+  test('uses all of maxHold', async ({ expect }) => {
+    const added: number[] = [];
+    const counting: typeof fetch = async (url, init) => {
+      const response = await fetch(url, init);
+      const { extendBy } = JSON.parse(init?.body as string) as { extendBy?: number };
+      if (response.ok && extendBy) added.push(extendBy);
+      return response;
+    };
+    const held = client({ fetch: counting }).withLock(
+      { key: 'max-hold', lease: 6_000, maxHold: 6_100 },
+      ({ signal }) => aborted(signal),
+    );
+    await expect(held).rejects.toBeInstanceOf(LockLostError);
+    expect(added.length).toBeGreaterThan(0);
+  });
+
   test("resolves to the routine's result, and releases the lock", async ({ expect }) => {
     const key = 'with/result';
     const result = await evermind.withLock({ key }, async (lock) => {

@@ -440,8 +440,11 @@ async fn a_client_moves_on_once_if_its_node_asks_for_that() {
     let first = Node::new(vec![busy(), busy()]).await;
     let second = Node::new(vec![busy(), busy()]).await;
     let client = client(&[&first, &second]);
+    let before = Moment::now();
     for _ in 0..3 {
         client.keep_session("evs_1").await.unwrap();
+        // The response to an older request must not lead back.
+        client.nodes.prefer(0, before);
     }
     assert_eq!((first.seen().len(), second.seen().len()), (1, 2));
 }

@@ -78,8 +78,12 @@ impl View {
         if let Some(old) = self.replaced() {
             return Some(Step::Change(leave(old)));
         }
-        if let Some(new) = self.unreachable_successor() {
-            return Some(Step::Refuse(new));
+        if let Some(step) = self
+            .members
+            .values()
+            .find_map(|new| self.address_in_use(new))
+        {
+            return Some(step);
         }
         if let Some((dead, spare)) = self.vacancy() {
             return Some(Step::Change(ChangeMember {
@@ -150,22 +154,23 @@ impl View {
     }
 
     fn next_voters(&self) -> BTreeSet<NodeId> {
+        // Beside a lost predecessor it would be a fourth voter, and the next loss would cost the majority.
+        let joins = self.wanted(|member| {
+            member.role == Role::Voter
+                && self.ready.contains(&member.node)
+                && self.predecessors(member).next().is_none()
+        });
         let stays = |node: &NodeId| match self.members.get(node).map(|member| member.role) {
             Some(Role::Voter) => true,
             Some(Role::Learner) | None => false,
             // It votes until the member that takes its place can.
             Some(Role::Leaving) => {
                 let successors = self.successors(*node);
-                !successors.is_empty() && successors.is_disjoint(&self.ready)
+                !successors.is_empty() && successors.is_disjoint(&joins)
             }
         };
-        // Beside a lost predecessor it would be a fourth voter, and the next loss would cost the majority.
-        let joins = self.wanted(|member| {
-            member.role == Role::Voter && self.predecessors(member).next().is_none()
-        });
-        let joins = joins.intersection(&self.ready);
         let staying = self.voters.iter().filter(|node| stays(node));
-        staying.chain(joins).copied().collect()
+        staying.chain(&joins).copied().collect()
     }
 
     /// Whether a member is to vote, and does not yet.
@@ -201,19 +206,25 @@ impl View {
         old.find(|old| self.lost.contains(old))
     }
 
-    /// A new member that cannot get the log, because the one that it was to replace answers at their address.
-    fn unreachable_successor(&self) -> Option<NodeId> {
-        let is_back = |new: &Member| {
-            let old = new.replaces.and_then(|old| self.members.get(&old));
-            old.is_some_and(|old| {
-                old.info.peer == new.info.peer
-                    && old.role != Role::Leaving
-                    && self.ready.contains(&old.node)
-            })
-        };
-        let new = self.wanted(|new| new.role != Role::Leaving && is_back(new));
-        new.into_iter()
-            .find(|node| !self.voters.contains(node) && !self.live.contains(node))
+    /// Undoes the join of a member that cannot get the log, because the one that it was to replace answers at their
+    /// address.
+    fn address_in_use(&self, new: &Member) -> Option<Step> {
+        let is_new = self.is_joining(new) || (new.role == Role::Learner && new.replaces.is_some());
+        if !is_new || self.voters.contains(&new.node) || self.live.contains(&new.node) {
+            return None;
+        }
+        let mut ready = self.ready.iter().filter_map(|node| self.members.get(node));
+        let old = ready.find(|old| old.info.peer == new.info.peer)?;
+        let votes = self.voters.contains(&old.node);
+        if votes && old.role == Role::Leaving && self.successors(old.node) == [new.node].into() {
+            // It must not leave without a successor.
+            return Some(Step::Change(ChangeMember {
+                role: Role::Voter,
+                ..leave(old.node)
+            }));
+        }
+        let stays = old.role != Role::Leaving && new.replaces == Some(old.node);
+        (votes || stays).then_some(Step::Refuse(new.node))
     }
 
     /// The highest level that every member knows, if the cluster is below it.

@@ -1,5 +1,5 @@
 // Locks beyond one holder of one key.
-import type { Evermind } from 'evermind';
+import type { Evermind, HeldLock } from 'evermind';
 
 type Work = () => Promise<void>;
 
@@ -10,6 +10,15 @@ export const deploy = (evermind: Evermind, owner: string, version: string, work:
 /** Many readers at once. A writer takes the same key without `mode`, and waits for them. */
 export const read = (evermind: Evermind, work: Work) =>
   evermind.withLock({ key: 'catalogue', mode: 'shared' }, work);
+
+/** The check of a store: it admits all present readers, and no holder from before them. */
+export function fence(): (lock: Pick<HeldLock, 'fencingToken' | 'fenceFrom'>) => boolean {
+  let mark = 0;
+  return ({ fencingToken, fenceFrom }) => {
+    mark = Math.max(mark, fenceFrom);
+    return fencingToken >= mark;
+  };
+}
 
 /** Each export uses two of four database connections. */
 export const exportTable = (evermind: Evermind, work: Work) =>

@@ -91,7 +91,7 @@ fn follow(watched: &Watched, mut at: Option<Place>, events: &Events) -> Result<(
     }
     let mut coming = at.map(|at| events.after(at, watched).peekable());
     while let Some(line) = lines.next() {
-        if line["type"] == "lagged" {
+        if line["type"] == "lagged" || line["type"] == "error" {
             return match lines.next() {
                 None => Ok(()),
                 Some(more) => Err(format!("{more} follows the end of the stream")),

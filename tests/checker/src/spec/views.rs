@@ -82,6 +82,23 @@ impl Model {
         all.filter_map(view).collect()
     }
 
+    /// Every holder of every lock, with its fencing token and the rest of its lease in ms.
+    pub fn live_grants(&self) -> Vec<(Resource, (u64, u64))> {
+        let mut grants = Vec::new();
+        for resource in self.held_locks().into_keys() {
+            for held in self
+                .holding(&resource)
+                .iter()
+                .flat_map(|holding| holding.held.values())
+            {
+                let left_ms = self.last_ms(held).checked_sub(self.now_ms);
+                grants
+                    .extend(left_ms.map(|left_ms| (resource.clone(), (held.grant.token, left_ms))));
+            }
+        }
+        grants
+    }
+
     /// The attempts of each licence in its current period.
     pub fn used(&self) -> BTreeMap<LicenceId, u64> {
         let used = self.licences.iter();

@@ -292,3 +292,34 @@ fn a_new_node_is_refused_if_the_member_at_its_address_comes_back() {
     assert_eq!(voters, [[1, 2, 3].into()]);
     assert!(view.is_settled());
 }
+
+#[test]
+fn a_member_that_comes_back_stays_however_many_were_to_replace_it() {
+    for (role, second_replaces) in [(Role::Voter, 4), (Role::Leaving, 4), (Role::Leaving, 3)] {
+        let mut view = three();
+        join_at(&mut view, 4, 3);
+        join_at(&mut view, 5, second_replaces);
+        view.members.get_mut(&3).expect("a member").role = role;
+        view.live.insert(3);
+        view.ready.insert(3);
+        assert_eq!(run(&mut view).1, [[1, 2, 3].into()]);
+        assert!(view.is_settled(), "{view:?}");
+    }
+}
+
+#[test]
+fn a_voter_stays_while_its_successor_waits_for_an_earlier_one_to_leave() {
+    let mut view = three();
+    view.members.extend([
+        member(3, Role::Leaving, None),
+        member(4, Role::Voter, Some(3)),
+    ]);
+    view.nodes.insert(4);
+    join_at(&mut view, 5, 4);
+    view.members.get_mut(&5).expect("a member").replaces = Some(3);
+    view.live.insert(5);
+    view.ready.insert(5);
+    assert_eq!(view.next(), None);
+    view.lost.insert(4);
+    assert_eq!(run(&mut view).1, [[1, 2, 3].into(), [1, 2, 5].into()]);
+}

@@ -48,6 +48,22 @@ const ACQUIRE = {
   'retry-delay': { type: 'string', value: 'TIME', help: 'Delay before each retry' },
   'retry-jitter': { type: 'string', value: 'TIME', help: 'Maximum random delay added to each retry' },
   fifo: { type: 'boolean', help: 'Grant the lock in order of arrival' },
+  shared: {
+    type: 'boolean',
+    help: 'Let others who ask for it hold the lock at the same time, as for reading',
+  },
+  limit: { type: 'string', value: 'N', help: 'Use a semaphore with this many permits instead of a lock' },
+  permits: { type: 'string', value: 'N', help: 'How many of its permits to take [default: 1]' },
+  'max-hold': {
+    type: 'string',
+    value: 'TIME',
+    help: 'Maximum time to hold the lock, however often its lease is extended',
+  },
+  'lock-delay': {
+    type: 'string',
+    value: 'TIME',
+    help: 'Keep the lock closed for this long if its lease expires, up to 1m',
+  },
   uuid: {
     type: 'string',
     value: 'UUID',

@@ -72,6 +72,7 @@ export async function run(words: readonly string[]): Promise<void> {
       ...process.env,
       EVERMIND_LOCK_KEY: key,
       EVERMIND_FENCING_TOKEN: String(lock.fencingToken),
+      EVERMIND_FENCE_FROM: String(lock.fenceFrom),
     };
     if (!args.flag('pass-api-key')) for (const name of CREDENTIALS) Reflect.deleteProperty(env, name);
     let group: Group;

@@ -40,10 +40,15 @@ export interface HeldLock extends Reliance {
   readonly uuid: string;
   /**
    * Higher than the token of every earlier grant in the cluster. Pass it on to the resource that the lock
-   * protects, which should reject tokens below the highest it has seen: a paused process cannot know that its
-   * lease has expired.
+   * protects, which should reject tokens below the highest `fenceFrom` it has seen: a paused process cannot
+   * know that its lease has expired.
    */
   readonly fencingToken: number;
+  /**
+   * No present holder has a lower token. That of an exclusive lock is its own; shared holders have that of
+   * the first of them. 0 for a semaphore, whose tokens do not order its holders.
+   */
+  readonly fenceFrom: number;
   /**
    * Aborted with a {@link LockLostError} when the lock may be lost: the monotonic clock has passed the
    * deadline, which needs no network; the wall clock has passed it and the cluster does not confirm the lock
@@ -72,6 +77,7 @@ export class Lock implements HeldLock {
   readonly keys: readonly string[];
   readonly uuid: string;
   readonly fencingToken: number;
+  readonly fenceFrom: number;
   readonly #transport: Transport;
   readonly #terms: Terms;
   /** ms */
@@ -100,6 +106,7 @@ export class Lock implements HeldLock {
     this.keys = grant.config.keys ?? [this.key];
     this.uuid = grant.config.uuid;
     this.fencingToken = grant.fencingToken;
+    this.fenceFrom = grant.fenceFrom ?? (grant.config.limit ? 0 : grant.fencingToken);
     this.#transport = transport;
     this.#terms = terms;
     this.#lease = grant.config.lease ?? grant.expiresIn;
@@ -231,6 +238,11 @@ export class Lock implements HeldLock {
           this.#trouble = error;
         },
       });
+      const left = (reply.body as { maxHoldLeft?: number } | undefined)?.maxHoldLeft;
+      if (left && left < extendBy) {
+        await this.#sendExtend(left, hedge);
+        return;
+      }
       if (reply.error) throw reply.error;
       if (!hasNumbers(reply, 'expiresIn', 'fencingToken')) throw notUnderstood();
       const { expiresIn, fencingToken } = reply.body as ExtendResponse;

@@ -1,14 +1,14 @@
 //! The locks with which a stream begins. Which entry they are of is not said: it is the last one that left the locks so
 //! before the first event or mark.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use evermind_lock::names::Resource;
 
 use super::text::cursor;
 use super::{Place, behind};
 use crate::history::{History, Moment};
-use crate::spec::{LockState, Model};
+use crate::spec::Model;
 use crate::watched::Watched;
 
 struct Snapshot<'a> {
@@ -78,7 +78,7 @@ fn is_of(watched: &Watched, model: &Model) -> bool {
         .lines
         .iter()
         .take_while(|line| line["type"] == "held");
-    let told: BTreeMap<_, _> = held
+    let told: BTreeSet<_> = held
         .map(|line| {
             let token = line["fencingToken"].as_u64().unwrap_or_default();
             let left_ms = line["expiresIn"].as_u64().unwrap_or_default();
@@ -92,9 +92,8 @@ fn is_of(watched: &Watched, model: &Model) -> bool {
         let (identity, key) = (resource.identity.as_str(), resource.key.as_str());
         watched.filter.has(identity, key)
     };
-    let view = |lock: LockState| (lock.token, lock.expires_ms - model.now_ms());
-    let present = model.held_locks().into_iter();
+    let present = model.live_grants().into_iter();
     let present = present.filter(|(resource, _)| is_wanted(resource));
-    let present = present.map(|(resource, lock)| (resource.key.as_str().to_owned(), view(lock)));
+    let present = present.map(|(resource, grant)| (resource.key.as_str().to_owned(), grant));
     told == present.collect()
 }

@@ -1081,7 +1081,7 @@ export interface components {
              */
             holdOffMs: number;
             /**
-             * @description Whether there is a leader, and every member has answered it within 3 s and has its role. Null if another node
+             * @description Whether there is a leader, and every member keeps up with it and has its role. Null if another node
              *     leads: ask that one.
              */
             healthy: boolean | null;
@@ -1200,6 +1200,11 @@ export interface components {
              * @description The number of the grant, higher than that of every earlier grant in the cluster. Send it with each write to a resource that the lock protects, and have the resource reject a lower one than it has seen.
              */
             fencingToken: number;
+            /**
+             * Format: int64
+             * @description Only of a shared lock or a semaphore: the number of requests that wait for it.
+             */
+            waiting?: number;
         };
         /**
          * Format: binary
@@ -1261,7 +1266,7 @@ export interface components {
         };
         /** @description A token with which nodes can join the cluster. */
         JoinTokenResponse: {
-            /** @description The token, as in `evj1_…`, for `evermind serve --join-token-file`. */
+            /** @description The token, as in `evj1_…` or `evj2_…`, for `evermind serve --join-token-file`. */
             token: string;
             /** @description When it expires, in UTC. */
             expiresAt: string;
@@ -1536,11 +1541,11 @@ export interface components {
              */
             limit?: number;
             /**
-             * @description `held`: the lock is held as the stream begins. `granted`, `released`, `expired`, `force_released`: a client got or lost it. `queued`, `wait_ended`: a client began to wait for it, or stopped without it. `progress`: everything up to `cursor` was sent. `lagged`: the stream ends, because the client read too slowly or the node has no older events.
+             * @description `held`: a client holds the lock as the stream begins. `granted`, `released`, `expired`, `force_released`: a client got or lost it. `queued`, `wait_ended`: a client began to wait for it, or stopped without it. `progress`: everything up to `cursor` was sent. `lagged`: the stream ends, because the client read too slowly or the node has no older events. `error`: the stream ends, because its API key is no longer valid.
              * @enum {string}
              */
-            type: "held" | "granted" | "released" | "expired" | "force_released" | "queued" | "wait_ended" | "progress" | "lagged";
-            /** @description The parameter `after` with which a client goes on behind this event, at any node. Absent from `held` and `lagged`. */
+            type: "held" | "granted" | "released" | "expired" | "force_released" | "queued" | "wait_ended" | "progress" | "lagged" | "error";
+            /** @description The parameter `after` with which a client goes on behind this event, at any node. Absent from `held`, `lagged` and `error`. */
             cursor?: string;
             /** @description The identity whose lock it is. Only for the operator. */
             identity?: string;
@@ -1577,6 +1582,11 @@ export interface components {
              * @description When it happened, in ms of cluster time: only differences have a meaning.
              */
             clusterMs?: number;
+            /**
+             * Format: int64
+             * @description Of `error`: 401 or 403, as a new request would get.
+             */
+            status?: number;
         };
         /** @description Events that a client waited for. */
         LockEvents: {
@@ -1671,6 +1681,16 @@ export interface components {
              * @description Only of a shared lock or a semaphore: the number of all holders.
              */
             holderCount?: number;
+            /**
+             * Format: int64
+             * @description Only of a shared lock: the `fenceFrom` of all its holders.
+             */
+            fenceFrom?: number;
+            /**
+             * Format: int64
+             * @description Only if the lease has expired: the rest of its `lockDelay`, in ms.
+             */
+            delay?: number;
         };
         /** @description A page of the held locks. */
         LocksPage: {
@@ -1703,6 +1723,11 @@ export interface components {
             region: string;
             /** @description The version of its program; empty until it was met. */
             version: string;
+            /**
+             * Format: int32
+             * @description The highest level that its program knows; 0 until it was met.
+             */
+            level: number;
             /**
              * Format: int64
              * @description How many log entries it lacks. Null unless this node leads.
@@ -1795,6 +1820,28 @@ export interface components {
             /** @description The same as the header `X-Request-Id`. */
             requestId: string;
             holder?: components["schemas"]["LockHolder"];
+            /**
+             * Format: int64
+             * @description With `max_hold`: the rest of the lease, which has not changed, in ms.
+             */
+            expiresIn?: number;
+            /**
+             * Format: int64
+             * @description With `max_hold`: by how much the lease can still be extended, in ms.
+             */
+            maxHoldLeft?: number;
+            /**
+             * Format: int32
+             * @description With `limit_mismatch`: the limit of the semaphore.
+             */
+            limit?: number;
+            /**
+             * Format: int64
+             * @description With `lock_held`, if the lease of `holder` has expired: the rest of its `lockDelay`, in ms.
+             */
+            delay?: number;
+            /** @description With `cursor_gone`: the oldest cursor that this node can continue from. */
+            oldest?: string;
         };
         /**
          * @description The kind of failure, for programs. With `softFail: true` those marked soft are HTTP 200.
@@ -6916,7 +6963,7 @@ export interface operations {
                 key?: string;
                 /** @description Return only keys that start with this. */
                 prefix?: string;
-                /** @description Only these, separated by commas: held, granted, released, expired, force_released, queued, wait_ended, progress, lagged. */
+                /** @description Only these, separated by commas: held, granted, released, expired, force_released, queued, wait_ended, progress, lagged, error. */
                 types?: string;
                 /** @description The `cursor` of the last event that the client has, from any node. By default: from now on. */
                 after?: string;
@@ -7027,7 +7074,7 @@ export interface operations {
                 key?: string;
                 /** @description Return only keys that start with this. */
                 prefix?: string;
-                /** @description Only these, separated by commas: held, granted, released, expired, force_released, queued, wait_ended, progress, lagged. */
+                /** @description Only these, separated by commas: held, granted, released, expired, force_released, queued, wait_ended, progress, lagged, error. */
                 types?: string;
                 /** @description The `cursor` of the last event that the client has, from any node. By default: from now on. */
                 after?: string;

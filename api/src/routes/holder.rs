@@ -1,0 +1,50 @@
+//! What a refusal says about the grant that is in the way.
+
+use evermind_lock::names::{IdentityId, Key, Resource};
+use evermind_lock::outcome::{Outcome, Refusal};
+use evermind_lock::view::Standing;
+
+use crate::backend::Backend;
+use crate::contract::lock_replies::Config;
+use crate::contract::problem::{Facts, Problem};
+
+/// Adds which of several keys the holder has, what it says about itself, and its lock delay. The log entry of the refusal
+/// does not have these, so they are missing if the grant has ended just now.
+pub(super) fn describe_holder(
+    backend: &impl Backend,
+    identity: &IdentityId,
+    config: &Config,
+    outcome: &Outcome,
+    problem: Problem,
+) -> Problem {
+    let Outcome::Refused(Refusal::LockHeld {
+        current: Some(current),
+        ..
+    }) = outcome
+    else {
+        return problem;
+    };
+    let token = current.fencing_token;
+    let resource = |key: &Key| Resource {
+        identity: identity.clone(),
+        key: key.clone(),
+    };
+    let is_delayed = |resource: &Resource| backend.standing(resource, token) == Standing::Delayed;
+    let held = match &config.keys {
+        None => Some(resource(&config.key)),
+        Some(keys) => keys
+            .iter()
+            .map(resource)
+            .find(|one| backend.fence_from(one, token).is_some() || is_delayed(one)),
+    };
+    let Some(held) = held else { return problem };
+    let delay = is_delayed(&held).then_some(current.expires_in_ms);
+    let description = backend.description(&held, token);
+    let key = config.keys.is_some().then_some(held.key);
+    problem.facts(Facts {
+        key,
+        description,
+        delay,
+        ..Facts::default()
+    })
+}

@@ -1,0 +1,152 @@
+//! Views of held locks, one at a time and in pages.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::ops::Bound;
+
+use super::Frozen;
+use crate::claim::Share;
+use crate::description::{ClaimId, Description};
+use crate::names::{Holder, IdentityId, Key, Resource};
+use crate::state::grant::Grant;
+use crate::state::grants::Grants;
+use crate::state::lock::Lock;
+use crate::state::sessions::end_ms;
+use crate::view::{GrantView, LockView, LocksPage, PageSize, shown_bytes};
+
+/// A held lock; `None` if every grant is over. `end_ms`: the last ms of a grant.
+pub(super) fn view(
+    key: &Key,
+    lock: &Lock,
+    now_ms: u64,
+    grants_max: usize,
+    (end_ms, describe): (
+        impl Fn(&Grant) -> u64,
+        impl Fn(&Holder) -> Option<Description>,
+    ),
+) -> Option<LockView> {
+    let show = |grant: &Grant| GrantView {
+        fencing_token: grant.fencing_token,
+        expires_in_ms: end_ms(grant) - now_ms,
+        fifo: grant.fifo,
+        description: describe(&grant.holder).unwrap_or_default(),
+        share: lock.grants.share_of(grant.fencing_token),
+        keys: lock.grants.keys().cloned(),
+    };
+    let live = || lock.grants.iter().filter(|grant| end_ms(grant) >= now_ms);
+    let mut grants: Vec<_> = live().take(grants_max).map(show).collect();
+    if let Grants::Delayed(until_ms, fencing_token) = lock.grants
+        && let Some(expires_in_ms) = until_ms.checked_sub(now_ms)
+    {
+        grants.push(GrantView {
+            fencing_token,
+            expires_in_ms,
+            fifo: false,
+            description: Description::default(),
+            share: Share::Exclusive,
+            keys: None,
+        });
+    }
+    (!grants.is_empty()).then(|| LockView {
+        key: key.clone(),
+        grants,
+        holders: live().count() as u64,
+        permits: live()
+            .map(|grant| u64::from(lock.grants.share_of(grant.fencing_token).permits()))
+            .sum(),
+        fence_from: lock
+            .grants
+            .fence_from()
+            .filter(|_| lock.grants.share() == Some(Share::Shared)),
+        waiting: lock.queue.waiting() as u64,
+    })
+}
+
+impl Frozen {
+    /// The last ms of a grant.
+    pub(super) fn end_ms(&self, lock: &Lock, grant: &Grant) -> u64 {
+        end_ms(&self.sessions, &lock.grants, grant)
+    }
+
+    fn description(&self, resource: &Resource, holder: &Holder) -> Option<Description> {
+        if self.descriptions.len() == 0 {
+            return None;
+        }
+        let id = ClaimId::new(resource, holder);
+        self.descriptions.get(&id).cloned()
+    }
+
+    /// A page of the held locks of an identity (at least 1) whose keys start with `prefix` and
+    /// come after `after`. Costs the number of shards that have a lock, and what is returned. That
+    /// is milliseconds in a large table, so only a view can be listed.
+    pub fn locks(
+        &self,
+        identity: &IdentityId,
+        prefix: &str,
+        after: Option<&Key>,
+        size: PageSize,
+    ) -> LocksPage {
+        let mut page = LocksPage {
+            locks: Vec::new(),
+            next_after: None,
+        };
+        let Some(first) = first_key(prefix) else {
+            return page;
+        };
+        let from = match after {
+            Some(after) if *after >= first => Bound::Excluded(after.clone()),
+            _ => Bound::Included(first),
+        };
+        let from = from.map(|key| Resource {
+            identity: identity.clone(),
+            key,
+        });
+        let range = (from, Bound::Unbounded);
+        // Each shard yields its locks in order. Merge them: `heads` has the next key of each shard.
+        let is_wanted = |(resource, _): &(&Resource, _)| {
+            resource.identity == *identity && resource.key.as_str().starts_with(prefix)
+        };
+        let shards = self.locks.ranges(&range);
+        let mut shards: Vec<_> = shards
+            .map(|shard| shard.take_while(is_wanted).peekable())
+            .collect();
+        let heads = shards.iter_mut().enumerate();
+        let mut heads: BinaryHeap<_> = heads
+            .filter_map(|(at, shard)| Some(Reverse((shard.peek()?.0, at))))
+            .collect();
+        let mut bytes = 0;
+        while let Some(Reverse((_, at))) = heads.pop()
+            && let Some((resource, lock)) = shards[at].next()
+        {
+            heads.extend(shards[at].peek().map(|(next, _)| Reverse((*next, at))));
+            let describe = |holder: &Holder| self.description(resource, holder);
+            let end_ms = |grant: &Grant| self.end_ms(lock, grant);
+            let Some(view) = view(
+                &resource.key,
+                lock,
+                self.now_ms(),
+                size.grants,
+                (end_ms, describe),
+            ) else {
+                continue;
+            };
+            if page.locks.len() >= size.locks.max(1) || bytes >= size.bytes {
+                page.next_after = page.locks.last().map(|view| view.key.clone());
+                break;
+            }
+            for grant in &view.grants {
+                bytes +=
+                    view.key.as_str().len() + shown_bytes(&grant.description, grant.keys.as_ref());
+            }
+            page.locks.push(view);
+        }
+        page
+    }
+}
+
+/// The lowest key that can start with `prefix`; `None` if no key can.
+fn first_key(prefix: &str) -> Option<Key> {
+    // Keys have no control characters, so none comes before a blank.
+    let first = if prefix.is_empty() { " " } else { prefix };
+    Key::new(first).ok()
+}

@@ -1,0 +1,81 @@
+//! The bytes of every kind of action, outcome and record in the scripts. Logs, snapshots and backups have them, and
+//! bincode is positional: a moved field or variant would change their meaning.
+//!
+//! `tests/formats.txt` has a line for each kind, with its bytes and its value. Lines are only ever added. After a
+//! rename, change the value by hand, and never the bytes.
+
+use std::collections::BTreeMap;
+use std::fmt::{Debug, Write as _};
+
+use bincode::config::standard;
+use bincode::serde::{decode_from_slice, encode_to_vec};
+use evermind_lock::command::Action;
+use evermind_lock::outcome::{Outcome, Refusal};
+use evermind_lock::record::{Record, RecordKey};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats.txt");
+
+/// The longest line for each kind: it has the most optional parts.
+#[derive(Default)]
+pub(crate) struct Samples(BTreeMap<String, String>);
+
+fn line<T: Serialize + Debug>(value: &T) -> String {
+    let text = format!("{value:?}");
+    let of = std::any::type_name::<T>().rsplit("::").next().unwrap();
+    let mut line = format!("{of}::{} ", text.split([' ', '(']).next().unwrap());
+    for byte in encode_to_vec(value, standard()).unwrap() {
+        write!(line, "{byte:02x}").unwrap();
+    }
+    format!("{line} {text}")
+}
+
+fn reread<T: Serialize + DeserializeOwned + Debug>(hex: &str) -> String {
+    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+    let bytes: Vec<_> = (0..hex.len()).step_by(2).map(byte).collect();
+    let read = decode_from_slice::<T, _>(&bytes, standard());
+    read.map_or_else(|error| error.to_string(), |(value, _)| line(&value))
+}
+
+impl Samples {
+    pub(crate) fn add(&mut self, value: &(impl Serialize + Debug)) {
+        let line = line(value);
+        let kept = self
+            .0
+            .entry(line.split(' ').next().unwrap().to_owned())
+            .or_default();
+        if line.len() > kept.len() {
+            *kept = line;
+        }
+    }
+
+    /// Checks that every recorded line is read and written as before, and that every kind has one.
+    pub(crate) fn check(mut self, update: bool) {
+        let mut recorded = std::fs::read_to_string(FILE).unwrap();
+        for line in recorded.lines() {
+            let mut words = line.split(' ');
+            let (kind, hex) = (words.next().unwrap(), words.next().unwrap());
+            let now = match kind.split(':').next().unwrap() {
+                "Action" => reread::<Action>(hex),
+                "Outcome" => reread::<Outcome>(hex),
+                "Refusal" => reread::<Refusal>(hex),
+                "RecordKey" => reread::<RecordKey>(hex),
+                _ => reread::<Record>(hex),
+            };
+            assert_eq!(
+                now, line,
+                "a format has changed: see docs/adr/0010-levels.md"
+            );
+            self.0.remove(kind);
+        }
+        for (kind, line) in self.0 {
+            assert!(
+                update,
+                "{kind} is new: UPDATE_GOLDEN=1 cargo test -p evermind-lock --test rules scripts"
+            );
+            writeln!(recorded, "{line}").unwrap();
+            std::fs::write(FILE, &recorded).unwrap();
+        }
+    }
+}

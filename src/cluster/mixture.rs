@@ -1,0 +1,82 @@
+//! Nodes that differ in their version or their timing.
+
+use std::collections::BTreeMap;
+
+use evermind_client::ClusterInfo;
+
+/// The level of the cluster, and what keeps it from the highest that a member knows.
+pub(super) fn level(cluster: &ClusterInfo) -> String {
+    let level = cluster.level;
+    let highest = cluster.members.iter().map(|member| member.level).max();
+    let Some(highest) = highest.filter(|highest| *highest > level) else {
+        return format!("level {level}");
+    };
+    let older = cluster
+        .members
+        .iter()
+        .filter(|member| member.level < highest);
+    let older: Vec<_> = older.map(|member| format!("node {}", member.id)).collect();
+    if older.is_empty() {
+        return format!("level {level}; `evermind cluster upgrade` raises it to {highest}");
+    }
+    format!(
+        "level {level}; for level {highest}, upgrade or remove {}",
+        older.join(" and ")
+    )
+}
+
+/// Names the nodes of each timing profile, if there are several.
+pub(crate) fn timings<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<String> {
+    let mut nodes = BTreeMap::<_, Vec<_>>::new();
+    for node in known.filter(|node| !node.timing.is_empty()) {
+        nodes
+            .entry(&node.timing)
+            .or_default()
+            .push(node.id.to_string());
+    }
+    let all = nodes
+        .iter()
+        .map(|(timing, ids)| format!("{timing} (node {})", ids.join(", ")));
+    let all = all.collect::<Vec<_>>().join("; ");
+    (nodes.len() > 1)
+        .then(|| format!("different --timing profiles can cause needless elections: {all}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use evermind_client::MemberInfo;
+
+    use super::*;
+
+    fn node(id: u64, timing: &str, levels: [u8; 2]) -> ClusterInfo {
+        let member = |(id, level)| MemberInfo {
+            id,
+            level,
+            ..MemberInfo::default()
+        };
+        ClusterInfo {
+            id,
+            timing: timing.to_owned(),
+            level: 1,
+            members: (1..).zip(levels).map(member).collect(),
+            ..ClusterInfo::default()
+        }
+    }
+
+    #[test]
+    fn the_nodes_that_differ_are_named() {
+        let nodes = [
+            node(1, "lan", [1, 1]),
+            node(2, "lan", [2, 1]),
+            node(3, "wan", [2, 2]),
+        ];
+        assert_eq!(level(&nodes[0]), "level 1");
+        assert!(level(&nodes[1]).ends_with("remove node 2"));
+        assert!(level(&nodes[2]).ends_with("raises it to 2"));
+        assert_eq!(timings(nodes[..2].iter()), None);
+        assert!(
+            timings(nodes.iter())
+                .is_some_and(|text| text.ends_with("lan (node 1, 2); wan (node 3)"))
+        );
+    }
+}
