@@ -327,8 +327,17 @@ const LINE_BYTES_MAX: usize = 200;
 impl Problem {
     /// With [`Code::MaxHold`]: by how much the lease can still be extended, in ms.
     pub fn max_hold_left_ms(&self) -> Option<u64> {
+        self.number("maxHoldLeft")
+    }
+
+    /// With [`Code::LockHeld`], if the holder's lease has expired: the rest of its lock delay, in ms.
+    pub fn delay_ms(&self) -> Option<u64> {
+        self.number("delay")
+    }
+
+    fn number(&self, field: &str) -> Option<u64> {
         let body: serde_json::Value = serde_json::from_str(&self.body).ok()?;
-        body["maxHoldLeft"].as_u64()
+        body[field].as_u64()
     }
 
     /// Whether the response has an error code of Evermind. Otherwise it comes from a proxy.

@@ -25,6 +25,8 @@ pub struct PageSize {
     /// The most holders that are shown of each.
     pub(crate) grants: usize,
     pub(crate) bytes: usize,
+    /// Whether a holder of several keys is shown with all of them.
+    pub(crate) shows_keys: bool,
 }
 
 impl PageSize {
@@ -34,6 +36,7 @@ impl PageSize {
             locks,
             grants: GRANTS_SHOWN_MAX,
             bytes: PAGE_BYTES,
+            shows_keys: true,
         }
     }
 
@@ -43,6 +46,7 @@ impl PageSize {
             locks,
             grants: usize::MAX,
             bytes: 4 * PAGE_BYTES,
+            shows_keys: false,
         }
     }
 }

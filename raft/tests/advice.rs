@@ -20,8 +20,8 @@ use evermind_raft::statistics::advice::{Advice, advise};
 use evermind_raft::statistics::replay::{self, Job, Replay, run};
 use evermind_raft::statistics::{LockStatistics, LockSummary};
 
-/// As many as a node keeps for a replay. Debug builds have time for fewer.
-const JOBS: usize = if cfg!(debug_assertions) { 2_500 } else { 4_000 };
+/// As many as a node keeps for a replay.
+const JOBS: usize = 4_000;
 const NEVER_MS: u64 = u64::MAX / 4;
 
 #[derive(Debug, Clone, Copy)]

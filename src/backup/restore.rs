@@ -190,6 +190,9 @@ impl Report {
                 "next: start the node with --node-id {node} --initial-cluster {node}=HOST:7610 --data-dir {dir}, then get a \
                  token for the others with `evermind cluster token`"
             );
+            say!(
+                "with TLS, first make its certificate: evermind tls sign --dir DIR --node {node}=HOST"
+            );
         }
         Ok(ExitCode::SUCCESS)
     }

@@ -178,7 +178,10 @@ impl From<Error> for Failure {
         if let Error::Refused(problem) = &error
             && let Some(holder) = &problem.holder
         {
-            let who = holder.owner.as_deref().unwrap_or("a client without a name");
+            let who = match problem.delay_ms() {
+                Some(_) => "the lock delay of an expired lease",
+                None => holder.owner.as_deref().unwrap_or("a client without a name"),
+            };
             let left = duration::show(holder.expires_in_ms);
             let token = holder.fencing_token;
             let what = holder.key.as_deref().unwrap_or("it");

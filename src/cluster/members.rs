@@ -33,7 +33,7 @@ pub(super) enum Command {
         /// How long it is valid
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
         ttl: Duration,
-        /// Take the place of this node, at any address, as soon as the new node has caught up
+        /// Take the place of this node, at any address, once the new node has kept up for 10 s
         #[arg(long, value_name = "NODE", conflicts_with_all = ["uses", "no_replace"])]
         replaces: Option<u64>,
         /// Refuse a node that has the address of a member

@@ -18,7 +18,8 @@ pub(super) struct ShareArgs {
     /// How many of its permits to take [default: 1]
     #[arg(long, value_name = "N", requires = "limit", value_parser = permits())]
     permits: Option<u32>,
-    /// Maximum time to hold the lock, however often its lease is extended; at least --lease
+    /// Maximum time to hold the lock, however often its lease is extended; at least --lease. `run` stops
+    /// its command shortly before
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     pub(super) max_hold: Option<Duration>,
     /// Keep the lock closed for this long if its lease expires, up to 1m; not after a release

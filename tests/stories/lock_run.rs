@@ -218,7 +218,7 @@ fn the_last_extension_uses_what_is_left_of_the_maximum_hold() {
         )),
         _ => obliging(path, body),
     });
-    node.run(&["--lease", "1s", "--", "sleep", "1.5"]);
+    node.run(&["--lease", "6s", "--", "sleep", "4"]);
     let seen = node.seen.lock().unwrap();
     assert!(
         seen.iter().any(|(_, body)| body["extendBy"] == 7),

@@ -274,8 +274,12 @@ fn a_failed_replacement_does_not_cost_the_old_voter() {
         &token.text("token"),
     );
     assert!(cluster.log_says(4, "joined the cluster", SOON));
-    for role in ["leaving", "learner"] {
-        let change = Request::json_by("PUT", "/admin/cluster/members/4", &json!({ "role": role }));
+    for wanted in [
+        json!({ "role": "leaving" }),
+        json!({ "role": "learner" }),
+        json!({ "role": "voter", "replaces": leader }),
+    ] {
+        let change = Request::json_by("PUT", "/admin/cluster/members/4", &wanted);
         let refused = cluster
             .client(leader)
             .send(&change.bearer(&cluster.admin_token));

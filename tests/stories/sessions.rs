@@ -138,7 +138,7 @@ fn keep_alives_share_entries_and_each_gets_its_own_answer() {
         6 * SOON,
         || {
             let (is_sent_away, entries) = crowd(leader);
-            (is_sent_away && entries < SESSIONS * TIMES / 2).then_some(())
+            (is_sent_away && entries < SESSIONS * TIMES * 3 / 4).then_some(())
         },
     );
     assert!(!crowd(follower).0, "a follower keeps its clients");

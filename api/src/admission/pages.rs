@@ -11,7 +11,7 @@ use crate::contract::code::Code;
 use crate::contract::problem::Problem;
 
 /// Pages of one identity that are being requested, made or written. A page has about 1 MiB of
-/// names and descriptions at most, and the snapshot of an event stream 4 MiB.
+/// names and descriptions at most, and the snapshot of an event stream 4 MiB, each before its last lock.
 const PER_IDENTITY_MAX: usize = 16;
 /// Pages of all identities.
 const ALL_MAX: usize = 128;

@@ -139,10 +139,15 @@ impl AcquireBody {
             mode: Mode::read(fields)?,
             limit: claim::count(fields, claim::LIMIT)?,
             permits: claim::count(fields, claim::PERMITS)?.unwrap_or(1),
-            max_hold_ms: fields.optional_number(claim::MAX_HOLD, shortest_ms..=LEASE_MS_MAX)?,
+            max_hold_ms: fields.optional_number(claim::MAX_HOLD, 1..=LEASE_MS_MAX)?,
             lock_delay_ms: fields.number_or(claim::LOCK_DELAY, 0, 0..=LOCK_DELAY_MS_MAX)?,
             session,
         };
+        if body.max_hold_ms.is_some_and(|ms| ms < shortest_ms) {
+            return Err(Problem::invalid(format!(
+                "maxHold must be at least the lease, which is {shortest_ms} ms"
+            )));
+        }
         let has_several = body.keys.is_some();
         claim::check(
             (body.mode, has_several),

@@ -213,8 +213,8 @@ async fn wait_for_grant<B: Backend>(
     let fence_from = (share == Share::Shared).then(|| {
         let token = granted.fencing_token;
         let resource = resource(&caller.identity, &config.key);
-        // The grant may have ended since. Then its own token is as good.
-        state.backend.fence_from(&resource, token).unwrap_or(token)
+        // The grant may have ended since. Then it must not fence out the readers that remain.
+        state.backend.fence_from(&resource, token).unwrap_or(0)
     });
     let bytes = json_bytes(&AcquiredReply {
         acquired: true,

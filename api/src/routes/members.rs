@@ -87,10 +87,16 @@ pub(crate) async fn change<B: Backend>(
         replaces: wanted.replaces,
     });
     let status = state.backend.status();
-    if let Some(old) = status
+    let gives_up =
+        |old: &_| wanted.role != Role::Voter || wanted.replaces.is_some_and(|other| other != *old);
+    let itself = status
         .left_without(node)
-        .filter(|_| wanted.role != Role::Voter)
-    {
+        .filter(gives_up)
+        .map(|old| (node, old));
+    let replaced = wanted
+        .replaces
+        .and_then(|other| Some((other, status.left_without(other)?)));
+    if let Some((node, old)) = itself.or(replaced) {
         let detail = format!(
             "node {node} is to replace node {old}, which would leave without a successor: first cancel that with `evermind cluster promote {old}`"
         );

@@ -407,11 +407,11 @@ async fn bounds_are_where_they_are_documented() {
                 // Its locks have no lease of their own.
                 body.as_object_mut().unwrap().remove("lease");
             }
-            server
+            let reply = server
                 .call("POST", path, bearer, Some(&body.to_string()))
-                .await
-                .status
-                < 300
+                .await;
+            // A valid number need not be that of a member.
+            reply.status < 300 || reply.code() == "member_not_found"
         };
         for (field, written) in schema["properties"].as_object().unwrap() {
             let shown = format!("{name} {field}");

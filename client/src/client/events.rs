@@ -67,11 +67,17 @@ impl LockEvents<'_> {
                 if event.cursor.is_some() {
                     self.cursor.clone_from(&event.cursor);
                 }
-                self.is_within_snapshot = self.cursor.is_none();
+                let was_within_snapshot = self.is_within_snapshot;
+                self.is_within_snapshot = event.kind == "held";
                 match event.kind.as_str() {
                     "progress" if had_cursor => {}
                     // The node closes the stream. Another one may still have the events, or will refuse the API key.
-                    "lagged" | "error" => self.download = None,
+                    "lagged" | "error" => {
+                        self.download = None;
+                        if was_within_snapshot {
+                            return self.read(LAGGED);
+                        }
+                    }
                     _ => return Ok(event),
                 }
             }

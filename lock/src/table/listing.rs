@@ -135,8 +135,8 @@ impl Frozen {
                 break;
             }
             for grant in &view.grants {
-                bytes +=
-                    view.key.as_str().len() + shown_bytes(&grant.description, grant.keys.as_ref());
+                let keys = grant.keys.as_ref().filter(|_| size.shows_keys);
+                bytes += view.key.as_str().len() + shown_bytes(&grant.description, keys);
             }
             page.locks.push(view);
         }

@@ -368,6 +368,10 @@ fn sessions_their_locks_and_pinned_limits_are_bounded() {
 fn holders_descriptions_and_the_pages_that_show_them_are_bounded() {
     let mut log = Log::new();
     let metadata = format!(r#"{{"a":"{}"}}"#, "x".repeat(1_016));
+    // Debug builds check a small table after each entry.
+    for number in 0..1_000 {
+        log.acquire(&format!("other{number}"), "u", None);
+    }
     let holders = log.fill(|n| format!("acquire all u{n} shared"));
     assert_eq!(holders, (limits::HOLDERS_PER_RESOURCE_MAX, Outcome::Queued));
     let described = log.fill(|n| format!("acquire k{} u{n} shared metadata={metadata}", n / 100));

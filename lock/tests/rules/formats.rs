@@ -39,14 +39,15 @@ fn reread<T: Serialize + DeserializeOwned + Debug>(hex: &str) -> String {
 }
 
 impl Samples {
-    pub(crate) fn add(&mut self, value: &(impl Serialize + Debug)) {
+    pub(crate) fn add<T: Serialize + DeserializeOwned + Debug>(&mut self, value: &T) {
         let line = line(value);
         let kept = self
             .0
             .entry(line.split(' ').next().unwrap().to_owned())
             .or_default();
         if line.len() > kept.len() {
-            *kept = line;
+            // As it is read: some fields are not encoded, but derived.
+            *kept = reread::<T>(line.split(' ').nth(1).unwrap());
         }
     }
 

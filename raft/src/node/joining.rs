@@ -109,7 +109,7 @@ async fn add(
         }
         outcome => return Ok(Err(format!("{outcome:?}"))),
     };
-    // A repeated request must not undo what an operator has done since, or act on terms that were not checked.
+    // A repeated request must not bring back a member that an operator has removed, or act on terms that were not checked.
     let is_as_added = known.is_none_or(|known| {
         known.token == Some(terms.id) && [known.role, role] == [Role::Voter; 2]
     });
@@ -152,6 +152,11 @@ async fn conflict(
             ));
         }
     }
+    let leaves = |old| {
+        members
+            .iter()
+            .any(|member| member.node == old && member.role == Role::Leaving)
+    };
     let mut probes = Vec::new();
     for owner in members {
         if owner.info.peer != address {
@@ -161,7 +166,7 @@ async fn conflict(
         let is_replaced = match replaces {
             Replaces::ByAddress => true,
             // An earlier successor may have failed at this address.
-            Replaces::Node(old) => node == old || owner.replaces == Some(old),
+            Replaces::Node(old) => node == old || (owner.replaces == Some(old) && leaves(old)),
             Replaces::Nobody => false,
         };
         if !is_replaced {

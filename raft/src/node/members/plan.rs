@@ -78,12 +78,14 @@ impl View {
         if let Some(old) = self.replaced() {
             return Some(Step::Change(leave(old)));
         }
-        if let Some(step) = self
-            .members
-            .values()
-            .find_map(|new| self.address_in_use(new))
-        {
-            return Some(step);
+        if let Some(old) = self.deserted() {
+            return Some(Step::Change(ChangeMember {
+                role: Role::Voter,
+                ..leave(old)
+            }));
+        }
+        if let Some(new) = self.wanted(|new| self.is_address_in_use(new)).first() {
+            return Some(Step::Refuse(*new));
         }
         if let Some((dead, spare)) = self.vacancy() {
             return Some(Step::Change(ChangeMember {
@@ -206,25 +208,30 @@ impl View {
         old.find(|old| self.lost.contains(old))
     }
 
-    /// Undoes the join of a member that cannot get the log, because the one that it was to replace answers at their
-    /// address.
-    fn address_in_use(&self, new: &Member) -> Option<Step> {
+    /// A voter whose last successor leaves before it has voted. It stays, unless it is lost.
+    fn deserted(&self) -> Option<NodeId> {
+        let leaving = self.wanted(|member| member.role == Role::Leaving);
+        let failed = leaving.difference(&self.voters);
+        let mut old = failed.filter_map(|node| self.members[node].replaces);
+        old.find(|old| {
+            leaving.contains(old)
+                && self.voters.contains(old)
+                && !self.lost.contains(old)
+                && self.successors(*old).is_empty()
+        })
+    }
+
+    /// Whether a new member cannot get the log, because the one that it was to replace answers at their address.
+    fn is_address_in_use(&self, new: &Member) -> bool {
         let is_new = self.is_joining(new) || (new.role == Role::Learner && new.replaces.is_some());
         if !is_new || self.voters.contains(&new.node) || self.live.contains(&new.node) {
-            return None;
+            return false;
         }
         let mut ready = self.ready.iter().filter_map(|node| self.members.get(node));
-        let old = ready.find(|old| old.info.peer == new.info.peer)?;
-        let votes = self.voters.contains(&old.node);
-        if votes && old.role == Role::Leaving && self.successors(old.node) == [new.node].into() {
-            // It must not leave without a successor.
-            return Some(Step::Change(ChangeMember {
-                role: Role::Voter,
-                ..leave(old.node)
-            }));
-        }
-        let stays = old.role != Role::Leaving && new.replaces == Some(old.node);
-        (votes || stays).then_some(Step::Refuse(new.node))
+        ready.any(|old| {
+            let stays = old.role != Role::Leaving && new.replaces == Some(old.node);
+            old.info.peer == new.info.peer && (stays || self.voters.contains(&old.node))
+        })
     }
 
     /// The highest level that every member knows, if the cluster is below it.

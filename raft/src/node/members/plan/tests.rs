@@ -323,3 +323,15 @@ fn a_voter_stays_while_its_successor_waits_for_an_earlier_one_to_leave() {
     view.lost.insert(4);
     assert_eq!(run(&mut view).1, [[1, 2, 3].into(), [1, 2, 5].into()]);
 }
+
+#[test]
+fn a_voter_stays_if_its_successor_is_refused_at_the_address_of_another() {
+    let mut view = three();
+    join_at(&mut view, 4, 2);
+    view.members.extend([member(3, Role::Leaving, None)]);
+    view.members.get_mut(&4).expect("a member").replaces = Some(3);
+    view.live.insert(2);
+    view.ready.insert(2);
+    assert_eq!(run(&mut view).1, [[1, 2, 3].into()]);
+    assert!(view.is_settled(), "{view:?}");
+}

@@ -77,7 +77,9 @@ export class Failure extends Error {
 function holderOf({ body }: EvermindError): string {
   const holder = typeof body === 'object' ? body.holder : undefined;
   if (holder === undefined) return '';
-  const { owner = 'a client without a name', expiresIn, fencingToken } = holder;
+  const delayed = typeof body === 'object' && body.delay !== undefined;
+  const nameless = delayed ? 'the lock delay of an expired lease' : 'a client without a name';
+  const { owner = nameless, expiresIn, fencingToken } = holder;
   return `: ${owner} has it for another ${show(expiresIn)}, with the fencing token ${fencingToken}`;
 }
 

@@ -18,6 +18,7 @@ export function acquire(words: readonly string[]): Promise<void> {
       `acquired ${key}`,
       `uuid   ${grant.config.uuid}`,
       `token  ${grant.fencingToken}`,
+      ...(grant.fenceFrom === undefined ? [] : [`fence  from ${grant.fenceFrom}`]),
       `lease  ${duration.show(grant.expiresIn)} left`,
     ];
     return { body: grant, text: `${lines.join('\n')}\n` };

@@ -145,7 +145,7 @@ export class Evermind {
   ): AsyncGenerator<Leader | undefined, void, undefined> {
     const present = async (): Promise<LockEvent> => {
       const lock = await this.getLock({ key: name, signal });
-      return lock ? { type: 'held', ...lock } : { type: 'progress' };
+      return lock && lock.delay === undefined ? { type: 'held', ...lock } : { type: 'progress' };
     };
     return leaders(this.#watch({ key: name, signal }, present));
   }
