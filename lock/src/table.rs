@@ -9,6 +9,7 @@ use crate::outcome::{Decision, Event};
 use crate::state::State;
 use crate::transition::Transition;
 
+mod changes;
 mod invariants;
 mod listing;
 mod read;

@@ -1,6 +1,5 @@
 //! Every resource that is held or waited for, and their deadlines.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::changed::Changed;
@@ -11,16 +10,16 @@ use super::lock::Lock;
 use super::queue::Waiter;
 use crate::claim::Share;
 use crate::collections::{CowMap, HashKey};
-use crate::ensure::ensure;
 use crate::ids::SessionId;
 use crate::limits::{
-    ATTACHMENTS_PER_WAITER_MAX, FENCING_TOKEN_MAX, IDEMPOTENCY_KEYS_PER_WAITER_MAX, LEASE_MS_MAX,
-    LOCKS_MAX, LOCKS_PER_IDENTITY_MAX, WAITERS_PER_IDENTITY_MAX, WAITERS_PER_RESOURCE_MAX,
+    FENCING_TOKEN_MAX, LOCKS_MAX, LOCKS_PER_IDENTITY_MAX, WAITERS_PER_IDENTITY_MAX,
+    WAITERS_PER_RESOURCE_MAX,
 };
 use crate::names::{Holder, Resource};
 use crate::outcome::Limit;
 
 mod index;
+mod invariants;
 mod several;
 
 pub(crate) use index::Due;
@@ -408,86 +407,6 @@ impl Locks {
     /// The earliest deadline.
     pub(crate) fn first_deadline_ms(&self) -> Option<u64> {
         self.index.first_deadline_ms()
-    }
-
-    /// Whether the index matches the locks.
-    pub(crate) fn is_index_true(&self) -> bool {
-        Index::of(&self.records) == self.index
-    }
-
-    /// Checks every lock: grants that fit beside each other, each with a token of its own below the next one; tickets
-    /// unique and below the next one; no holder waits for its own lock; every bound.
-    pub(crate) fn check(&self, now_ms: u64) -> Result<(), String> {
-        ensure!(self.leases() <= LOCKS_MAX, "too many locks");
-        for (identity, counts) in &self.index.counts {
-            ensure!(
-                counts.leases <= LOCKS_PER_IDENTITY_MAX
-                    && counts.waiters <= WAITERS_PER_IDENTITY_MAX,
-                "{identity} has too many locks or waiters"
-            );
-        }
-        let mut tokens = BTreeSet::new();
-        let mut tickets = BTreeSet::new();
-        for (resource, lock) in self.records.iter() {
-            let name = &resource.key;
-            ensure!(!lock.is_empty(), "{name} has neither grant nor waiter");
-            lock.grants.check()?;
-            ensure!(
-                self.check_copies(resource),
-                "a claim on {name} and other keys is not the same on all"
-            );
-            let mut shares = lock.queue.iter().map(Waiter::share);
-            ensure!(
-                shares.all(|share| lock.check_kind(share).is_ok()),
-                "requests of different kinds wait for {name}"
-            );
-            for grant in lock.grants.iter() {
-                let token = grant.fencing_token;
-                let leads = lock.grants.keys().is_none_or(|keys| *keys.first() == *name);
-                ensure!(!leads || tokens.insert(token), "token {token} twice");
-                ensure!(token < self.next_token, "token {token} was not granted yet");
-                ensure!(token <= FENCING_TOKEN_MAX, "token {token} is too high");
-                ensure!(
-                    grant.expires_at_ms == u64::MAX
-                        || grant.expires_at_ms.saturating_sub(now_ms) <= LEASE_MS_MAX,
-                    "the lease on {name} is too long"
-                );
-                ensure!(
-                    lock.queue.of(&grant.holder).is_none(),
-                    "the holder of {name} waits for it"
-                );
-            }
-            ensure!(
-                lock.queue.len() <= WAITERS_PER_RESOURCE_MAX,
-                "{name} has too many waiters"
-            );
-            for waiter in lock.queue.iter() {
-                let (holder, ticket) = (&waiter.holder, waiter.ticket);
-                ensure!(
-                    !waiter.leads(resource) || tickets.insert(ticket),
-                    "ticket {ticket} twice"
-                );
-                ensure!(
-                    ticket < self.next_ticket,
-                    "ticket {ticket} was not given yet"
-                );
-                ensure!(
-                    lock.queue.of(holder) == Some(waiter),
-                    "{holder} waits twice for {name}"
-                );
-                ensure!(
-                    waiter.attached.is_empty() == waiter.ticket_expires_ms.is_some(),
-                    "{holder} has a ticket that expires, and a request, or neither"
-                );
-                ensure!(
-                    waiter.attached.len() <= ATTACHMENTS_PER_WAITER_MAX
-                        && waiter.detached.len() <= ATTACHMENTS_PER_WAITER_MAX
-                        && waiter.names.len() <= IDEMPOTENCY_KEYS_PER_WAITER_MAX,
-                    "{holder} has too many requests or idempotency keys"
-                );
-            }
-        }
-        Ok(())
     }
 }
 

@@ -1,12 +1,10 @@
-//! The table as records: frozen, changed, restored.
+//! The table as records: frozen and restored.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::take;
 use std::sync::Arc;
 
 use super::{ApplyBudget, LockTable};
 use crate::audit::AuditEvent;
-use crate::changes::Changes;
 use crate::collections::{CowMap, HashKey};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_set::KeySet;
@@ -235,39 +233,6 @@ impl LockTable {
             sessions: state.sessions.records().clone(),
             pinned_limits: state.pinned_limits.records().clone(),
         }
-    }
-
-    /// The records that changed since this was last called, or since the table was created or
-    /// restored. Costs the same however many there are.
-    pub fn take_changes(&mut self) -> Changes {
-        let state = &mut self.state;
-        Changes {
-            meta: take(&mut self.is_meta_changed),
-            locks: take(&mut state.locks.changed),
-            node_records: take(&mut state.node_records.changed),
-            idempotency: take(&mut state.requests.keys.changed),
-            clients: take(&mut state.requests.clients.changed),
-            api_keys: take(&mut state.accounts.changed_api_keys),
-            key_terms: take(&mut state.accounts.changed_key_terms),
-            audit: take(&mut state.audit_log.changed),
-            descriptions: take(&mut state.descriptions.changed),
-            forced_releases: take(&mut state.forced_releases.changed),
-            members: take(&mut state.cluster.changed),
-            reserved_nodes: take(&mut state.cluster.changed_reserved),
-            sessions: take(&mut state.sessions.changed),
-            pinned_limits: take(&mut state.pinned_limits.changed),
-            licences: take(&mut state.accounts.changed_licences),
-        }
-    }
-
-    /// About how many records [`Self::take_changes`] would return: it counts the kinds of which there can be many.
-    pub fn changed_records(&self) -> usize {
-        let state = &self.state;
-        state.locks.changed.len()
-            + state.sessions.changed.len()
-            + state.descriptions.changed.len()
-            + state.requests.keys.changed.len()
-            + state.requests.clients.changed.len()
     }
 
     /// The table with these records, for tests: its hash key is known.

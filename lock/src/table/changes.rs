@@ -1,0 +1,41 @@
+//! What has changed since the last checkpoint.
+
+use std::mem::take;
+
+use super::LockTable;
+use crate::changes::Changes;
+
+impl LockTable {
+    /// The records that changed since this was last called, or since the table was created or
+    /// restored. Costs the same however many there are.
+    pub fn take_changes(&mut self) -> Changes {
+        let state = &mut self.state;
+        Changes {
+            meta: take(&mut self.is_meta_changed),
+            locks: take(&mut state.locks.changed),
+            node_records: take(&mut state.node_records.changed),
+            idempotency: take(&mut state.requests.keys.changed),
+            clients: take(&mut state.requests.clients.changed),
+            api_keys: take(&mut state.accounts.changed_api_keys),
+            key_terms: take(&mut state.accounts.changed_key_terms),
+            audit: take(&mut state.audit_log.changed),
+            descriptions: take(&mut state.descriptions.changed),
+            forced_releases: take(&mut state.forced_releases.changed),
+            members: take(&mut state.cluster.changed),
+            reserved_nodes: take(&mut state.cluster.changed_reserved),
+            sessions: take(&mut state.sessions.changed),
+            pinned_limits: take(&mut state.pinned_limits.changed),
+            licences: take(&mut state.accounts.changed_licences),
+        }
+    }
+
+    /// About how many records [`Self::take_changes`] would return: it counts the kinds of which there can be many.
+    pub fn changed_records(&self) -> usize {
+        let state = &self.state;
+        state.locks.changed.len()
+            + state.sessions.changed.len()
+            + state.descriptions.changed.len()
+            + state.requests.keys.changed.len()
+            + state.requests.clients.changed.len()
+    }
+}
