@@ -331,7 +331,6 @@ pub(crate) const ROWS: &[Row] = &[
         number: 36,
         fault: "leader transfer by SIGTERM",
         setup: Setup {
-            clients: 64,
             expect: Expect::NoFailure,
             ..DEFAULT
         },
@@ -341,7 +340,6 @@ pub(crate) const ROWS: &[Row] = &[
         number: 37,
         fault: "rolling restart",
         setup: Setup {
-            clients: 64,
             expect: Expect::NoFailure,
             ..DEFAULT
         },
