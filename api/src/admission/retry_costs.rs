@@ -188,7 +188,7 @@ mod tests {
         assert!(costs.of(&acme, "").1.is_empty());
         note(&costs, &acme, DEFAULT, 100);
         turn_after(2);
-        assert!(costs.of(&acme, "").1.is_empty(), "nobody asked for a night");
+        assert!(costs.of(&acme, "").1.is_empty(), "both periods have ended");
     }
 
     #[test]

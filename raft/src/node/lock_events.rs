@@ -92,8 +92,9 @@ impl LockEventLog {
             };
             last = EventPosition { log_index, count };
             state.subscribers.wake(&event.resource, before);
-            state.make_room(bytes(&event));
-            state.bytes += bytes(&event);
+            let event_bytes = bytes(&event);
+            state.make_room(event_bytes);
+            state.bytes += event_bytes;
             state.events.push_back((last, event));
         }
         state.upto = upto.max(state.upto);

@@ -424,9 +424,6 @@ impl Node {
         };
         // It comes behind everything that this node has sent, such as the disconnects of its last
         // clients.
-        let detached = OperationHandle::submit(state, action, Duration::ZERO, None, |_| None);
-        if let Ok(mut detached) = detached {
-            let _ = timeout(DETACH_MAX, detached.decision()).await;
-        }
+        let _ = timeout(DETACH_MAX, OperationHandle::decide(state, action)).await;
     }
 }
