@@ -102,4 +102,10 @@ pub struct Arrival {
     pub end: String,
     /// How long the client had the lock, in ms; if it never had it, how long it waited.
     pub lasted: u64,
+    /// How often the client asked again after a refusal, with the same owner or uuid. `end` is that of its last try.
+    pub repeats: u8,
+    /// The mean time from a refusal to the next try, in ms.
+    pub pause: u16,
+    /// Whether it was refused without a wait.
+    pub polled: bool,
 }

@@ -131,6 +131,10 @@ pub const REASON_BYTES_MAX: usize = 256;
 pub const FORCED_RELEASE_MS: u64 = 600_000;
 /// Forced releases that are remembered.
 pub const FORCED_RELEASES_MAX: usize = 16_384;
+/// Those of one identity, so that it cannot displace those of others.
+pub const FORCED_RELEASES_PER_IDENTITY_MAX: usize = 4_096;
+/// Those of one lock.
+pub const FORCED_RELEASES_PER_LOCK_MAX: usize = 16;
 /// Members at the same time. Their connections must find room at each node.
 pub const MEMBERS_MAX: usize = 64;
 /// How far one operation may raise the recorded incarnation or `answered_below` of its node. No

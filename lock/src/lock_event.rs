@@ -8,14 +8,13 @@ use crate::outcome::{HeldReason, RevokeReason};
 /// One change of a lock or of its queue. Every node has the same ones, in the same order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockEvent {
-    /// The lock.
+    /// The lock. With [`LockChange::SessionEnded`]: [`Resource::of_identity`].
     pub resource: Resource,
     /// What happened.
     pub change: LockChange,
     /// When, in cluster ms.
     pub at_ms: u64,
-    /// What the client says about itself and, with [`LockChange::Granted`] and [`LockChange::Queued`], how it shares the
-    /// resource. Boxed, as most events have none.
+    /// What the client says about itself, and how it shares the resource. Boxed, as most events have none.
     pub details: Option<Box<(Description, Share)>>,
     /// The settings of the request. All 0 where the change is not that of a request to acquire.
     pub asked: Asked,
@@ -38,6 +37,8 @@ pub struct Asked {
     pub is_shared: bool,
     /// Whether it is for several keys at once.
     pub is_several: bool,
+    /// A digest of its owner, or else of its uuid. A retry after a refusal has the same. Not comparable between nodes.
+    pub caller: u32,
 }
 
 impl LockEvent {
@@ -68,6 +69,13 @@ pub enum LockChange {
     Queued(u64),
     /// The wait with this ticket has ended without the lock.
     WaitEnded(u64, WaitEnd),
+    /// The lease of the grant with this fencing token was extended.
+    Extended(u64),
+    /// A session is over, and all its grants and waits have had their events.
+    SessionEnded {
+        /// Whether its client closed it. Otherwise it has expired.
+        is_closed: bool,
+    },
     /// Neither the holder nor the queue has changed. Only for statistics.
     Used(LockUse),
 }
@@ -75,8 +83,6 @@ pub enum LockChange {
 /// What a client did with a lock that changed neither its holder nor its queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LockUse {
-    /// It extended the lease of the grant with this fencing token.
-    Extended(u64),
     /// It asked for the lock while it was held, and did not wait.
     RefusedAtOnce,
     /// It wanted to extend or release a grant that had ended.

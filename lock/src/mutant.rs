@@ -59,6 +59,8 @@
 //! | `removed-node-served` | an operation that reaches the log after its node was removed | W3 W4 W5 |
 //! | `force-releases-next` | a forced release of a lock that was granted to someone else meanwhile | W3 |
 //! | `reader-passes-writer` | a shared request while a writer waits | W3 |
+//! | `reader-fences-readers` | two readers that use a fenced store | X |
+//! | `writer-not-fenced` | a reader after a writer | F2 |
 //! | `one-permit-too-many` | a request for one permit more than there are | W3, a broken invariant |
 //! | `delay-lost-over-snapshot` | a node that restarts or installs a snapshot just after a lease with a delay has expired | W3 W5 |
 //! | `delay-after-release` | a release of a lock with a delay | W3 |
@@ -147,6 +149,8 @@ mutants! {
     OutcomeOfAnother = "outcome-of-another": "an operation is answered with the outcome of the client's last one";
     ForceReleasesNext = "force-releases-next": "a forced release ends whatever grant the lock has";
     ReaderPassesWriter = "reader-passes-writer": "a shared request joins the holders although others wait";
+    ReaderFencesReaders = "reader-fences-readers": "the `fenceFrom` of a reader is its own token";
+    WriterNotFenced = "writer-not-fenced": "the `fenceFrom` of a reader lets earlier writers pass";
     OnePermitTooMany = "one-permit-too-many": "a semaphore grants one permit more than it has";
     DelayLostOverSnapshot = "delay-lost-over-snapshot": "a restored lock does not know that nobody gets it yet";
     DelayAfterRelease = "delay-after-release": "a lock stays closed after a release as after an expired lease";

@@ -18,6 +18,7 @@ mod holder;
 
 pub use error::NameError;
 use error::visible_ascii;
+pub(crate) use holder::text_digest;
 pub use holder::{Holder, HolderText};
 
 // `ArcStr` is half the size of `Arc<str>`, and each lease refers to its identity and its key twice.
@@ -152,6 +153,16 @@ pub struct Resource {
     pub identity: IdentityId,
     /// The name within the owner's.
     pub key: Key,
+}
+
+impl Resource {
+    /// The subject of an event that concerns no single lock. Its key is empty, so no lock has this name.
+    pub fn of_identity(identity: IdentityId) -> Self {
+        Self {
+            identity,
+            key: Key(ArcStr::new()),
+        }
+    }
 }
 
 impl ShardKey for Resource {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{AuditId, KeyId, LicenceId, NodeId, OpId};
+use crate::ids::{AuditId, KeyId, LicenceId, NodeId, OpId, SessionId};
 use crate::names::{Holder, Owner, Reason, Resource};
 
 /// The outcome of a command, and the entry that decided it.
@@ -61,6 +61,13 @@ pub enum Outcome {
     },
     /// For each keep-alive, in order: how long its session lasts, as in [`Outcome::SessionOpen`].
     SessionsKept(Vec<Result<u64, Refusal>>),
+    /// The same request has opened a session before, and that is still open.
+    SessionOpenedBefore {
+        /// The session, in place of the one that the command names.
+        id: SessionId,
+        /// As in [`Outcome::SessionOpen`].
+        expires_in_ms: u64,
+    },
 }
 
 /// See [`Outcome::Granted`].

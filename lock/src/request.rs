@@ -57,6 +57,8 @@ pub enum OperationKind {
     Extend,
     /// `POST /lock/release`
     Release,
+    /// `POST /v1/sessions`. From level 2 on.
+    OpenSession,
 }
 
 /// A key in its scope: another identity or another operation may use the same text.
@@ -83,7 +85,7 @@ impl IdempotencyId {
 
 impl ShardKey for IdempotencyId {
     fn shard_hash(&self, key: HashKey) -> u64 {
-        // Without the operation: at most three ids have the same hash for it.
+        // Without the operation: at most four ids have the same hash for it.
         key.hash([self.identity.as_str(), self.key.as_str()].map(str::as_bytes))
     }
 }

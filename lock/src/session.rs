@@ -6,6 +6,7 @@ use crate::description::Description;
 use crate::ids::{KeyId, SessionId};
 use crate::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
 use crate::names::IdentityId;
+use crate::request::Idempotency;
 
 /// What a client does with its session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +33,32 @@ pub enum SessionStep {
     KeepAlive,
     /// Ends it, with its locks and waits.
     Close,
+    /// [`SessionStep::Open`] for a request that may be repeated. A repeated one gets the first one's session.
+    OpenOnce {
+        /// As in [`SessionStep::Open`].
+        ttl_ms: u64,
+        /// As in [`SessionStep::Open`].
+        description: Description,
+        /// How a repeated request is recognised.
+        idempotency: Idempotency,
+    },
+}
+
+impl SessionStep {
+    /// The step that opens a session, only once if the request can be recognised.
+    pub fn open(ttl_ms: u64, description: Description, idempotency: Option<Idempotency>) -> Self {
+        match idempotency {
+            None => Self::Open {
+                ttl_ms,
+                description,
+            },
+            Some(idempotency) => Self::OpenOnce {
+                ttl_ms,
+                description,
+                idempotency,
+            },
+        }
+    }
 }
 
 /// A session.

@@ -23,6 +23,7 @@ use sessions::Sessions;
 
 use crate::claim::Share;
 use crate::collections::HashKey;
+use crate::ids::SessionId;
 use crate::key_set::KeySet;
 use crate::lock_event::{Asked, LockChange, LockEvent, LockUse};
 use crate::names::{Holder, IdentityId, Resource};
@@ -103,13 +104,10 @@ impl State {
     pub(crate) fn note(
         &mut self,
         resource: &Resource,
-        holder: &Holder,
+        (holder, share): (&Holder, Share),
         waiter: Option<&Waiter>,
         change: LockChange,
     ) {
-        let is_over = matches!(change, LockChange::WaitEnded(..));
-        let share = waiter.filter(|_| !is_over).map(Waiter::share);
-        let share = share.unwrap_or(Share::Exclusive);
         let description = self.descriptions.get(resource, holder);
         let has_details = description.is_some() || share != Share::Exclusive;
         self.lock_events.push(LockEvent {
@@ -118,7 +116,23 @@ impl State {
             at_ms: self.now_ms,
             details: has_details
                 .then(|| Box::new((description.cloned().unwrap_or_default(), share))),
-            asked: waiter.map_or_else(Asked::default, Waiter::asked),
+            asked: waiter.map_or_else(Asked::default, |waiter| waiter.asked(description)),
+        });
+    }
+
+    /// Removes a session that is over and has nothing left.
+    pub(crate) fn remove_session(&mut self, id: SessionId) {
+        let Some(session) = self.sessions.remove(id) else {
+            return;
+        };
+        self.lock_events.push(LockEvent {
+            resource: Resource::of_identity(session.identity),
+            change: LockChange::SessionEnded {
+                is_closed: session.closed_ms.is_some(),
+            },
+            at_ms: self.now_ms,
+            details: Some(Box::new((session.description, Share::Exclusive))),
+            asked: Asked::default(),
         });
     }
 

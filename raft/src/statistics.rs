@@ -7,6 +7,7 @@
 
 pub mod advice;
 mod arrivals;
+mod failovers;
 mod histogram;
 mod hot_keys;
 mod lock_record;

@@ -85,17 +85,27 @@ impl Random {
     }
 }
 
+/// What the clients do beside their work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Clients {
+    /// A refused one goes away.
+    Plain,
+    /// The same, and one in a thousand never releases.
+    Failing,
+    /// A refused one asks again until it gets the lock.
+    Persistent,
+}
+
 struct World {
     kind: Kind,
     work_ms: f64,
     load: f64,
-    /// The share of the clients that never release.
-    failing: f64,
+    clients: Clients,
     random: Random,
 }
 
 impl World {
-    fn new(seed: u64, failing: f64) -> (Self, Asked) {
+    fn new(seed: u64, clients: Clients) -> (Self, Asked) {
         let mut random = Random(seed);
         let work_ms = random.between(50.0, 2_000.0);
         let asked = Asked {
@@ -106,10 +116,11 @@ impl World {
             fifo: false,
             is_shared: false,
             is_several: false,
+            caller: 0,
         };
         let world = Self {
             kind: KINDS[seed as usize % KINDS.len()],
-            failing,
+            clients,
             work_ms,
             load: 0.2 + 0.6 * random.part(),
             random,
@@ -128,13 +139,19 @@ impl World {
                 _ => 1.0,
             };
             at_ms += random.exponential() * pace * self.work_ms / self.load;
-            let has_failed = random.part() < self.failing;
+            let has_failed = random.part() < 0.001 && self.clients == Clients::Failing;
             let work_ms = random.work(self.kind, number as f64 / count as f64) * self.work_ms;
             Job {
                 at_ms: at_ms as u64,
                 work_ms: if has_failed { NEVER_MS } else { work_ms as u64 },
                 patience_ms: NEVER_MS,
                 extends: false,
+                repeats: if self.clients == Clients::Persistent {
+                    u16::MAX
+                } else {
+                    0
+                },
+                pause_ms: self.work_ms as u64,
             }
         };
         (0..count).map(job).collect()
@@ -181,6 +198,14 @@ fn check_retries(seed: u64, jobs: &[Job], asked: Asked, before: &Replay) {
         after.waits_ms == before.waits_ms && after.attempts <= before.attempts,
         "seed {seed}"
     );
+    if jobs[0].repeats > 0 {
+        assert_eq!(
+            after.granted, JOBS as u64,
+            "seed {seed}: the waits are those of all clients"
+        );
+        // They span several requests, so the formula does not apply.
+        return;
+    }
     let window_ms = then.window_ms.into();
     let cost = |waited_ms: &u64| u64::from(1 + retries(*waited_ms, then.retry_attempts, window_ms));
     let predicted =
@@ -232,17 +257,18 @@ struct Outcome {
     /// What the node's records had said of the advice.
     forecast: Replay,
     /// Neither the lease nor the window got longer. Longer ones give clients the lock that were refused, and let others
-    /// finish: both take time.
+    /// finish: both take time. Persistent clients get the lock with any window.
     is_as_short: bool,
     /// Of 20,000 others, those that still work when their lease ends, before and after.
     late: [u64; 2],
 }
 
 impl Outcome {
-    fn of(seed: u64, failing: f64) -> Self {
-        let (mut world, asked) = World::new(seed, failing);
+    fn of(seed: u64, clients: Clients) -> Self {
+        let (mut world, asked) = World::new(seed, clients);
         let jobs = world.jobs(JOBS);
-        let few = world.jobs(190);
+        let once = |job| Job { repeats: 0, ..job };
+        let few: Vec<_> = world.jobs(190).into_iter().map(once).collect();
         assert_eq!(advise(&watched(&few, asked).2), [], "seed {seed}");
         let (before, statistics, lock) = watched(&jobs, asked);
         check_retries(seed, &jobs, asked, &before);
@@ -260,7 +286,8 @@ impl Outcome {
             before,
             after: run(&jobs, then, &mut |_| ()),
             forecast: run(&recorded, then, &mut |_| ()),
-            is_as_short: then.window_ms == asked.window_ms && then.lease_ms <= asked.lease_ms,
+            is_as_short: (then.window_ms == asked.window_ms || clients == Clients::Persistent)
+                && then.lease_ms <= asked.lease_ms,
             late: [asked, then].map(late),
         }
     }
@@ -309,16 +336,21 @@ impl Tally {
 
 #[test]
 fn clients_that_take_the_advice_are_better_off() {
-    let tally = check(0.0);
+    let tally = check(Clients::Plain);
     assert!(tally.count_forecasts_off <= tally.seeds / 20);
 }
 
 #[test]
 fn the_advice_also_helps_if_some_clients_fail() {
-    check(0.001);
+    check(Clients::Failing);
 }
 
-fn check(failing: f64) -> Tally {
+#[test]
+fn the_advice_does_not_delay_clients_that_ask_until_they_get_the_lock() {
+    check(Clients::Persistent);
+}
+
+fn check(clients: Clients) -> Tally {
     let seeds = std::env::var("EVERMIND_ADVICE_SEEDS").map_or(100, |seeds| seeds.parse().unwrap());
     let mut tally = Tally::default();
     thread::scope(|scope| {
@@ -326,7 +358,7 @@ fn check(failing: f64) -> Tally {
             let seeds = (first..seeds).step_by(2);
             scope.spawn(move || {
                 seeds
-                    .map(|seed| Outcome::of(seed, failing))
+                    .map(|seed| Outcome::of(seed, clients))
                     .collect::<Vec<_>>()
             })
         };
@@ -337,7 +369,7 @@ fn check(failing: f64) -> Tally {
                 .for_each(|outcome| tally.add(outcome));
         }
     });
-    println!("{tally:#?}");
+    println!("{clients:?}: {tally:#?}");
     let few = seeds / 20;
     assert!(tally.late_after <= seeds * 20 && tally.seeds_with_late <= few);
     assert!(tally.attempts_after * 2 <= tally.attempts_before);

@@ -21,6 +21,10 @@ pub(super) struct Args {
     #[arg(long, default_value = "", hide_default_value = true)]
     #[arg(conflicts_with = "key")]
     prefix: String,
+    /// Only these events; by default all but the last two, after the present holders
+    #[arg(long, value_delimiter = ',', value_name = "TYPE,...")]
+    #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "extended", "session_ended"])]
+    types: Vec<String>,
     /// Act as the operator, with the admin token, and watch the locks of every identity
     #[arg(long)]
     all_identities: bool,
@@ -48,7 +52,8 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut events = client.watch(Watch {
         key: args.key.clone(),
         prefix: args.prefix.clone(),
-        snapshot: !args.all_identities,
+        types: args.types.clone(),
+        snapshot: !args.all_identities && args.types.is_empty(),
         is_operator: args.all_identities,
     });
     loop {
@@ -87,6 +92,9 @@ fn text(event: &LockEvent) -> String {
     let reason = reason
         .as_ref()
         .map_or_else(String::new, |why| format!("  {why}"));
+    let held = event
+        .held_ms
+        .map_or_else(String::new, |ms| format!("  held {ms} ms"));
     let owner = shown(owner.as_deref());
-    format!("{time}  {kind:<14}  {lock}  {number}  {owner}{reason}")
+    format!("{time}  {kind:<14}  {lock}  {number}  {owner}{reason}{held}")
 }

@@ -40,7 +40,7 @@ pub(crate) struct Args {
     ///
     /// `lease` and `window` are in ms, `retries` is how often a client tries again in its window, and `fifo` is true or false.
     /// A new window without `retries` gets the fewest retries that fill it.
-    /// The replay uses the rules of the server. A refused client does not come back in it.
+    /// The replay uses the rules of the server.
     #[arg(long, value_name = "SETTINGS", requires = "key")]
     what_if: Option<Changes>,
     /// Show only the advice that serves this goal [default: all advice]

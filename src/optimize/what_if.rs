@@ -75,6 +75,7 @@ fn asked(lock: &KeyStatistics) -> Asked {
         fifo: lock.fifo,
         is_shared: lock.shared,
         is_several: false,
+        caller: 0,
     }
 }
 
@@ -104,6 +105,10 @@ pub(super) async fn compare(
             at_ms: arrival.at,
             end: ArrivalEnd::from_name(&arrival.end)?,
             lasted_ms: arrival.lasted,
+            repeats: arrival.repeats,
+            pause_ms: arrival.pause,
+            // If polling is the setting of this lock, a new window replaces it.
+            has_polled: arrival.polled && now.window_ms > 0,
         })
     });
     let arrivals: Vec<_> = arrivals.collect();
@@ -145,7 +150,7 @@ fn text(key: &str, acquires: usize, sides: [(Asked, &Replay); 2]) -> String {
         row("retries", |asked, _| asked.retry_attempts.to_string()),
         row("attempts charged", |_, replay| replay.attempts.to_string()),
         row("got the lock", |_, replay| replay.granted.to_string()),
-        row("did not get it", |_, replay| replay.refused.to_string()),
+        row("refusals", |_, replay| replay.refused.to_string()),
         row("mean wait", |_, replay| {
             format!("{} ms", replay.mean_wait_ms())
         }),
@@ -159,7 +164,7 @@ fn text(key: &str, acquires: usize, sides: [(Asked, &Replay); 2]) -> String {
     ];
     format!(
         "The last {acquires} acquires of {key}, replayed:\n\n{}\n\
-         Clients come when they came, whatever the settings, and a refused one does not try again.\n",
+         Clients come when they came, whatever the settings. Refused ones try again as they did; waits count from the first try.\n",
         table::render(&["", "NOW", "THEN"], &rows)
     )
 }
@@ -179,6 +184,7 @@ mod tests {
             fifo: true,
             is_shared: false,
             is_several: false,
+            caller: 0,
         };
         let then = |text: &str| text.parse::<Changes>().unwrap().apply(now);
         assert_eq!(

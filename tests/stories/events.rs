@@ -8,6 +8,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::command::Running;
+use crate::harness::http::Request;
 use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
 
@@ -216,4 +217,45 @@ fn others_see_every_holder_and_why_a_lock_is_closed() {
             "{line}"
         );
     }
+}
+
+#[test]
+fn a_session_is_opened_once_and_watchers_can_ask_for_its_end() {
+    let cluster = TestCluster::start();
+    let client = cluster.client(1);
+    let cursor = client.get("/v1/events?wait=0").text("cursor");
+    let body = json!({ "ttl": 60_000, "owner": "ann" });
+    let open = |node| {
+        cluster
+            .client(node)
+            .post_once("/v1/sessions", "once", &body)
+    };
+    let id = open(1).text("id");
+    assert_eq!(open(2).text("id"), id);
+    client.take("plain", "u", 60_000);
+    client.extend("plain", "u", 1);
+    client
+        .acquire(&json!({ "key": "k", "mode": "shared", "session": id, "metadata": { "job": 7 } }));
+    client.send(&Request::new("DELETE", format!("/v1/sessions/{id}")).bearer(&cluster.api_key));
+    assert_eq!(open(3).text("code"), "session_not_found");
+
+    let events = |query: &str| {
+        let reply = client.get(&format!("/v1/events?wait=0&after={cursor}{query}"));
+        assert!(!reply.to_string().contains(&id), "the id is a secret");
+        reply.json()["events"].as_array().expect("events").clone()
+    };
+    let asked = until("the session's end is an event", SOON, || {
+        Some(events("&types=extended,session_ended")).filter(|events| events.len() == 2)
+    });
+    assert_eq!(
+        [&asked[0]["key"], &asked[1]["reason"], &asked[1]["owner"]],
+        ["plain", "closed", "ann"]
+    );
+    assert!(events("&types=session_ended&prefix=k").is_empty());
+    let [_, granted, released] = &events("")[..] else {
+        panic!("{:?}", events(""))
+    };
+    let ms = |event: &Value| event["clusterMs"].as_u64().expect("a time");
+    assert_eq!(released["heldMs"], ms(released) - ms(granted));
+    assert_eq!([&released["mode"], &released["owner"]], ["shared", "ann"]);
 }

@@ -249,3 +249,29 @@ fn advice_survives_a_failover_and_a_restarted_node_is_silent_until_it_knows_enou
     hold(new, 190);
     assert!(known(old).1);
 }
+
+#[test]
+fn advised_leases_outlast_the_slowest_failover() {
+    const GAP_MS: u64 = 3_000;
+    let cluster = TestCluster::start();
+    let (leader, followers) = (cluster.leader(), cluster.followers());
+    for _ in 0..200 {
+        cluster.client(leader).take("k", "u", 86_400_000);
+        cluster.client(leader).release("k", "u");
+    }
+    cluster.pause(followers[0]);
+    cluster.kill(leader);
+    // The length of the fault.
+    thread::sleep(Duration::from_millis(GAP_MS + 500));
+    cluster.resume(followers[0]);
+    cluster.leader();
+
+    let client = cluster.client(followers[1]);
+    client.settle();
+    let lock = &client.get("/v1/stats/keys").json()["keys"][0];
+    assert!(lock["failover"].as_u64() >= Some(GAP_MS), "{lock}");
+    assert!(
+        lock["advice"][0]["value"].as_u64() >= Some(2 * GAP_MS),
+        "{lock}"
+    );
+}

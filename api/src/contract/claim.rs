@@ -27,13 +27,14 @@ pub(crate) enum Mode {
 }
 
 impl Mode {
-    pub(crate) fn read<const N: usize>(fields: &Fields<'_, N>) -> Result<Self, Problem> {
+    pub(crate) fn read<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<Self>, Problem> {
         match fields
             .optional_text(MODE, &"exclusive or shared")?
             .as_deref()
         {
-            None | Some("exclusive") => Ok(Self::Exclusive),
-            Some("shared") => Ok(Self::Shared),
+            None => Ok(None),
+            Some("exclusive") => Ok(Some(Self::Exclusive)),
+            Some("shared") => Ok(Some(Self::Shared)),
             Some(_) => Err(Problem::invalid("mode must be exclusive or shared")),
         }
     }
@@ -68,11 +69,11 @@ pub(crate) fn count<const N: usize>(
 
 /// Refuses terms that contradict each other. `limit`, `permits`: of a semaphore.
 pub(crate) fn check(
-    (mode, has_several): (Mode, bool),
-    (limit, permits): (Option<u32>, u32),
+    (mode, has_several): (Option<Mode>, bool),
+    (limit, permits): (Option<u32>, Option<u32>),
     lock_delay_ms: u64,
 ) -> Result<(), Problem> {
-    let is_shared = mode == Mode::Shared;
+    let is_shared = mode == Some(Mode::Shared);
     let why = match limit {
         _ if has_several && (is_shared || limit.is_some() || lock_delay_ms > 0) => {
             "keys makes exclusive locks without lockDelay: leave out mode, limit and lockDelay"
@@ -80,8 +81,10 @@ pub(crate) fn check(
         Some(_) if is_shared => {
             "mode shared is for locks, and limit makes a semaphore: send one of them"
         }
-        None if permits > 1 => "permits needs limit: the number of permits that the semaphore has",
-        Some(limit) if permits > limit => {
+        None if permits.is_some() => {
+            "permits needs limit: the number of permits that the semaphore has"
+        }
+        Some(limit) if permits > Some(limit) => {
             "permits must be at most limit: as many would never be free"
         }
         limit if lock_delay_ms > 0 && (is_shared || limit.is_some()) => {

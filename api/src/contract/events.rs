@@ -24,7 +24,7 @@ use super::share::ShareReply;
 pub(crate) const WAIT_MAX: Duration = Duration::from_mins(1);
 
 /// The value of `type`.
-pub(crate) const TYPES: [&str; 10] = [
+pub(crate) const TYPES: [&str; 12] = [
     "held",
     "granted",
     "released",
@@ -32,10 +32,15 @@ pub(crate) const TYPES: [&str; 10] = [
     "force_released",
     "queued",
     "wait_ended",
+    "extended",
+    "session_ended",
     "progress",
     "lagged",
     "error",
 ];
+
+/// Sent only to clients that name them in `types`.
+pub(crate) const OPTIONAL_TYPES: [&str; 2] = ["extended", "session_ended"];
 
 /// A change of a lock, or a mark in a stream of them.
 #[derive(Default, Serialize, ToSchema)]
@@ -53,11 +58,11 @@ pub(crate) struct EventReply<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String, required = false)]
     identity: Option<&'a str>,
-    /// The name of the lock.
+    /// The name of the lock. Absent from `session_ended`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String, required = false)]
     key: Option<&'a str>,
-    /// That of the grant which began or ended.
+    /// That of the grant which began, was extended or ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = u64, required = false)]
     fencing_token: Option<u64>,
@@ -66,12 +71,16 @@ pub(crate) struct EventReply<'a> {
     #[schema(value_type = u64, required = false)]
     ticket: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(schema_with = wait_end_schema, required = false)]
+    #[schema(schema_with = reason_schema, required = false)]
     reason: Option<&'static str>,
     /// Of `held`: the rest of the lease, in ms.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = u64, required = false)]
     expires_in: Option<u64>,
+    /// Of the event that ends a grant: the time since `granted`, in ms. Absent if this node does not remember that event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u64, required = false)]
+    held_ms: Option<u64>,
     /// Who holds the lock, held it, or waits. Absent if the client did not say.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String, required = false)]
@@ -80,7 +89,7 @@ pub(crate) struct EventReply<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = std::collections::HashMap<String, serde_json::Value>, required = false)]
     metadata: Option<&'a RawValue>,
-    /// Of `granted` and `queued`: what the client asked for, if that is not an exclusive lock.
+    /// What the client asked for, if that is not an exclusive lock.
     #[serde(flatten)]
     share: ShareReply,
     /// When it happened, in ms of cluster time: only differences have a meaning.
@@ -94,7 +103,12 @@ pub(crate) struct EventReply<'a> {
 }
 
 impl<'a> EventReply<'a> {
-    pub(crate) fn new(event: &'a LockEvent, cursor: String, is_for_operator: bool) -> Self {
+    pub(crate) fn new(
+        event: &'a LockEvent,
+        cursor: String,
+        held_ms: Option<u64>,
+        is_for_operator: bool,
+    ) -> Self {
         let described = event.description();
         let resource = &event.resource;
         let mut reply = Self {
@@ -104,6 +118,7 @@ impl<'a> EventReply<'a> {
             owner: described.and_then(owner),
             metadata: described.and_then(metadata),
             cluster_ms: Some(event.at_ms),
+            held_ms,
             share: event.share().into(),
             ..Self::default()
         };
@@ -116,6 +131,12 @@ impl<'a> EventReply<'a> {
             LockChange::WaitEnded(ticket, why) => {
                 reply.reason = Some(wait_end(why));
                 ("wait_ended", None, Some(ticket))
+            }
+            LockChange::Extended(token) => ("extended", Some(token), None),
+            LockChange::SessionEnded { is_closed } => {
+                reply.key = None;
+                reply.reason = Some(SESSION_ENDS[usize::from(is_closed)]);
+                ("session_ended", None, None)
             }
             // The log of events does not keep these.
             LockChange::Used(_) => ("used", None, None),
@@ -172,6 +193,8 @@ pub(crate) const WAIT_ENDS: [&str; 7] = [
     "limit_lowered",
 ];
 
+const SESSION_ENDS: [&str; 2] = ["expired", "closed"];
+
 fn wait_end(why: WaitEnd) -> &'static str {
     WAIT_ENDS[match why {
         WaitEnd::Refused(HeldReason::NoWait | HeldReason::WindowPassed) => 0,
@@ -187,14 +210,15 @@ fn wait_end(why: WaitEnd) -> &'static str {
 fn event_type() -> Object {
     let about = "`held`: a client holds the lock as the stream begins. `granted`, `released`, `expired`, `force_released`: a \
         client got or lost it. `queued`, `wait_ended`: a client began to wait for it, or stopped without it. \
+        `extended`, `session_ended`: only if `types` names them. \
         `progress`: everything up to `cursor` was sent. `lagged`: the stream ends, because the client read too slowly or \
         the node has no older events. `error`: the stream ends, because its API key is no longer valid.";
     one_of(about, &TYPES)
 }
 
-fn wait_end_schema() -> Object {
-    let about = "Why the wait ended without the lock.";
-    one_of(about, &WAIT_ENDS)
+fn reason_schema() -> Object {
+    let about = "Why the wait ended without the lock. Of `session_ended`: `expired` or `closed`.";
+    one_of(about, &[&WAIT_ENDS[..], &SESSION_ENDS].concat())
 }
 
 /// Events that a client waited for.
@@ -261,7 +285,7 @@ pub(crate) struct EventsQuery {
     pub(crate) prefix: String,
     /// Whether `prefix` is the whole key.
     pub(crate) is_exact: bool,
-    /// Only these; every type if it is empty.
+    /// Only these; all but the optional ones if it is empty.
     pub(crate) types: Vec<String>,
     pub(crate) after: Option<EventCursor>,
     pub(crate) snapshot: bool,
@@ -274,7 +298,10 @@ impl EventsQuery {
 
     /// Whether the client asked for events of this type. Marks are always sent.
     pub(crate) fn has(&self, kind: &str) -> bool {
-        self.types.is_empty() || self.types.iter().any(|wanted| wanted == kind)
+        if self.types.is_empty() {
+            return !OPTIONAL_TYPES.contains(&kind);
+        }
+        self.types.iter().any(|wanted| wanted == kind)
     }
 }
 

@@ -89,8 +89,8 @@ pub(crate) struct AcquiredReply<'a> {
     /// The time from this request's first log entry to the grant, in ms of cluster time; 0 if the uuid already
     /// held the lock.
     pub(crate) waited: u64,
-    /// Only of a shared lock: the number that a resource compares instead of the highest fencing token that it has seen,
-    /// as other holders may have higher ones. That of the first in an unbroken row of shared holders.
+    /// Only with `mode`: the number that a resource compares instead of the highest fencing token that it has seen,
+    /// as other holders may have higher ones. That of the first in an unbroken row of shared holders. Of an exclusive lock, its token.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = u64, required = false)]
     pub(crate) fence_from: Option<u64>,
@@ -103,6 +103,10 @@ pub(crate) struct AcquiredReply<'a> {
 pub(crate) struct ExtendedReply {
     #[schema(schema_with = always_true)]
     pub(crate) extended: bool,
+    /// As in the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Vec<String>, required = false)]
+    pub(crate) keys: Option<KeySet>,
     #[schema(schema_with = always_null)]
     pub(crate) message: (),
     /// The rest of the lease, in ms, at the log entry that decided this response.
@@ -122,6 +126,10 @@ pub(crate) struct ExtendedReply {
 pub(crate) struct ReleasedReply {
     #[schema(schema_with = always_true)]
     pub(crate) released: bool,
+    /// As in the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Vec<String>, required = false)]
+    pub(crate) keys: Option<KeySet>,
     #[schema(schema_with = always_null)]
     pub(crate) message: (),
 }

@@ -71,13 +71,13 @@ pub(crate) struct AcquireBody {
     #[schema(value_type = Option<std::collections::HashMap<String, serde_json::Value>>)]
     pub(crate) metadata: Option<Metadata>,
     #[schema(schema_with = claim::mode, required = false)]
-    pub(crate) mode: Mode,
+    pub(crate) mode: Option<Mode>,
     /// The number of permits. The key is a semaphore while it has holders or waiters.
     #[schema(value_type = Option<u32>, minimum = 1, maximum = 1000000)]
     pub(crate) limit: Option<u32>,
-    /// The permits of the semaphore to take, at most `limit`.
-    #[schema(value_type = Option<u32>, minimum = 1, maximum = 1000000, default = 1)]
-    pub(crate) permits: u32,
+    /// The permits of the semaphore to take, at most `limit`. Only with `limit`; 1 if it is missing.
+    #[schema(value_type = Option<u32>, minimum = 1, maximum = 1000000)]
+    pub(crate) permits: Option<u32>,
     /// The longest time from the grant to the end of the lease, in ms, however often it is extended: at least `lease`.
     #[schema(rename = "maxHold", value_type = Option<u64>, minimum = 1, maximum = 86400000)]
     pub(crate) max_hold_ms: Option<u64>,
@@ -138,7 +138,7 @@ impl AcquireBody {
             metadata: metadata(fields)?,
             mode: Mode::read(fields)?,
             limit: claim::count(fields, claim::LIMIT)?,
-            permits: claim::count(fields, claim::PERMITS)?.unwrap_or(1),
+            permits: claim::count(fields, claim::PERMITS)?,
             max_hold_ms: fields.optional_number(claim::MAX_HOLD, 1..=LEASE_MS_MAX)?,
             lock_delay_ms: fields.number_or(claim::LOCK_DELAY, 0, 0..=LOCK_DELAY_MS_MAX)?,
             session,
@@ -174,11 +174,11 @@ impl AcquireBody {
 
     /// What it asks for beyond a lock of its own with a lease.
     pub(crate) fn terms(&self) -> ClaimTerms {
-        let (permits, max_hold_ms) = (self.permits, self.max_hold_ms);
+        let (permits, max_hold_ms) = (self.permits.unwrap_or(1), self.max_hold_ms);
         let share = match (self.mode, self.limit) {
-            (Mode::Shared, _) => Share::Shared,
-            (Mode::Exclusive, None) => Share::Exclusive,
-            (Mode::Exclusive, Some(limit)) => Share::Permits { permits, limit },
+            (Some(Mode::Shared), _) => Share::Shared,
+            (_, None) => Share::Exclusive,
+            (_, Some(limit)) => Share::Permits { permits, limit },
         };
         ClaimTerms {
             share,

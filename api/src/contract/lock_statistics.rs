@@ -142,6 +142,9 @@ pub(crate) struct KeyReply<'a> {
     waits: TimesReply,
     /// From a grant or an extension to the next extension, and from the last one to the release.
     extensions: TimesReply,
+    /// The failover that advised leases outlast twice, in ms: the longest that this node has seen lately, and at least what the
+    /// timing profile expects.
+    failover: u64,
     /// What to change, the most important first. Empty if less than 200 acquires are known.
     advice: Vec<AdviceReply>,
 }
@@ -230,6 +233,7 @@ impl<'a> KeyReply<'a> {
             extended: counts.extended,
             longest_queue: counts.longest_queue,
             busy: lock.busy_percent(),
+            failover: lock.failover_ms,
             lease: asked.lease_ms,
             window: asked.window_ms,
             retry_attempts: asked.retry_attempts,
@@ -332,6 +336,14 @@ pub(crate) struct ArrivalReply {
     end: &'static str,
     /// How long the client had the lock, in ms; if it never had it, how long it waited.
     lasted: u64,
+    /// How often the client asked again after a refusal, with the same owner or uuid. `end` is that of its last try.
+    #[schema(value_type = u32)]
+    repeats: u8,
+    /// The mean time from a refusal to the next try, in ms.
+    #[schema(value_type = u32)]
+    pause: u16,
+    /// Whether it was refused without a wait.
+    polled: bool,
 }
 
 impl ArrivalsReply {
@@ -340,6 +352,9 @@ impl ArrivalsReply {
             at: arrival.at_ms,
             end: arrival.end.name(),
             lasted: arrival.lasted_ms,
+            repeats: arrival.repeats,
+            pause: arrival.pause_ms,
+            polled: arrival.has_polled,
         });
         Self {
             arrivals: arrivals.collect(),

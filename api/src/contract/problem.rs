@@ -40,6 +40,7 @@ pub(crate) struct Facts {
     pub(crate) limit: Option<u32>,
     pub(crate) delay: Option<u64>,
     pub(crate) oldest: Option<String>,
+    pub(crate) newest: Option<String>,
 }
 
 /// A failure to report to the client.
@@ -235,6 +236,7 @@ impl Problem {
             limit: facts.limit,
             delay: facts.delay,
             oldest: facts.oldest,
+            newest: facts.newest,
             holder: self.holder.map(|current| Holder {
                 expires_in: current.expires_in_ms,
                 fencing_token: current.fencing_token,
@@ -318,6 +320,10 @@ pub(crate) struct ProblemBody<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String, required = false)]
     oldest: Option<String>,
+    /// With `oldest`: the newest cursor of this node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String, required = false)]
+    newest: Option<String>,
 }
 
 /// Only with `lock_held`: the current grant. Never the holder's uuid, which is the right to release it.

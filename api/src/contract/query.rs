@@ -2,9 +2,10 @@
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use evermind_lock::command::LicenceId;
-use evermind_lock::names::{Key, Reason};
+use evermind_lock::names::{Key, NameError, Reason};
 use evermind_raft::api::Consistency;
 
+use super::fields::read_body;
 use super::ids::parse_licence_id;
 use super::problem::Problem;
 
@@ -110,23 +111,37 @@ impl Parameters for WaitersQuery {
 #[derive(Debug)]
 pub(crate) struct ForceQuery {
     pub(crate) fencing_token: u64,
-    pub(crate) reason: Reason,
+    reason: Option<String>,
 }
 
 impl ForceQuery {
     pub(crate) const PARAMETERS: [&str; 2] = ["fencingToken", "reason"];
+
+    /// The reason in the query, or else in the body, which may be empty.
+    pub(crate) fn reason(self, body: &[u8]) -> Result<Reason, Problem> {
+        let mut text = self.reason;
+        if text.is_none() && !body.is_empty() {
+            text = read_body(body, &["reason"], |fields| {
+                fields.only_known_once()?;
+                Ok(fields
+                    .optional_text("reason", &NameError::Reason)?
+                    .map(String::from))
+            })?;
+        }
+        Reason::new(text.as_deref().unwrap_or("no reason given"))
+            .map_err(|error| Problem::invalid_name("reason", &error))
+    }
 }
 
 impl Parameters for ForceQuery {
     fn read(query: Option<&str>) -> Result<Self, Problem> {
         let [token, reason] = parameters(query, &Self::PARAMETERS)?;
         let token = token.and_then(|token| token.parse().ok());
-        let reason = Reason::new(reason.as_deref().unwrap_or("no reason given"));
         Ok(Self {
             fencing_token: token.ok_or_else(|| {
                 Problem::invalid("fencingToken is required: that of the grant to end")
             })?,
-            reason: reason.map_err(|error| Problem::invalid_name("reason", &error))?,
+            reason,
         })
     }
 }

@@ -1,12 +1,13 @@
 //! The body that opens a session, and the responses.
 
-use evermind_lock::command::Description;
+use evermind_lock::command::{Description, KeyId};
 use evermind_lock::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
 use evermind_lock::names::{Metadata, Owner};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::fields::{SOFT_FAIL, read_body};
+use super::idempotency::Fingerprint;
 use super::lock_requests::{METADATA, OWNER, metadata, owner};
 use super::problem::Problem;
 
@@ -46,6 +47,16 @@ impl SessionBody {
                 soft_fail: fields.flag(SOFT_FAIL)?,
             })
         })
+    }
+
+    /// Covers the API key: another one of the identity must not learn the id by using the same `Idempotency-Key`.
+    pub(crate) fn fingerprint(&self, KeyId(key): KeyId) -> [u8; 16] {
+        Fingerprint::new("session")
+            .number(key)
+            .number(self.ttl_ms)
+            .text(self.owner.as_ref().map(Owner::as_str))
+            .text(self.metadata.as_ref().map(Metadata::as_str))
+            .finish()
     }
 
     pub(crate) fn description(self) -> Description {

@@ -10,7 +10,10 @@ use crate::contract::code::Code;
 use crate::contract::events::{TYPES, WAIT_MAX};
 
 pub(super) fn endpoints() -> Vec<Endpoint> {
-    let types = format!("Only these, separated by commas: {}.", TYPES.join(", "));
+    let types = format!(
+        "Only these, separated by commas: {}. By default all but extended and session_ended.",
+        TYPES.join(", ")
+    );
     let mut snapshot = Object::with_type(Type::Boolean);
     snapshot.description = Some(
         "Begin with the locks that are held now, as `held`. No change is missed in between, and none is sent twice."

@@ -107,7 +107,9 @@ fn of(access: Access, paths: [&'static str; 3], ids: [&'static str; 4]) -> Vec<E
             query("fencingToken", token),
             query(
                 "reason",
-                text("Why, for the former holder: up to 256 bytes."),
+                text(
+                    "Why, for the former holder: up to 256 bytes. It can be the field `reason` of a JSON body instead.",
+                ),
             ),
         ],
         (200, "The lock is released", Some("ForceReleaseResponse")),

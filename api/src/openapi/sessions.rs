@@ -3,7 +3,7 @@
 use utoipa::openapi::path::HttpMethod;
 
 use super::operation::{Access, BODY, Endpoint, KEY, WRITE};
-use super::parameters::{path, text};
+use super::parameters::{CLIENT, IDEMPOTENCY_KEY, OPERATION, header, path, text};
 use crate::contract::code::Code;
 
 const STATE: &[Code] = &[Code::SessionNotFound, Code::ClusterConflict, Code::NotReady];
@@ -27,7 +27,8 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
     vec![
         Endpoint {
             body: Some("SessionRequest"),
-            failures: vec![KEY, WRITE, BODY, &[Code::ClusterConflict, Code::NotReady]],
+            failures: vec![KEY, WRITE, BODY, STATE, &[Code::IdempotencyMismatch]],
+            parameters: [IDEMPOTENCY_KEY, CLIENT, OPERATION].map(header).into(),
             ..endpoint(
                 "/v1/sessions",
                 HttpMethod::Post,

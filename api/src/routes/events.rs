@@ -19,7 +19,7 @@ use evermind_raft::node::{
 use futures_util::{StreamExt as _, stream};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use super::extract::{Operator, Overseer, Query, Reader};
 use super::read::check_terms;
@@ -28,7 +28,7 @@ use super::state::AppState;
 use crate::admission::browsers::Browser;
 use crate::backend::Backend;
 use crate::contract::code::Code;
-use crate::contract::events::{EventCursor, EventReply, EventsQuery, EventsReply};
+use crate::contract::events::{EventCursor, EventReply, EventsQuery, EventsReply, OPTIONAL_TYPES};
 use crate::contract::lock_replies::{json, json_bytes};
 use crate::contract::problem::{Facts, Problem};
 
@@ -106,6 +106,8 @@ struct Feed<B> {
     marked: Option<Instant>,
     /// When the node last had a leader.
     led: Instant,
+    /// The next check. Fixed, so that events which the client does not get cannot postpone it.
+    check_at: Instant,
     has_ended: bool,
 }
 
@@ -184,6 +186,7 @@ async fn answer<B: Backend>(
         identity,
         prefix: query.prefix.clone(),
         is_exact: query.is_exact,
+        has_optional: OPTIONAL_TYPES.iter().any(|kind| query.has(kind)),
     };
     let subscription = Subscription::new(state.backend.lock_events(), filter, after);
     let subscription = subscription.map_err(|lost| problem(lost, &cluster))?;
@@ -198,6 +201,7 @@ async fn answer<B: Backend>(
         locks,
         marked: None,
         led: Instant::now(),
+        check_at: Instant::now() + CHECK_EVERY,
         has_ended: false,
     };
     if let Some(wait) = feed.query.wait {
@@ -214,13 +218,14 @@ async fn answer<B: Backend>(
 
 fn problem(lost: EventsLost, cluster: &[u8; 16]) -> Problem {
     match lost {
-        EventsLost::Gone { oldest } => {
+        EventsLost::Gone { oldest, newest } => {
             let oldest = EventCursor::new(cluster, oldest).text();
             let detail = format!(
                 "this node has the events after {oldest}: read the present locks, and go on from there"
             );
             Problem::new(Code::CursorGone, detail).facts(Facts {
                 oldest: Some(oldest),
+                newest: Some(EventCursor::new(cluster, newest).text()),
                 ..Facts::default()
             })
         }
@@ -242,6 +247,7 @@ impl<B: Backend> Feed<B> {
         EventReply::new(
             event,
             self.cursor(at),
+            self.state.backend.lock_events().held_ms(event),
             matches!(self.who, Overseer::Operator(_)),
         )
     }
@@ -269,7 +275,8 @@ impl<B: Backend> Feed<B> {
                 biased;
                 () = self.subscription.changed() => false,
                 () = self.state.streams_end.wait() => true,
-                () = sleep_until(until.min(Instant::now() + CHECK_EVERY)) => {
+                () = sleep_until(until.min(self.check_at)) => {
+                    self.check_at = Instant::now() + CHECK_EVERY;
                     Instant::now() >= until || self.subscription.is_outrun(self.known) || self.is_alone()
                 }
             };
@@ -311,7 +318,8 @@ impl<B: Backend> Feed<B> {
                 () = self.subscription.changed() => {}
                 // With a last mark, so that the client goes on from here at another node.
                 () = self.state.streams_end.wait() => (self.has_ended, is_mark_due) = (true, true),
-                () = sleep(CHECK_EVERY), if !is_mark_due => {
+                () = sleep_until(self.check_at), if !is_mark_due => {
+                    self.check_at = Instant::now() + CHECK_EVERY;
                     self.has_ended = self.is_alone();
                     let is_quiet = self.marked.is_none_or(|marked| marked.elapsed() >= MARK_EVERY);
                     is_mark_due = is_quiet || self.has_ended || self.subscription.is_outrun(self.known);

@@ -210,11 +210,13 @@ async fn wait_for_grant<B: Backend>(
     let expires_in = granted.expires_in_ms;
     mutant!(FullLeaseReported: let expires_in = wanted.lease_ms);
     config.uuid = granted.holder;
-    let fence_from = (share == Share::Shared).then(|| {
-        let token = granted.fencing_token;
-        let resource = resource(&caller.identity, &config.key);
-        // The grant may have ended since. Then it must not fence out the readers that remain.
-        state.backend.fence_from(&resource, token).unwrap_or(0)
+    let fence_from = wanted.mode.and_then(|_| {
+        fence_from(
+            &state.backend,
+            &resource(&caller.identity, &config.key),
+            share,
+            granted.fencing_token,
+        )
     });
     let bytes = json_bytes(&AcquiredReply {
         acquired: true,
@@ -312,7 +314,7 @@ pub(crate) async fn extend<B: Backend>(
             extend_by_ms: wanted.extend_by_ms,
             idempotency,
         };
-        let extending = state.backend.decide(match wanted.keys {
+        let extending = state.backend.decide(match wanted.keys.clone() {
             None => Action::Extend(extend),
             Some(keys) => Action::ExtendSeveral(Box::new(OfSeveral {
                 keys,
@@ -325,6 +327,7 @@ pub(crate) async fn extend<B: Backend>(
                 expires_in_ms,
             } => Ok(json(&ExtendedReply {
                 extended: true,
+                keys: wanted.keys,
                 message: (),
                 expires_in: expires_in_ms,
                 fencing_token,
@@ -362,7 +365,7 @@ pub(crate) async fn release<B: Backend>(
             holder: wanted.uuid,
             idempotency,
         };
-        let releasing = state.backend.decide(match wanted.keys {
+        let releasing = state.backend.decide(match wanted.keys.clone() {
             None => Action::Release(release),
             Some(keys) => Action::ReleaseSeveral(Box::new(OfSeveral {
                 keys,
@@ -372,6 +375,7 @@ pub(crate) async fn release<B: Backend>(
         let reply = |outcome| match outcome {
             Outcome::Released => Ok(json(&ReleasedReply {
                 released: true,
+                keys: wanted.keys,
                 message: (),
             })),
             other => Err(other),
@@ -381,6 +385,25 @@ pub(crate) async fn release<B: Backend>(
     released
         .await
         .map_err(|problem: Problem| problem.soften(wanted.soft_fail))
+}
+
+/// The lowest token that a store is to accept from now on. The tokens of a semaphore have no order.
+fn fence_from(
+    backend: &impl Backend,
+    resource: &Resource,
+    share: Share,
+    token: u64,
+) -> Option<u64> {
+    match share {
+        Share::Exclusive => Some(token),
+        Share::Shared => {
+            mutant!(ReaderFencesReaders: return Some(token));
+            mutant!(WriterNotFenced: return Some(1));
+            // The grant may have ended since. Then it must not fence out the readers that remain.
+            Some(backend.fence_from(resource, token).unwrap_or(0))
+        }
+        Share::Permits { .. } => None,
+    }
 }
 
 /// Checks the API key, then reads the body.

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::State;
+use bytes::Bytes;
 use evermind_lock::command::{Action, EvictWaiter, ForceRelease, KeyId, SetLimit};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::Owner;
@@ -112,12 +113,16 @@ pub(crate) async fn release<B: Backend>(
     Overseen(who, resource): Overseen,
     State(state): State<Arc<AppState<B>>>,
     sender: Sender,
-    Query(ForceQuery {
-        fencing_token,
-        reason,
-    }): Query<ForceQuery>,
+    Query(query): Query<ForceQuery>,
+    request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     who.may_force(&state, &sender, resource.key.as_str())?;
+    let bytes = if request.body().is_end_stream() {
+        Bytes::new()
+    } else {
+        body::take(request, state.limits.body_timeout).await?
+    };
+    let (fencing_token, reason) = (query.fencing_token, query.reason(&bytes)?);
     let action = Action::ForceRelease(ForceRelease {
         caller: who.key(),
         resource,

@@ -6,12 +6,13 @@ use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::{Action, SessionCommand, SessionId, SessionStep};
 use evermind_lock::outcome::Outcome;
-use http::{Request, Response};
+use http::{HeaderMap, Request, Response};
 
 use super::extract::{Keeper, SessionPath};
 use super::state::AppState;
 use super::{body, respond};
 use crate::backend::Backend;
+use crate::contract::idempotency::idempotency;
 use crate::contract::lock_replies::json;
 use crate::contract::problem::Problem;
 use crate::contract::session::{SessionBody, SessionReply};
@@ -20,6 +21,7 @@ use crate::contract::session_id::session_text;
 pub(crate) async fn open<B: Backend>(
     keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,
+    headers: HeaderMap,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
@@ -27,10 +29,12 @@ pub(crate) async fn open<B: Backend>(
     let (soft_fail, ttl_ms) = (wanted.soft_fail, wanted.ttl_ms);
     let mut id = SessionId([0; 16]);
     getrandom::fill(&mut id.0)?;
-    let step = SessionStep::Open {
-        ttl_ms,
-        description: wanted.description(),
-    };
+    let idempotency = idempotency(
+        &headers,
+        || wanted.fingerprint(keeper.0.caller.key),
+        || state.backend.cluster_ms(),
+    )?;
+    let step = SessionStep::open(ttl_ms, wanted.description(), idempotency);
     let opened = decide(&state, &keeper, id, step).await;
     opened.map_err(|problem| problem.soften(soft_fail))
 }
@@ -63,12 +67,16 @@ async fn decide<B: Backend>(
         id,
         step,
     }));
-    let reply = |outcome| match outcome {
-        Outcome::SessionOpen { expires_in_ms } => Ok(json(&SessionReply {
+    let open = |id, expires_in| {
+        json(&SessionReply {
             id: session_text(id),
-            expires_in: expires_in_ms,
+            expires_in,
             prefer_other_node: is_keep_alive && state.backend.sheds_keep_alives(),
-        })),
+        })
+    };
+    let reply = |outcome| match outcome {
+        Outcome::SessionOpen { expires_in_ms } => Ok(open(id, expires_in_ms)),
+        Outcome::SessionOpenedBefore { id, expires_in_ms } => Ok(open(id, expires_in_ms)),
         other => respond::done(other),
     };
     respond::write(state, state.backend.decide(command), reply).await

@@ -251,14 +251,14 @@ async fn successful_responses_have_every_documented_property() {
             "POST",
             "/lock/extend",
             API_KEY,
-            Some(r#"{"key":"k","uuid":"u","extendBy":1}"#),
+            Some(r#"{"keys":["k","l"],"uuid":"u","extendBy":1}"#),
             "ExtendResponse",
         ),
         (
             "POST",
             "/lock/release",
             API_KEY,
-            Some(r#"{"key":"k","uuid":"u"}"#),
+            Some(r#"{"keys":["k","l"],"uuid":"u"}"#),
             "ReleaseResponse",
         ),
         (

@@ -164,6 +164,12 @@ async fn what_a_node_does_not_have_is_refused() {
         let reply = server.get(&format!("/v1/events?after={gone}")).await;
         assert_eq!((reply.status, reply.code().as_str()), (410, "cursor_gone"));
     }
+    happens(&server.fake, 12, "k", LockChange::Released(1));
+    let gone = server.get("/v1/events?after=c1c1c1c1-3").await.json();
+    assert_eq!(
+        [&gone["oldest"], &gone["newest"]],
+        ["c1c1c1c1-9", "c1c1c1c1-12"]
+    );
     for wrong in [
         "after=x",
         "wait=60001",
@@ -249,6 +255,27 @@ async fn the_client_of_a_quiet_lock_gets_a_newer_cursor_while_others_fill_the_lo
         json!({ "events": [], "cursor": "c1c1c1c1-39999" })
     );
     read_until(&mut stream, "c1c1c1c1-39999").await;
+}
+
+#[tokio::test]
+async fn events_of_other_types_do_not_postpone_a_newer_cursor() {
+    let server = Server::start(Answer::Grant).await;
+    let mut stream = open(&server, "/v1/events?types=expired", "").await;
+    read_until(&mut stream, "progress").await;
+    let waiting = server.get("/v1/events?types=expired&wait=60000&after=c1c1c1c1-9");
+    let others = async {
+        for index in 10..21_000 {
+            happens(&server.fake, index, "k", LockChange::Released(index));
+            if index > 20_000 {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
+    };
+    let both = async { tokio::join!(waiting, read_until(&mut stream, "progress")) };
+    tokio::select! {
+        () = others => panic!("no newer cursor while events kept coming"),
+        (reply, _) = both => assert_eq!(reply.json()["events"], json!([])),
+    }
 }
 
 #[tokio::test]

@@ -172,3 +172,19 @@ async fn a_client_learns_the_limit_that_counts() {
         assert_eq!(reply.json()["config"]["limit"], limit, "{key}");
     }
 }
+
+#[tokio::test]
+async fn the_reason_of_a_forced_release_can_be_in_the_body() {
+    let server = Server::start(Answer::Grant).await;
+    let path = "/admin/locks/acme/k?fencingToken=42";
+    for (body, status) in [(r#"{"reason":"it hangs"}"#, 200), (r#"{"why":"x"}"#, 400)] {
+        assert_eq!(
+            server
+                .call("DELETE", path, ADMIN_TOKEN, Some(body))
+                .await
+                .status,
+            status
+        );
+    }
+    assert_eq!(server.fake.commands(), ["force acme 42 by None: it hangs"]);
+}

@@ -20,8 +20,8 @@ async fn a_request_says_how_it_shares() {
         let reply = server.post("/lock/acquire", &body).await.json();
         let own = ["mode", "permits", "limit", "maxHold", "lockDelay"];
         config.push(own.map(|name| reply["config"].get(name).cloned()));
-        let is_shared = terms.contains("shared");
-        assert_eq!(reply.get("fenceFrom").is_some(), is_shared, "{reply}");
+        let has_mode = terms.contains("mode");
+        assert_eq!(reply.get("fenceFrom").is_some(), has_mode, "{reply}");
     }
     let number = |number: u64| Some(json!(number));
     assert_eq!(
@@ -52,6 +52,7 @@ async fn terms_that_contradict_each_other_are_refused() {
         r#""mode":"shared","limit":3"#,
         r#""mode":"shared","permits":3"#,
         r#""permits":3"#,
+        r#""permits":1"#,
         r#""permits":4,"limit":3"#,
         r#""limit":0"#,
         r#""limit":1000001"#,
@@ -150,4 +151,15 @@ async fn a_request_for_several_locks_is_for_different_ones_and_exclusive() {
         assert!(detail.contains(why), "{wrong}: {detail}");
     }
     assert!(server.fake.commands().is_empty());
+}
+
+#[tokio::test]
+async fn extend_and_release_repeat_their_keys() {
+    let server = Server::start(Answer::Grant).await;
+    for (path, more) in [("/lock/extend", r#","extendBy":1"#), ("/lock/release", "")] {
+        let reply = server
+            .post(path, &format!(r#"{{"keys":["b","a"],"uuid":"u"{more}}}"#))
+            .await;
+        assert_eq!(reply.json()["keys"], json!(["a", "b"]));
+    }
 }

@@ -81,7 +81,10 @@ async fn a_team_sees_how_its_locks_are_used_and_no_others() {
     let own = arrivals("jobs/1").await;
     assert_eq!(
         (own.len(), &own[1]),
-        (300, &json!({"at": 50, "end": "released", "lasted": 20}))
+        (
+            300,
+            &json!({"at": 50, "end": "released", "lasted": 20, "repeats": 0, "pause": 0, "polled": false})
+        )
     );
     assert!(arrivals("jobs/3").await.is_empty());
 }

@@ -179,6 +179,7 @@ impl LockEvents<'_> {
         let Watch {
             key,
             prefix,
+            types,
             snapshot,
             is_operator,
         } = &self.watch;
@@ -191,6 +192,10 @@ impl LockEvents<'_> {
             Some(key) => format!("{path}?key={}", encode(key)),
             None => format!("{path}?prefix={}", encode(prefix)),
         };
+        if !types.is_empty() {
+            path.push_str("&types=");
+            path.extend(encode(&types.join(",")));
+        }
         if let Some(cursor) = &self.cursor {
             path.push_str("&after=");
             path.extend(encode(cursor));

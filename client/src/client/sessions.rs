@@ -33,7 +33,6 @@ impl Client {
     /// # Errors
     ///
     /// [`Code::LimitReached`] if the identity has too many sessions.
-    // If a response is lost, the next attempt opens another session. The first has no locks, and ends after its time.
     pub async fn open_session(
         &self,
         ttl: Duration,
@@ -41,8 +40,19 @@ impl Client {
     ) -> Result<Response<Session>, Error> {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         let body = json!({ "ttl": ttl_ms, "owner": owner });
-        let call = Call::new(Method::POST, "/v1/sessions").body(body.to_string());
-        parse(self.send(call, None).await?)
+        let open = || self.operation("/v1/sessions", body.to_string());
+        match open().await {
+            // A response was lost, and its session has ended or is unknown. Nobody has its id, so another does as well.
+            Err(error)
+                if matches!(
+                    error.code(),
+                    Some(Code::SessionNotFound | Code::OutcomeUnknown)
+                ) =>
+            {
+                open().await
+            }
+            opened => opened,
+        }
     }
 
     /// Gives a sign of life: from now on the session lasts for its whole time again.

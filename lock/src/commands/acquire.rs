@@ -3,7 +3,7 @@
 use super::attach::attach;
 use super::idempotency::look_up;
 use super::request::{Progress, Request, Terms};
-use crate::command::{Acquire, Details, Share};
+use crate::command::{Acquire, Description, Details, Share};
 use crate::ids::OpId;
 use crate::lock_event::LockUse;
 use crate::names::Resource;
@@ -147,9 +147,9 @@ fn join_session(
     if !sessions.has_room(id) {
         return Err(Refusal::LimitReached(Limit::ClaimsPerSession));
     }
-    if details.description.is_empty() {
-        details.description = session.description.clone();
-    }
+    let (own, default) = (&mut details.description, session.description.clone());
+    own.owner = own.owner.take().or(default.owner);
+    own.metadata = own.metadata.take().or(default.metadata);
     terms.lease_ms = session.ttl_ms;
     Ok(())
 }
@@ -252,7 +252,8 @@ fn acquire_or_wait(
 
     // 5. It is held, and the request does not wait: refuse it, for the price of all its attempts.
     if terms.window_ms == 0 {
-        return Err(refuse_at_once(t, resource, &waiter, (credit, progress)));
+        let (says, paid) = (description.as_ref(), (credit, progress));
+        return Err(refuse_at_once(t, resource, &waiter, says, paid));
     }
 
     // 6. Wait. The first attempt is charged now, the rest when the wait ends: only then is it known
@@ -275,9 +276,10 @@ fn refuse_at_once(
     t: &mut Transition<'_>,
     resource: &Resource,
     waiter: &Waiter,
+    description: Option<&Description>,
     (credit, progress): (u32, Progress),
 ) -> Refusal {
-    let (attempts, asked) = (waiter.attempts_max(), waiter.asked());
+    let (attempts, asked) = (waiter.attempts_max(), waiter.asked(description));
     t.charge(waiter.licence, attempts.saturating_sub(credit));
     t.for_each_key(resource, waiter.keys(), |t, resource| {
         t.state.note_use(resource, LockUse::RefusedAtOnce, asked);
@@ -363,7 +365,9 @@ fn replay(
             attempts,
         } => (holder, fencing_token, attempts),
         Answer::Refused(refusal) => return Err(refusal),
-        Answer::Extended { .. } | Answer::Released => return Ok(Outcome::Stale),
+        Answer::Extended { .. } | Answer::Released | Answer::SessionOpened(_) => {
+            return Ok(Outcome::Stale);
+        }
     };
     let left_ms = t.state.left_ms(resource, fencing_token);
     let expires_in_ms = left_ms.ok_or(Refusal::GrantEnded { attempts })?;

@@ -4,7 +4,7 @@ use super::idempotency::run_once;
 use crate::command::Extend;
 use crate::key_set::KeySet;
 use crate::limits::LEASE_MS_MAX;
-use crate::lock_event::{Asked, LockUse};
+use crate::lock_event::LockChange;
 use crate::names::{Holder, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::OperationKind;
@@ -66,6 +66,7 @@ fn extend_lease(
     }
     let left_ms = expires_at_ms - now_ms;
     let delay_ms = termed.map_or(0, |held| held.terms.lock_delay_ms);
+    let share = lock.grants.share_of(fencing_token);
     let keys = lock.grants.keys().cloned();
     t.state
         .locks
@@ -74,8 +75,12 @@ fn extend_lease(
         .hold_off
         .note_lease(now_ms, left_ms.saturating_add(delay_ms));
     t.for_each_key(resource, keys.as_ref(), |t, resource| {
-        let used = LockUse::Extended(fencing_token);
-        t.state.note_use(resource, used, Asked::default());
+        t.state.note(
+            resource,
+            (holder, share),
+            None,
+            LockChange::Extended(fencing_token),
+        );
     });
     let outcome = Outcome::Extended {
         fencing_token,

@@ -72,7 +72,7 @@ fn replay(t: &Transition<'_>, resource: &Resource, answer: Answer) -> Result<Out
         }
         Answer::Released => Ok(Outcome::Released),
         Answer::Refused(refusal) => Err(refusal),
-        // Only acquires have this answer.
-        Answer::Granted { .. } => Ok(Outcome::Stale),
+        // These answer other operations.
+        Answer::Granted { .. } | Answer::SessionOpened(_) => Ok(Outcome::Stale),
     }
 }

@@ -2,8 +2,11 @@
 
 use crate::ids::{KeyId, SessionId};
 use crate::key_terms::Permission;
+use crate::names::IdentityId;
 use crate::outcome::{Outcome, Refusal};
+use crate::request::{Idempotency, OperationKind};
 use crate::session::{Session, SessionCommand, SessionStep};
+use crate::state::kept_request::{Answer, Lookup};
 use crate::transition::Transition;
 
 pub(super) fn keep_all(t: &mut Transition<'_>, all: Vec<(KeyId, SessionId)>) -> Outcome {
@@ -18,13 +21,74 @@ pub(super) fn keep_all(t: &mut Transition<'_>, all: Vec<(KeyId, SessionId)>) -> 
 }
 
 pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Outcome, Refusal> {
-    let (now_ms, wall_ms) = (t.now_ms(), t.state.wall_ms);
+    let wall_ms = t.state.wall_ms;
     let accounts = &mut t.state.accounts;
     let caller = accounts.caller(command.caller, Permission::Acquire, None, wall_ms)?;
-    let (id, identity) = (command.id, caller.identity);
+    step(t, caller.identity, command.id, command.step)
+}
+
+/// A repeated request never opens a session, also after the first has ended: its client would take the new session for
+/// the one that had its locks.
+fn open_once(
+    t: &mut Transition<'_>,
+    identity: IdentityId,
+    id: SessionId,
+    open: SessionStep,
+    idempotency: Idempotency,
+) -> Result<Outcome, Refusal> {
+    let now_ms = t.now_ms();
+    let requests = &mut t.state.requests;
+    match requests.look_up(&identity, OperationKind::OpenSession, idempotency, now_ms)? {
+        Lookup::New(slot) => {
+            let outcome = step(t, identity, id, open)?;
+            if let Some(slot) = slot {
+                t.state
+                    .requests
+                    .keep(slot, Answer::SessionOpened(id), now_ms);
+            }
+            Ok(outcome)
+        }
+        Lookup::Answered(Answer::SessionOpened(id)) => {
+            let session = t
+                .state
+                .sessions
+                .live(id, &identity, now_ms)
+                .filter(|session| !session.runs_out);
+            let session = session.ok_or(Refusal::SessionNotFound { attempts: 0 })?;
+            Ok(Outcome::SessionOpenedBefore {
+                id,
+                expires_in_ms: session.ends_ms - now_ms,
+            })
+        }
+        // Other operations have other fingerprints.
+        Lookup::Answered(_) | Lookup::Open(..) => Ok(Outcome::Stale),
+    }
+}
+
+fn step(
+    t: &mut Transition<'_>,
+    identity: IdentityId,
+    id: SessionId,
+    step: SessionStep,
+) -> Result<Outcome, Refusal> {
+    let now_ms = t.now_ms();
     let sessions = &mut t.state.sessions;
     let known = sessions.live(id, &identity, now_ms).cloned();
-    let session = match (command.step, known) {
+    let session = match (step, known) {
+        (
+            SessionStep::OpenOnce {
+                ttl_ms,
+                description,
+                idempotency,
+            },
+            _,
+        ) => {
+            let open = SessionStep::Open {
+                ttl_ms,
+                description,
+            };
+            return open_once(t, identity, id, open, idempotency);
+        }
         // The request came again.
         (SessionStep::Open { .. }, Some(known)) => known,
         (

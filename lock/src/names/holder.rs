@@ -8,6 +8,7 @@ use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use serde::{Serialize, Serializer};
 
 use super::error::{NameError, visible_ascii};
+use crate::collections::HashKey;
 use crate::limits::HOLDER_BYTES_MAX;
 
 /// The client's name for one acquisition (`uuid` in the API): 1 to 128 visible ASCII characters.
@@ -46,6 +47,14 @@ impl Holder {
         Self(Form::Uuid(bytes))
     }
 
+    /// Equal for equal names, and seldom for others. For statistics: a client can make it collide.
+    pub(crate) fn digest(&self) -> u32 {
+        match &self.0 {
+            Form::Uuid([.., a, b, c, d]) => u32::from_le_bytes([*a, *b, *c, *d]),
+            Form::Text(text) => text_digest(text),
+        }
+    }
+
     /// The name as text.
     pub fn text(&self) -> HolderText<'_> {
         match &self.0 {
@@ -53,6 +62,11 @@ impl Holder {
             Form::Text(text) => HolderText(Shown::Text(text)),
         }
     }
+}
+
+/// See [`Holder::digest`].
+pub(crate) fn text_digest(text: &str) -> u32 {
+    (HashKey::default().hash([text.as_bytes(), &[]]) >> 32) as u32
 }
 
 /// The text of a [`Holder`]. Formatted when it is needed.

@@ -1,15 +1,18 @@
 //! Forced releases, which are reported to the former holders.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::changed::Changed;
+use super::shares::Shares;
 use crate::description::ClaimId;
 use crate::ensure::ensure;
-use crate::limits::{FORCED_RELEASE_MS, FORCED_RELEASES_MAX};
+use crate::limits::{
+    FORCED_RELEASE_MS, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
+    FORCED_RELEASES_PER_LOCK_MAX,
+};
 use crate::names::{Holder, Owner, Reason, Resource};
 use crate::outcome::Refusal;
 
@@ -31,6 +34,8 @@ pub(crate) struct ForcedReleases {
     records: Arc<BTreeMap<ClaimId, ForcedRelease>>,
     /// Derived: by the end and the fencing token. A grant on several keys has a record for each.
     ends: BTreeSet<(u64, u64, ClaimId)>,
+    /// Derived.
+    shares: Shares,
     pub(crate) changed: Changed<ClaimId>,
 }
 
@@ -38,6 +43,7 @@ impl ForcedReleases {
     pub(crate) fn restore(records: Arc<BTreeMap<ClaimId, ForcedRelease>>) -> Self {
         Self {
             ends: ends(&records),
+            shares: shares(&records),
             records,
             changed: Changed::default(),
         }
@@ -63,14 +69,40 @@ impl ForcedReleases {
             reason,
             until_ms,
         };
-        if self.records.len() >= FORCED_RELEASES_MAX
-            && let Some((_, _, first)) = self.ends.first().cloned()
-        {
+        if let Some(first) = self.displaced_by(&id.resource).cloned() {
             self.remove(&first);
         }
+        self.shares.change(&id.resource.identity, 0, 1);
         self.ends.insert((until_ms, fencing_token, id.clone()));
         Arc::make_mut(&mut self.records).insert(id.clone(), release);
         self.changed.added(id);
+    }
+
+    /// The record that makes room for a new one: of its lock, its identity or the cluster, whichever is at its bound.
+    fn displaced_by<'a>(&'a self, new: &Resource) -> Option<&'a ClaimId> {
+        let mut by_end = self.ends.iter().map(|(_, _, id)| id);
+        if self.of_lock(new).count() >= FORCED_RELEASES_PER_LOCK_MAX {
+            let first = self
+                .of_lock(new)
+                .min_by_key(|(_, release)| (release.until_ms, release.fencing_token));
+            first.map(|(id, _)| id)
+        } else if self.shares.own(&new.identity) >= FORCED_RELEASES_PER_IDENTITY_MAX {
+            by_end.find(|id| id.resource.identity == new.identity)
+        } else {
+            by_end
+                .next()
+                .filter(|_| self.records.len() >= FORCED_RELEASES_MAX)
+        }
+    }
+
+    fn of_lock<'a>(
+        &'a self,
+        resource: &Resource,
+    ) -> impl Iterator<Item = (&'a ClaimId, &'a ForcedRelease)> {
+        let first = ClaimId::new(resource, &Holder::uuid([0; 16]));
+        self.records
+            .range(first..)
+            .take_while(|(id, _)| id.resource == *resource)
     }
 
     /// The refusal that explains to a uuid why it does not hold the lock.
@@ -94,11 +126,7 @@ impl ForcedReleases {
         fencing_token: u64,
         now_ms: u64,
     ) -> Option<&ForcedRelease> {
-        let first = Holder::uuid([0; 16]);
-        let from = Bound::Included(ClaimId::new(resource, &first));
-        let of_resource = self.records.range((from, Bound::Unbounded));
-        of_resource
-            .take_while(|(id, _)| id.resource == *resource)
+        self.of_lock(resource)
             .map(|(_, release)| release)
             .find(|release| release.fencing_token == fencing_token && release.until_ms >= now_ms)
     }
@@ -128,13 +156,14 @@ impl ForcedReleases {
         if let Some(release) = Arc::make_mut(&mut self.records).remove(id) {
             let end = (release.until_ms, release.fencing_token, id.clone());
             self.ends.remove(&end);
+            self.shares.change(&id.resource.identity, 1, 0);
             self.changed.dropped(id.clone());
         }
     }
 
-    /// Whether the ends match the records.
+    /// Whether the derived parts match the records.
     pub(crate) fn is_index_true(&self) -> bool {
-        ends(&self.records) == self.ends
+        ends(&self.records) == self.ends && shares(&self.records) == self.shares
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {
@@ -150,4 +179,53 @@ fn ends(records: &BTreeMap<ClaimId, ForcedRelease>) -> BTreeSet<(u64, u64, Claim
     let ends = records.iter();
     ends.map(|(id, release)| (release.until_ms, release.fencing_token, id.clone()))
         .collect()
+}
+
+fn shares(records: &BTreeMap<ClaimId, ForcedRelease>) -> Shares {
+    let mut shares = Shares::default();
+    for id in records.keys() {
+        shares.change(&id.resource.identity, 0, 1);
+    }
+    shares
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+    use crate::names::{IdentityId, Key};
+
+    #[test]
+    fn a_lock_and_an_identity_displace_only_their_own_records() {
+        let mut all = ForcedReleases::default();
+        let mut token = 0;
+        let mut force = |identity: &str, key: &str| {
+            token += 1;
+            let resource = Resource {
+                identity: IdentityId::new(identity).unwrap(),
+                key: Key::new(key).unwrap(),
+            };
+            let id = ClaimId::new(&resource, &Holder::new(&token.to_string()).unwrap());
+            all.add(
+                id.clone(),
+                (token, 1_000),
+                (None, Reason::new("stuck").unwrap()),
+                0,
+            );
+            id
+        };
+        let quiet = force("quiet", "k");
+        let of_lock: Vec<_> = (0..17).map(|_| force("quiet", "hot")).collect();
+        let of_identity: Vec<_> = (0..4_097)
+            .map(|key| force("busy", &key.to_string()))
+            .collect();
+        let is_kept = |id| all.records.contains_key(id);
+        assert!(
+            [&quiet, &of_lock[1], &of_identity[1]]
+                .into_iter()
+                .all(is_kept)
+        );
+        assert!(!is_kept(&of_lock[0]) && !is_kept(&of_identity[0]));
+        assert!(all.is_index_true());
+    }
 }

@@ -304,12 +304,16 @@ impl Grants {
 
     /// Removes a grant, and returns its holder. `expired_ms`: cluster time if its lease has expired. Then the lock may
     /// stay closed for a while.
-    pub(super) fn remove(&mut self, fencing_token: u64, expired_ms: Option<u64>) -> Option<Holder> {
+    pub(super) fn remove(
+        &mut self,
+        fencing_token: u64,
+        expired_ms: Option<u64>,
+    ) -> Option<(Holder, Share)> {
         match self {
             Self::One(grant) if grant.fencing_token == fencing_token => {
                 let holder = grant.holder.clone();
                 *self = Self::None;
-                Some(holder)
+                Some((holder, Share::Exclusive))
             }
             Self::Termed(holders) => {
                 let holders = Arc::make_mut(holders);
@@ -325,7 +329,7 @@ impl Grants {
                         Self::None
                     };
                 }
-                Some(grant.holder)
+                Some((grant.holder, terms.share))
             }
             Self::None | Self::One(_) | Self::Delayed(..) => None,
         }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::ids::SessionId;
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::Refusal;
 use crate::request::{ClientKey, IdempotencyId, OperationKind};
@@ -41,6 +42,8 @@ pub(crate) enum Answer {
     },
     Released,
     Refused(Refusal),
+    /// From level 2 on.
+    SessionOpened(SessionId),
 }
 
 impl Answer {
@@ -139,6 +142,7 @@ impl KeptRequest {
             RequestState::Done(Answer::Granted { .. }) => operation == OperationKind::Acquire,
             RequestState::Done(Answer::Extended { .. }) => operation == OperationKind::Extend,
             RequestState::Done(Answer::Released) => operation == OperationKind::Release,
+            RequestState::Done(Answer::SessionOpened(_)) => operation == OperationKind::OpenSession,
             RequestState::Done(Answer::Refused(_)) => true,
         }
     }

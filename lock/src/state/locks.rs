@@ -188,13 +188,13 @@ impl Locks {
         has_ended
     }
 
-    /// Removes a grant, and returns its holder; `None` if there is none with this token. `expired_ms`: see [`super::grants::Grants::remove`].
+    /// Removes a grant, and returns its holder and what it had; `None` if there is none with this token. `expired_ms`: see [`super::grants::Grants::remove`].
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,
         token: u64,
         expired_ms: Option<u64>,
-    ) -> Option<Holder> {
+    ) -> Option<(Holder, Share)> {
         let Some(keys) = self.keys_of_grant(resource, token) else {
             return self.end_one_grant(resource, token, expired_ms);
         };
@@ -209,7 +209,7 @@ impl Locks {
         resource: &Resource,
         token: u64,
         expired_ms: Option<u64>,
-    ) -> Option<Holder> {
+    ) -> Option<(Holder, Share)> {
         let mut is_delayed = false;
         let removed = self.change(resource, |lock| {
             let removed = lock.grants.remove(token, expired_ms);

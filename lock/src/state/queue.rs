@@ -7,11 +7,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::claim::{ClaimTerms, Share};
+use crate::description::Description;
 use crate::ids::{KeyId, LicenceId, OpId, SessionId};
 use crate::key_set::KeySet;
 use crate::lock_event::Asked;
 use crate::metering::retries;
-use crate::names::{Holder, Resource};
+use crate::names::{Holder, Resource, text_digest};
 use crate::request::RequestId;
 
 /// One HTTP request that waits.
@@ -92,7 +93,8 @@ impl Waiter {
     }
 
     /// Its settings, for statistics.
-    pub(crate) fn asked(&self) -> Asked {
+    pub(crate) fn asked(&self, description: Option<&Description>) -> Asked {
+        let owner = description.and_then(|description| description.owner.as_ref());
         let ms = |ms| u32::try_from(ms).unwrap_or(u32::MAX);
         Asked {
             since_ms: self.joined_ms,
@@ -102,6 +104,7 @@ impl Waiter {
             fifo: self.fifo,
             is_shared: self.share() != Share::Exclusive,
             is_several: self.keys().is_some(),
+            caller: owner.map_or_else(|| self.holder.digest(), |owner| text_digest(owner.as_str())),
         }
     }
 

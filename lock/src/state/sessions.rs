@@ -125,14 +125,13 @@ impl Sessions {
         self.changed.insert(id);
     }
 
-    fn remove(&mut self, id: SessionId) {
-        let Some(session) = self.records.remove(&id) else {
-            return;
-        };
+    pub(super) fn remove(&mut self, id: SessionId) -> Option<Session> {
+        let session = self.records.remove(&id)?;
         self.ends.remove(&(session.over_ms(), id));
         self.shares.change(&session.identity, 1, 0);
         self.text_bytes -= session.description.text_bytes();
         self.changed.insert(id);
+        Some(session)
     }
 
     /// The first ms in which any session is over.
@@ -173,15 +172,10 @@ impl Sessions {
             })
     }
 
-    /// Something that must end because its session, the first one that is over, has ended. Drops the session if it has
-    /// nothing left.
-    pub(crate) fn next_over(&mut self, now_ms: u64) -> Option<Claim> {
+    /// The first session that is over, and the next thing that must end with it.
+    pub(crate) fn next_over(&self, now_ms: u64) -> Option<(SessionId, Option<Claim>)> {
         let id = self.first_over(now_ms)?;
-        let first = self.claims.get(&id).and_then(BTreeSet::first).cloned();
-        if first.is_none() {
-            self.remove(id);
-        }
-        first
+        Some((id, self.claims.get(&id).and_then(BTreeSet::first).cloned()))
     }
 
     /// Whether a session can have one more claim.

@@ -153,10 +153,18 @@ impl Transition<'_> {
     /// Ends one grant or wait of a session that is over.
     fn end_one_of_session(&mut self) {
         let now_ms = self.now_ms();
-        match self.state.sessions.next_over(now_ms) {
+        let (id, claim) = self
+            .state
+            .sessions
+            .next_over(now_ms)
+            .expect("a session is over");
+        match claim {
             Some(Claim::Grant(resource, token)) => self.end_over(&resource, token),
             Some(Claim::Wait(resource, ticket)) => self.expire_due_wait(&resource, ticket),
-            None => self.spend(),
+            None => {
+                self.state.remove_session(id);
+                self.spend();
+            }
         }
     }
 

@@ -42,13 +42,13 @@ impl Transition<'_> {
         let expired_ms = is_expired.then_some(self.state.now_ms);
         let session = self.session_of(resource, fencing_token);
         let locks = &mut self.state.locks;
-        if let Some(holder) = locks.end_grant(resource, fencing_token, expired_ms) {
+        if let Some((holder, share)) = locks.end_grant(resource, fencing_token, expired_ms) {
             if let Some(session) = session {
                 let claim = Claim::Grant(resource.clone(), fencing_token);
                 self.state.sessions.end(session, &claim);
             }
             self.for_each_key(resource, keys.as_ref(), |t, resource| {
-                t.state.note(resource, &holder, None, change);
+                t.state.note(resource, (&holder, share), None, change);
                 t.state.descriptions.remove(resource, &holder);
             });
             match &keys {
@@ -204,7 +204,12 @@ impl Transition<'_> {
         };
         let change = LockChange::Granted(fencing_token, ticket);
         self.for_each_key(resource, waiter.keys(), |t, resource| {
-            t.state.note(resource, &waiter.holder, Some(waiter), change);
+            t.state.note(
+                resource,
+                (&waiter.holder, waiter.share()),
+                Some(waiter),
+                change,
+            );
         });
         let delay_ms = (waiter.terms.as_ref()).map_or(0, |terms| terms.lock_delay_ms);
         (self.state.hold_off).note_lease(now_ms, left_ms.saturating_add(delay_ms));

@@ -42,8 +42,12 @@ impl Transition<'_> {
         let change = LockChange::Queued(ticket);
         self.for_each_key(resource, waiter.keys(), |t, resource| {
             t.state.forced_releases.forget(resource, &waiter.holder);
-            t.state
-                .note(resource, &waiter.holder, Some(&waiter), change);
+            t.state.note(
+                resource,
+                (&waiter.holder, waiter.share()),
+                Some(&waiter),
+                change,
+            );
         });
         self.state.locks.join(resource, waiter);
     }
@@ -72,8 +76,12 @@ impl Transition<'_> {
         let waiter = self.leave(resource, ticket)?;
         let change = LockChange::WaitEnded(ticket, why);
         self.for_each_key(resource, waiter.keys(), |t, resource| {
-            t.state
-                .note(resource, &waiter.holder, Some(&waiter), change);
+            t.state.note(
+                resource,
+                (&waiter.holder, waiter.share()),
+                Some(&waiter),
+                change,
+            );
             t.state.descriptions.remove(resource, &waiter.holder);
         });
         Some(waiter)

@@ -94,10 +94,11 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             caller: line.caller()?,
             id: session(line.number(2)?),
             step: match line.word(1)? {
-                "open" => SessionStep::Open {
-                    ttl_ms: line.option("ttl", 10_000)?,
-                    description: details(line)?.unwrap_or_default().description,
-                },
+                "open" => SessionStep::open(
+                    line.option("ttl", 10_000)?,
+                    details(line)?.unwrap_or_default().description,
+                    line.idempotency()?,
+                ),
                 "keep" => SessionStep::KeepAlive,
                 "close" => SessionStep::Close,
                 other => return Err(format!("no such step: {other}")),

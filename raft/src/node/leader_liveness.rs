@@ -5,6 +5,7 @@
 //! So a node follows a leader only while that leader's own appends and heartbeats arrive, and
 //! serves clients only while it applies what those report as committed.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
@@ -25,7 +26,11 @@ pub(crate) struct Append {
 
 /// See the module's text.
 #[derive(Debug, Default)]
-pub(crate) struct LeaderLiveness(Mutex<Option<Heard>>);
+pub(crate) struct LeaderLiveness {
+    heard: Mutex<Option<Heard>>,
+    /// The newest term in which this node led.
+    led_term: AtomicU64,
+}
 
 #[derive(Debug, Clone, Copy)]
 struct Heard {
@@ -46,7 +51,7 @@ impl LeaderLiveness {
             term,
             committed,
         } = append;
-        let mut heard = self.0.lock();
+        let mut heard = self.heard.lock();
         if heard.is_some_and(|before| before.term > term) {
             return;
         }
@@ -69,14 +74,27 @@ impl LeaderLiveness {
     /// none.
     pub(crate) fn silence(&self, leader: NodeId, term: u64, now: Instant) -> Duration {
         let is_it = |heard: &Heard| (heard.leader, heard.term) == (leader, term);
-        let heard = self.0.lock().filter(is_it);
+        let heard = self.heard.lock().filter(is_it);
         heard.map_or(Duration::MAX, |heard| now.duration_since(heard.at))
+    }
+
+    /// Returns the time since the last append of a leader before `term`; `None` if there was none since this node led.
+    pub(crate) fn silence_before(&self, term: u64, now: Instant) -> Option<Duration> {
+        let heard = self.heard.lock().filter(|heard| {
+            heard.term < term && heard.term > self.led_term.load(Ordering::Relaxed)
+        })?;
+        Some(now.duration_since(heard.at))
+    }
+
+    /// Notes that this node leads: it hears no leader, although there is one.
+    pub(crate) fn lead(&self, term: u64) {
+        self.led_term.store(term, Ordering::Relaxed);
     }
 
     /// Returns for how long an entry has been committed and not applied here.
     pub(crate) fn lag(&self, leader: NodeId, applied: u64, now: Instant) -> Duration {
         let is_behind = |heard: &Heard| heard.leader == leader && applied < heard.target;
-        let heard = self.0.lock().filter(is_behind);
+        let heard = self.heard.lock().filter(is_behind);
         heard.map_or(Duration::ZERO, |heard| {
             now.duration_since(heard.target_since)
         })
@@ -123,6 +141,19 @@ mod tests {
         liveness.record(append(2, 2, 200), 50, now);
         assert_eq!(liveness.lag(2, 50, now), Duration::ZERO);
         assert_eq!(liveness.silence(1, 1, now), Duration::MAX);
+    }
+
+    #[test]
+    fn a_term_of_this_node_is_no_failover() {
+        let liveness = LeaderLiveness::default();
+        let (begin, gap) = (Instant::now(), Duration::from_secs(2));
+        liveness.record(append(1, 1, 10), 10, begin);
+        assert_eq!(liveness.silence_before(1, begin + gap), None);
+        assert_eq!(liveness.silence_before(2, begin + gap), Some(gap));
+        liveness.lead(2);
+        // Also after a late append of the deposed leader.
+        liveness.record(append(1, 1, 10), 10, begin + gap);
+        assert_eq!(liveness.silence_before(3, begin + 9 * gap), None);
     }
 
     #[test]

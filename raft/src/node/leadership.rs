@@ -135,6 +135,8 @@ impl LeaderWatch {
             self.leading = None;
         } else if self.leading.is_none_or(|(since, _)| since != term) {
             self.leading = Some((term, now));
+            self.state.note_election(term);
+            self.state.leader_liveness.lead(term);
         }
         // The clock of a term must run before anything is proposed in it. It also runs while no
         // majority is heard: time passes for this leader too.

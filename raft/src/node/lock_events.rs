@@ -4,44 +4,20 @@
 //! another one without a gap. The log is in memory. It is cleared when a snapshot replaces the table, and starts behind the last
 //! checkpoint when the node starts.
 
+mod grant_times;
+mod ring;
 mod subscribers;
 mod subscription;
 
-use std::collections::VecDeque;
-
-use evermind_lock::command::Description;
 use evermind_lock::lock_event::{LockChange, LockEvent};
 use parking_lot::Mutex;
 
+use self::grant_times::GrantTimes;
+pub use self::ring::EventPosition;
+use self::ring::Ring;
 use self::subscribers::Subscribers;
 pub use self::subscribers::{SUBSCRIBERS_MAX, SUBSCRIBERS_PER_IDENTITY_MAX};
 pub use self::subscription::{EventBatch, EventFilter, EventsLost, Subscription};
-
-/// Events that a node keeps.
-pub(super) const LOCK_EVENTS_MAX: usize = 65_536;
-/// Their bytes: 32 MiB.
-const BYTES_MAX: usize = 32 << 20;
-/// What an event takes beside its texts.
-const EVENT_BYTES: usize = 160;
-
-/// A place between two events. Ordered as the log is.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct EventPosition {
-    /// The index of the log entry of the event before this place.
-    pub log_index: u64,
-    /// How many events of that entry are before this place.
-    pub count: u32,
-}
-
-impl EventPosition {
-    /// Behind every event of an entry.
-    pub fn behind(log_index: u64) -> Self {
-        Self {
-            log_index,
-            count: u32::MAX,
-        }
-    }
-}
 
 /// The newest events of one node, and those who watch them.
 #[derive(Debug)]
@@ -49,11 +25,11 @@ pub struct LockEventLog(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    /// Each with the place behind it.
-    events: VecDeque<(EventPosition, LockEvent)>,
-    bytes: usize,
-    /// Events before this place are no longer here.
-    oldest: EventPosition,
+    /// Changes of holders and queues.
+    changes: Ring,
+    /// See [`EventFilter::has_optional`]. Apart, because the extensions of 100,000 leases would displace all changes in seconds.
+    optional: Ring,
+    grant_times: GrantTimes,
     /// The newest entry whose events are here.
     upto: u64,
     subscribers: Subscribers,
@@ -63,9 +39,9 @@ impl LockEventLog {
     /// An empty log behind the entry `upto`.
     pub fn new(upto: u64) -> Self {
         Self(Mutex::new(State {
-            events: VecDeque::new(),
-            bytes: 0,
-            oldest: EventPosition::behind(upto),
+            changes: Ring::new(upto),
+            optional: Ring::new(upto),
+            grant_times: GrantTimes::default(),
             upto,
             subscribers: Subscribers::default(),
         }))
@@ -91,43 +67,48 @@ impl LockEventLog {
                 count: count - 1,
             };
             last = EventPosition { log_index, count };
-            state.subscribers.wake(&event.resource, before);
-            let event_bytes = bytes(&event);
-            state.make_room(event_bytes);
-            state.bytes += event_bytes;
-            state.events.push_back((last, event));
+            if let LockChange::Granted(token, _) = event.change {
+                state.grant_times.note(token, event.at_ms);
+            }
+            let is_optional = matches!(
+                event.change,
+                LockChange::Extended(_) | LockChange::SessionEnded { .. }
+            );
+            state.subscribers.wake(&event.resource, is_optional, before);
+            let ring = if is_optional {
+                &mut state.optional
+            } else {
+                &mut state.changes
+            };
+            ring.push(last, event);
         }
         state.upto = upto.max(state.upto);
+    }
+
+    /// The time from a grant to the event that ends it, in ms. `None` for other events, and if this node does not remember
+    /// the grant.
+    pub fn held_ms(&self, event: &LockEvent) -> Option<u64> {
+        let (LockChange::Released(token)
+        | LockChange::Expired(token)
+        | LockChange::ForceReleased(token)) = event.change
+        else {
+            return None;
+        };
+        event
+            .at_ms
+            .checked_sub(self.0.lock().grant_times.granted_ms(token)?)
     }
 
     /// A snapshot replaced the table: the events in between are unknown here.
     pub(crate) fn restart(&self, upto: u64) {
         let mut state = self.0.lock();
         evermind_lock::mutant!(EventsLostOverSnapshot: state.upto = upto; return);
-        state.events.clear();
-        state.bytes = 0;
-        state.oldest = EventPosition::behind(upto);
+        state.changes = Ring::new(upto);
+        state.optional = Ring::new(upto);
+        state.grant_times = GrantTimes::default();
         state.upto = upto;
         state.subscribers.wake_all(EventPosition::default());
     }
-}
-
-impl State {
-    /// Drops the oldest events until one of this size fits. One too many would double the memory of the ring.
-    fn make_room(&mut self, event_bytes: usize) {
-        while (self.events.len() >= LOCK_EVENTS_MAX || self.bytes + event_bytes > BYTES_MAX)
-            && let Some((position, dropped)) = self.events.pop_front()
-        {
-            self.bytes -= bytes(&dropped);
-            self.oldest = position;
-        }
-    }
-}
-
-fn bytes(event: &LockEvent) -> usize {
-    let description = event.description();
-    let texts = description.map_or(0, Description::text_bytes);
-    EVENT_BYTES + event.resource.key.as_str().len() + texts
 }
 
 #[cfg(test)]

@@ -31,7 +31,11 @@ impl Counters {
                 LockChange::Released(_) => &self.releases,
                 LockChange::Expired(_) => &self.expiries,
                 LockChange::ForceReleased(_) => &self.forced_releases,
-                LockChange::Queued(_) | LockChange::WaitEnded(..) | LockChange::Used(_) => continue,
+                LockChange::Queued(_)
+                | LockChange::WaitEnded(..)
+                | LockChange::Extended(_)
+                | LockChange::SessionEnded { .. }
+                | LockChange::Used(_) => continue,
             };
             counter.fetch_add(1, Ordering::Relaxed);
         }

@@ -128,6 +128,7 @@ impl PeerHandler for Handler {
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, HandlerError>> {
         Box::pin(async {
             self.check_term(&request.vote)?;
+            self.state.note_election(request.vote.leader_id.term);
             self.raft.vote(request).await.map_err(unable)
         })
     }

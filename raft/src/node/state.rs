@@ -89,6 +89,18 @@ impl NodeState {
         *self.leader.borrow()
     }
 
+    /// Notes how long the cluster has had no leader, for the advice on leases. Only a node that takes part in the election
+    /// of `term` can tell that from its own absence.
+    pub(crate) fn note_election(&self, term: u64) {
+        if let Some(silence) = self
+            .leader_liveness
+            .silence_before(term, tokio::time::Instant::now())
+        {
+            self.statistics
+                .note_failover(silence, self.clock.applied_ms());
+        }
+    }
+
     pub(crate) fn applied_index(&self) -> u64 {
         *self.applied.borrow()
     }

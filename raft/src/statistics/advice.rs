@@ -169,6 +169,7 @@ mod tests {
                 fifo: false,
                 is_shared: false,
                 is_several: false,
+                caller: 0,
             },
             counts: Counts {
                 grants,

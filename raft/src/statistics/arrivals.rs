@@ -2,14 +2,19 @@
 
 use std::collections::VecDeque;
 
+use evermind_lock::lock_event::Asked;
+
 /// The most that are kept of one lock.
 pub(super) const ARRIVALS_MAX: usize = 4_096;
-/// The low bits of a record: how long it lasted, up to 37 h.
+/// The low bits of an outcome: how long it lasted, up to 37 h.
 const LASTED_BITS: u32 = 27;
-const LASTED_MAX: u64 = (1 << LASTED_BITS) - 1;
-const END_BITS: u32 = 3;
+const LASTED_MAX: u32 = (1 << LASTED_BITS) - 1;
+/// A client that asks again within this time after a refusal still wants the same.
+const PAUSE_MS_MAX: u64 = 60_000;
+/// Refused clients whose next try is awaited.
+const REFUSED_MAX: usize = 512;
 
-/// An acquire and its outcome.
+/// An acquire, with the tries of its client after refusals, and the last outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arrival {
     /// When it came, in ms after the first.
@@ -18,6 +23,12 @@ pub struct Arrival {
     pub end: ArrivalEnd,
     /// How long the client had the lock; if it never had it, how long it waited.
     pub lasted_ms: u64,
+    /// How often the client asked again after a refusal.
+    pub repeats: u8,
+    /// The mean time from a refusal to the next try, in ms.
+    pub pause_ms: u16,
+    /// Whether it was refused without a wait.
+    pub has_polled: bool,
 }
 
 /// See [`Arrival`].
@@ -64,19 +75,80 @@ impl ArrivalEnd {
     }
 }
 
-/// 8 bytes for each: when it came, its end, and how long it lasted.
+/// An [`Arrival`] in 12 bytes.
+#[derive(Debug, Clone, Copy)]
+struct Record {
+    at_ms: u32,
+    /// Its end, and how long it lasted.
+    outcome: u32,
+    pause_ms: u16,
+    repeats: u8,
+    has_polled: bool,
+}
+
+/// A refusal after which the client may try again.
+#[derive(Debug)]
+struct Refused {
+    caller: u32,
+    number: u32,
+    at_ms: u64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     /// The time that records count from. They reach as far as 32 bits do, which is 49 days.
     from_ms: u64,
-    records: VecDeque<u64>,
+    records: VecDeque<Record>,
+    refused: VecDeque<Refused>,
     /// How many were dropped.
     dropped: u32,
 }
 
 impl Arrivals {
-    /// Adds an acquire that was decided. Returns its number.
-    pub(super) fn add(&mut self, at_ms: u64, end: ArrivalEnd, lasted_ms: u64) -> u32 {
+    /// Adds an acquire that was decided, or joins it with the refused one that it repeats. Returns its number.
+    pub(super) fn add(&mut self, asked: Asked, end: ArrivalEnd, lasted_ms: u64) -> u32 {
+        let number = self
+            .repeat(asked)
+            .unwrap_or_else(|| self.push(asked.since_ms));
+        self.end(number, end, lasted_ms);
+        if end == ArrivalEnd::Refused {
+            if let Some(record) = self.record(number) {
+                record.has_polled = lasted_ms == 0;
+            }
+            if self.refused.len() == REFUSED_MAX {
+                self.refused.pop_front();
+            }
+            self.refused.push_back(Refused {
+                caller: asked.caller,
+                number,
+                at_ms: asked.since_ms + lasted_ms,
+            });
+        }
+        number
+    }
+
+    fn repeat(&mut self, asked: Asked) -> Option<u32> {
+        let place = self.refused.iter().position(|refused| {
+            refused.caller == asked.caller
+                && (refused.at_ms..=refused.at_ms + PAUSE_MS_MAX).contains(&asked.since_ms)
+        })?;
+        let refused = self.refused.remove(place)?;
+        let record = self.record(refused.number)?;
+        let paused_ms = u64::from(record.pause_ms) * u64::from(record.repeats)
+            + (asked.since_ms - refused.at_ms);
+        record.repeats = record.repeats.checked_add(1)?;
+        let repeats = u64::from(record.repeats);
+        record.pause_ms =
+            u16::try_from((paused_ms + repeats / 2) / repeats).expect("each pause fits");
+        Some(refused.number)
+    }
+
+    fn record(&mut self, number: u32) -> Option<&mut Record> {
+        self.records
+            .get_mut(usize::try_from(number.wrapping_sub(self.dropped)).ok()?)
+    }
+
+    fn push(&mut self, at_ms: u64) -> u32 {
         if self.records.is_empty() || at_ms.saturating_sub(self.from_ms) > u64::from(u32::MAX) {
             // A lock that is used once in a month has nothing to replay.
             self.dropped = self.next();
@@ -88,9 +160,14 @@ impl Arrivals {
             self.dropped = self.dropped.wrapping_add(1);
         }
         let number = self.next();
-        let at_ms = at_ms.saturating_sub(self.from_ms);
-        self.records
-            .push_back(at_ms << (END_BITS + LASTED_BITS) | pack(end, lasted_ms));
+        let at_ms = u32::try_from(at_ms.saturating_sub(self.from_ms)).expect("checked above");
+        self.records.push_back(Record {
+            at_ms,
+            outcome: 0,
+            pause_ms: 0,
+            repeats: 0,
+            has_polled: false,
+        });
         number
     }
 
@@ -101,11 +178,9 @@ impl Arrivals {
 
     /// Notes how the grant of an acquire has ended.
     pub(super) fn end(&mut self, number: u32, end: ArrivalEnd, lasted_ms: u64) {
-        let place = number.wrapping_sub(self.dropped);
-        let place = usize::try_from(place).unwrap_or(usize::MAX);
-        if let Some(record) = self.records.get_mut(place) {
-            let high = *record >> (END_BITS + LASTED_BITS) << (END_BITS + LASTED_BITS);
-            *record = high | pack(end, lasted_ms);
+        if let Some(record) = self.record(number) {
+            let lasted_ms = u32::try_from(lasted_ms).unwrap_or(u32::MAX).min(LASTED_MAX);
+            record.outcome = (end as u32) << LASTED_BITS | lasted_ms;
         }
     }
 
@@ -122,20 +197,18 @@ impl Arrivals {
 
     #[cfg(test)]
     pub(super) fn heap_bytes(&self) -> usize {
-        self.records.capacity() * size_of::<u64>()
+        self.records.capacity() * size_of::<Record>() + REFUSED_MAX * size_of::<Refused>()
     }
 }
 
-fn pack(end: ArrivalEnd, lasted_ms: u64) -> u64 {
-    (end as u64) << LASTED_BITS | lasted_ms.min(LASTED_MAX)
-}
-
-fn unpack(record: u64) -> Arrival {
-    let end = usize::try_from(record >> LASTED_BITS & ((1 << END_BITS) - 1)).unwrap_or(0);
+fn unpack(record: Record) -> Arrival {
     Arrival {
-        at_ms: record >> (END_BITS + LASTED_BITS),
-        end: (ArrivalEnd::ALL.get(end)).map_or(ArrivalEnd::Holds, |(end, _)| *end),
-        lasted_ms: record & LASTED_MAX,
+        at_ms: record.at_ms.into(),
+        end: ArrivalEnd::ALL[(record.outcome >> LASTED_BITS) as usize].0,
+        lasted_ms: (record.outcome & LASTED_MAX).into(),
+        repeats: record.repeats,
+        pause_ms: record.pause_ms,
+        has_polled: record.has_polled,
     }
 }
 
@@ -143,13 +216,52 @@ fn unpack(record: u64) -> Arrival {
 mod tests {
     use super::*;
 
+    /// Of a client that comes only once.
+    fn at(since_ms: u64) -> Asked {
+        Asked {
+            since_ms,
+            caller: u32::try_from(since_ms).unwrap_or(0),
+            ..Asked::default()
+        }
+    }
+
+    #[test]
+    fn the_tries_of_a_refused_client_are_one_arrival() {
+        let mut arrivals = Arrivals::default();
+        let by = |caller, since_ms| Asked {
+            caller,
+            ..at(since_ms)
+        };
+        arrivals.add(by(1, 0), ArrivalEnd::Refused, 500);
+        // Another client, and a request of the first that began before its refusal.
+        arrivals.add(by(2, 550), ArrivalEnd::Refused, 0);
+        arrivals.add(by(1, 400), ArrivalEnd::GaveUp, 200);
+        arrivals.add(by(1, 600), ArrivalEnd::Refused, 500);
+        let granted = arrivals.add(by(1, 1_400), ArrivalEnd::Holds, 0);
+        arrivals.end(granted, ArrivalEnd::Released, 70);
+        // New work, after a grant and after a long pause.
+        arrivals.add(by(1, 2_000), ArrivalEnd::Holds, 0);
+        arrivals.add(by(2, 60_551), ArrivalEnd::Holds, 0);
+        let all = arrivals.read();
+        let joined = Arrival {
+            at_ms: 0,
+            end: ArrivalEnd::Released,
+            lasted_ms: 70,
+            repeats: 2,
+            pause_ms: 200,
+            has_polled: false,
+        };
+        assert_eq!((all[0], all.len()), (joined, 5));
+        assert!(all[2].has_polled);
+    }
+
     #[test]
     fn the_newest_are_kept_in_order_with_their_ends() {
         let mut arrivals = Arrivals::default();
-        let first = arrivals.add(1_000_000, ArrivalEnd::Holds, 0);
-        let second = arrivals.add(1_000_500, ArrivalEnd::Holds, 0);
+        let first = arrivals.add(at(1_000_000), ArrivalEnd::Holds, 0);
+        let second = arrivals.add(at(1_000_500), ArrivalEnd::Holds, 0);
         // It came before the second, and its wait ended later.
-        arrivals.add(1_000_100, ArrivalEnd::Refused, 900);
+        arrivals.add(at(1_000_100), ArrivalEnd::Refused, 900);
         arrivals.end(first, ArrivalEnd::Released, 400);
         arrivals.end(second, ArrivalEnd::Expired, 1 << 40);
         for (number, (end, name)) in ArrivalEnd::ALL.iter().enumerate() {
@@ -166,11 +278,11 @@ mod tests {
             [
                 (0, ArrivalEnd::Released, 400),
                 (100, ArrivalEnd::Refused, 900),
-                (500, ArrivalEnd::Expired, LASTED_MAX),
+                (500, ArrivalEnd::Expired, LASTED_MAX.into()),
             ]
         );
         for ms in 0..ARRIVALS_MAX as u64 {
-            arrivals.add(2_000_000 + ms, ArrivalEnd::Refused, ms);
+            arrivals.add(at(2_000_000 + ms), ArrivalEnd::Refused, ms);
         }
         arrivals.end(first, ArrivalEnd::Released, 7);
         let all = arrivals.read();
@@ -181,9 +293,9 @@ mod tests {
     #[test]
     fn a_year_later_it_begins_again() {
         let mut arrivals = Arrivals::default();
-        let old = arrivals.add(5, ArrivalEnd::Holds, 0);
+        let old = arrivals.add(at(5), ArrivalEnd::Holds, 0);
         let year_ms = 365 * 86_400_000;
-        arrivals.add(year_ms, ArrivalEnd::GaveUp, 3);
+        arrivals.add(at(year_ms), ArrivalEnd::GaveUp, 3);
         arrivals.end(old, ArrivalEnd::Released, year_ms);
         let [only] = arrivals.read()[..] else {
             panic!("{arrivals:?}");

@@ -117,7 +117,7 @@ impl LockRecord {
                 }
                 self.present.waits.add(waited_ms);
                 self.asked = asked;
-                self.open(token, now_ms, asked.since_ms);
+                self.open(token, now_ms, asked);
             }
             LockChange::Released(token) => self.close(token, now_ms, ArrivalEnd::Released),
             LockChange::Expired(token) => {
@@ -140,14 +140,15 @@ impl LockRecord {
                     ArrivalEnd::GaveUp
                 };
                 self.present.cut_waits.add(waited_ms);
-                self.arrived(asked.since_ms, end, waited_ms);
+                self.arrived(asked, end, waited_ms);
             }
             LockChange::Used(LockUse::RefusedAtOnce) => {
                 counts.refused_at_once += 1;
-                self.arrived(asked.since_ms, ArrivalEnd::Refused, 0);
+                self.arrived(asked, ArrivalEnd::Refused, 0);
             }
             LockChange::Used(LockUse::CameTooLate) => self.came_too_late(now_ms),
-            LockChange::Used(LockUse::Extended(token)) => {
+            LockChange::SessionEnded { .. } => {}
+            LockChange::Extended(token) => {
                 counts.extended += 1;
                 let mut open = self.open.iter_mut();
                 if let Some(open) = open.find(|open| open.fencing_token == token) {
@@ -159,13 +160,13 @@ impl LockRecord {
         }
     }
 
-    fn arrived(&mut self, at_ms: u64, end: ArrivalEnd, lasted_ms: u64) -> Option<u32> {
+    fn arrived(&mut self, asked: Asked, end: ArrivalEnd, lasted_ms: u64) -> Option<u32> {
         let arrivals = self.arrivals.as_mut()?;
-        Some(arrivals.add(at_ms, end, lasted_ms))
+        Some(arrivals.add(asked, end, lasted_ms))
     }
 
-    fn open(&mut self, fencing_token: u64, now_ms: u64, since_ms: u64) {
-        let arrival = self.arrived(since_ms, ArrivalEnd::Holds, 0);
+    fn open(&mut self, fencing_token: u64, now_ms: u64, asked: Asked) {
+        let arrival = self.arrived(asked, ArrivalEnd::Holds, 0);
         if self.open.is_empty() {
             self.busy_since_ms = now_ms;
         }

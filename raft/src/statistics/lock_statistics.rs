@@ -8,6 +8,7 @@ use evermind_lock::names::{IdentityId, Resource};
 
 use super::advice::{Advice, advise};
 use super::arrivals::Arrival;
+use super::failovers::Failovers;
 use super::hot_keys::HotKeys;
 use super::lock_record::LockRecord;
 use super::period::PERIOD_MS;
@@ -19,9 +20,6 @@ pub const RECORDS_MAX: usize = 1_024;
 pub const ARRIVALS_OF_MAX: usize = 64;
 /// Uses between two searches for a record that another lock needs more.
 const SEARCH_EVERY: u32 = 64;
-
-/// On a local network the first grant after a failover comes within this time.
-const FAILOVER_MS: u64 = 1_000;
 
 /// How much the lock of a record is used.
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +55,7 @@ impl Hasher for HashedAlready {
 pub struct LockStatistics {
     hasher: ahash::RandomState,
     since_ms: u64,
-    pub(super) failover_ms: u64,
+    pub(super) failovers: Failovers,
     period: u64,
     hot: HotKeys,
     /// The places of the records, by the hashes of the names.
@@ -80,7 +78,7 @@ impl LockStatistics {
         Self {
             hasher: ahash::RandomState::with_seeds(a, b, c, d),
             since_ms,
-            failover_ms: FAILOVER_MS,
+            failovers: Failovers::new(),
             period: since_ms / PERIOD_MS,
             hot: HotKeys::new(),
             places: HashMap::default(),
@@ -238,14 +236,20 @@ impl LockStatistics {
         let record = self.records.get_mut(place)?;
         let resource = &record.resource;
         let is_asked = resource.identity == *identity && resource.key.as_str().starts_with(prefix);
-        is_asked.then(|| LockSummary::new(record, now_ms, reach_ms, self.failover_ms))
+        is_asked
+            .then(|| LockSummary::new(record, now_ms, reach_ms, self.failovers.longest_ms(now_ms)))
     }
 
     /// The lease that [`advise`] recommends for a lock, in ms.
     pub fn better_lease_ms(&mut self, resource: &Resource, now_ms: u64) -> Option<u64> {
         let reach_ms = self.reach_ms(now_ms);
         let place = *self.places.get(&self.hasher.hash_one(resource))?;
-        let lock = LockSummary::new(&mut self.records[place], now_ms, reach_ms, self.failover_ms);
+        let lock = LockSummary::new(
+            &mut self.records[place],
+            now_ms,
+            reach_ms,
+            self.failovers.longest_ms(now_ms),
+        );
         advise(&lock).into_iter().find_map(|advice| match advice {
             Advice::LongerLease(ms) | Advice::ShorterLease(ms) => Some(ms),
             _ => None,
@@ -272,7 +276,7 @@ impl LockStatistics {
         records
             + self.records.capacity() * size_of::<LockRecord>()
             + self.uses.capacity() * size_of::<Usage>()
- + self.shares.len() * 2 * size_of::<(u64, usize)>()
+            + self.shares.len() * 2 * size_of::<(u64, usize)>()
             // A byte of control for each place, and some stay empty.
             + self.places.capacity() * 2 * (size_of::<(u64, usize)>() + 1)
             + self.hot.heap_bytes()

@@ -1,7 +1,7 @@
 //! The acquires of one lock, run through the real rules on a simulated clock.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, HashMap};
 
 use evermind_lock::command::{
     Acquire, Action, Command, KeyHash, KeyId, OpId, Operation, Release, Stamp,
@@ -9,7 +9,7 @@ use evermind_lock::command::{
 use evermind_lock::limits::LEASE_MS_MAX;
 use evermind_lock::lock_event::{Asked, LockChange, LockEvent};
 use evermind_lock::names::{Holder, IdentityId, Key};
-use evermind_lock::outcome::{Event, Outcome, Refusal};
+use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
 use evermind_lock::table::{EntryContext, LockTable};
 
 use super::arrivals::{Arrival, ArrivalEnd};
@@ -18,8 +18,8 @@ use super::arrivals::{Arrival, ArrivalEnd};
 pub const ARRIVALS_MIN: usize = 1_000;
 /// A prime: with it, neighbours get the work of clients that were far apart.
 const STRIDE: usize = 7_919;
-/// See [`run`].
-const FAR: usize = 1_024;
+/// Outcomes that the table keeps: too many for debug builds to check all invariants at each step.
+const UNANSWERED: u64 = 1_024;
 /// Longer than any replay. A client that failed never releases.
 const NEVER_MS: u64 = u64::MAX / 4;
 
@@ -34,6 +34,10 @@ pub struct Job {
     pub patience_ms: u64,
     /// Whether it extends its lease for as long as it works.
     pub extends: bool,
+    /// How often it asks again after a refusal, at most.
+    pub repeats: u16,
+    /// The time from a refusal to the next try, in ms.
+    pub pause_ms: u64,
 }
 
 /// What became of all jobs.
@@ -41,7 +45,7 @@ pub struct Job {
 pub struct Replay {
     /// Those that got the lock.
     pub granted: u64,
-    /// Those that did not.
+    /// Refusals, also those after which the client asked again.
     pub refused: u64,
     /// The attempts that they were charged.
     pub attempts: u64,
@@ -49,7 +53,7 @@ pub struct Replay {
     pub expired: u64,
     /// Those of them whose clients still worked.
     pub expired_at_work: u64,
-    /// How long each waited that got the lock, in ms, the shortest first.
+    /// The time from the first try to the grant of each, in ms, the shortest first.
     pub waits_ms: Vec<u64>,
 }
 
@@ -68,6 +72,9 @@ impl Replay {
 
 /// The jobs behind recorded acquires. What a refused client would have done is not known: it is taken to need the lock for as
 /// long as some client that had it. Not the one before it, whose work was often so long that others were refused.
+///
+/// Likewise, a client that was never refused reacts to a refusal as some client did that was. One that asked until it got
+/// the lock asks up to twice as often as any did.
 pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
     let known_ms = |arrival: &Arrival| match arrival.end {
         ArrivalEnd::Released | ArrivalEnd::ReleasedOtherwise | ArrivalEnd::ReleasedLate => {
@@ -77,46 +84,62 @@ pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
     };
     let known: Vec<_> = arrivals.iter().filter_map(known_ms).collect();
     let some_ms = |number: usize| known.get(number.wrapping_mul(STRIDE) % known.len().max(1));
+    let was_refused =
+        |arrival: &&Arrival| arrival.repeats > 0 || arrival.end == ArrivalEnd::Refused;
+    let refused: Vec<_> = arrivals.iter().filter(was_refused).collect();
+    let most_repeats = refused
+        .iter()
+        .map(|arrival| u16::from(arrival.repeats))
+        .max()
+        .unwrap_or(0);
     let job = |(number, arrival): (usize, &Arrival)| {
         let work_ms = known_ms(arrival).or_else(|| some_ms(number).copied());
         let work_ms = work_ms.unwrap_or(0);
         let has_failed = arrival.end == ArrivalEnd::Expired;
         let gave_up = arrival.end == ArrivalEnd::GaveUp;
-        let did_not_wait = arrival.end == ArrivalEnd::Refused && arrival.lasted_ms == 0;
+        let some_refused = refused.get(number.wrapping_mul(STRIDE) % refused.len().max(1));
+        let like = some_refused
+            .filter(|_| !was_refused(&arrival))
+            .unwrap_or(&arrival);
         Job {
             at_ms: arrival.at_ms,
             work_ms: if has_failed { NEVER_MS } else { work_ms },
-            patience_ms: if gave_up || did_not_wait {
+            patience_ms: if arrival.has_polled {
+                0
+            } else if gave_up {
                 arrival.lasted_ms
             } else {
                 NEVER_MS
             },
             extends: arrival.end == ArrivalEnd::ReleasedOtherwise,
+            repeats: if like.end == ArrivalEnd::Refused {
+                like.repeats.into()
+            } else {
+                2 * most_repeats
+            },
+            pause_ms: like.pause_ms.into(),
         }
     };
     arrivals.iter().enumerate().map(job).collect()
 }
 
 /// Runs the jobs, which must be in the order of their times. `watch` gets what happens to the lock.
-///
-/// No client tries again after a refusal: a job is one acquire.
 pub fn run(jobs: &[Job], asked: Asked, watch: &mut dyn FnMut(&LockEvent)) -> Replay {
     let mut run = Run {
         table: LockTable::new(),
         log_index: 0,
         now_ms: 0,
         replay: Replay::default(),
-        ends: BinaryHeap::new(),
-        has_lock: vec![false; jobs.len()],
+        timers: BinaryHeap::new(),
+        sequence: UNANSWERED,
+        waiting: HashMap::new(),
+        repeated: vec![0; jobs.len()],
         asked,
         jobs,
         watch,
     };
     let (hash, identity) = (KeyHash([7; 32]), IdentityId::new("replay").expect("valid"));
-    // The number is far from the others, so that the table has too many operations for debug builds to check them all at each
-    // step.
-    let number = 2 * jobs.len() + FAR;
-    run.apply(Some(number), Action::AddApiKey { hash, identity });
+    run.apply(Action::AddApiKey { hash, identity });
     for (number, job) in jobs.iter().enumerate() {
         run.advance(job.at_ms);
         run.acquire(number);
@@ -126,17 +149,28 @@ pub fn run(jobs: &[Job], asked: Asked, watch: &mut dyn FnMut(&LockEvent)) -> Rep
     run.replay
 }
 
-/// When, of which job, and whether it still waited: then its patience ends, and not its work.
-type End = Reverse<(u64, usize, bool)>;
+/// What a client does when its time has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Release,
+    /// Ends the wait of the operation with this sequence, if it still waits.
+    GiveUp(u64),
+    Acquire,
+}
 
 struct Run<'a> {
     table: LockTable,
     log_index: u64,
     now_ms: u64,
     replay: Replay,
-    ends: BinaryHeap<End>,
-    /// Whether each job has got the lock.
-    has_lock: Vec<bool>,
+    /// When, and for which job.
+    timers: BinaryHeap<Reverse<(u64, usize, Step)>>,
+    /// Of the newest operation.
+    sequence: u64,
+    /// The job of each operation that waits.
+    waiting: HashMap<u64, usize>,
+    /// How often each job has asked again.
+    repeated: Vec<u16>,
     asked: Asked,
     jobs: &'a [Job],
     watch: &'a mut dyn FnMut(&LockEvent),
@@ -146,7 +180,7 @@ impl Run<'_> {
     /// Lets everything happen that is due before `until_ms`.
     fn advance(&mut self, until_ms: u64) {
         loop {
-            let end_ms = self.ends.peek().map_or(u64::MAX, |Reverse((ms, ..))| *ms);
+            let end_ms = self.timers.peek().map_or(u64::MAX, |Reverse((ms, ..))| *ms);
             let expiry_ms = self.table.next_deadline_ms().unwrap_or(u64::MAX);
             let next_ms = end_ms.min(expiry_ms);
             if next_ms > until_ms {
@@ -154,11 +188,13 @@ impl Run<'_> {
             }
             self.now_ms = self.now_ms.max(next_ms);
             if expiry_ms <= end_ms {
-                self.apply(None, Action::Expire);
-            } else if let Some(Reverse((_, number, waited))) = self.ends.pop()
-                && waited != self.has_lock[number]
-            {
-                self.release(number);
+                self.apply(Action::Expire);
+            } else if let Some(Reverse((_, number, step))) = self.timers.pop() {
+                match step {
+                    Step::Acquire => self.acquire(number),
+                    Step::GiveUp(sequence) if !self.waiting.contains_key(&sequence) => {}
+                    Step::Release | Step::GiveUp(_) => self.release(number),
+                }
             }
         }
         self.now_ms = self.now_ms.max(until_ms);
@@ -185,10 +221,16 @@ impl Run<'_> {
             fifo: self.asked.fifo,
             idempotency: None,
         };
-        match self.apply(Some(number), Action::Acquire(acquire)) {
-            Outcome::Queued if job.patience_ms < NEVER_MS => {
-                let end_ms = self.now_ms + job.patience_ms;
-                self.ends.push(Reverse((end_ms, number, true)));
+        match self.apply(Action::Acquire(acquire)) {
+            Outcome::Queued => {
+                self.waiting.insert(self.sequence, number);
+                if job.patience_ms < NEVER_MS {
+                    self.timers.push(Reverse((
+                        self.now_ms + job.patience_ms,
+                        number,
+                        Step::GiveUp(self.sequence),
+                    )));
+                }
             }
             outcome => self.answered(number, &outcome),
         }
@@ -196,20 +238,29 @@ impl Run<'_> {
 
     /// The client has the lock, or does not get it.
     fn answered(&mut self, number: usize, outcome: &Outcome) {
+        let job = self.jobs[number];
         match outcome {
             Outcome::Granted(granted) => {
                 self.replay.granted += 1;
                 self.replay.attempts += u64::from(granted.attempts);
-                self.replay.waits_ms.push(granted.waited_ms);
-                let end_ms = self.now_ms.saturating_add(self.jobs[number].work_ms);
-                self.has_lock[number] = true;
+                self.replay.waits_ms.push(self.now_ms - job.at_ms);
+                let end_ms = self.now_ms.saturating_add(job.work_ms);
                 if end_ms < NEVER_MS {
-                    self.ends.push(Reverse((end_ms, number, false)));
+                    self.timers.push(Reverse((end_ms, number, Step::Release)));
                 }
             }
-            Outcome::Refused(Refusal::LockHeld { attempts, .. }) => {
+            Outcome::Refused(Refusal::LockHeld {
+                attempts, reason, ..
+            }) => {
                 self.replay.refused += 1;
                 self.replay.attempts += u64::from(*attempts);
+                if *reason != HeldReason::ReleasedWhileWaiting
+                    && self.repeated[number] < job.repeats
+                {
+                    self.repeated[number] += 1;
+                    self.timers
+                        .push(Reverse((self.now_ms + job.pause_ms, number, Step::Acquire)));
+                }
             }
             _ => {}
         }
@@ -222,22 +273,21 @@ impl Run<'_> {
             holder: holder(number),
             idempotency: None,
         };
-        let operation = self.jobs.len() + number;
-        let outcome = self.apply(Some(operation), Action::Release(release));
+        let outcome = self.apply(Action::Release(release));
         let is_late = matches!(outcome, Outcome::Refused(_));
         self.replay.expired_at_work += u64::from(is_late);
     }
 
-    /// `number`: of the operation. Acquires have those of their jobs, and releases the ones that follow.
-    fn apply(&mut self, number: Option<usize>, action: Action) -> Outcome {
+    fn apply(&mut self, action: Action) -> Outcome {
         self.log_index += 1;
-        let operation = number.map(|number| Operation {
+        self.sequence += 1;
+        let operation = (action != Action::Expire).then_some(Operation {
             id: OpId {
                 node: 1,
                 incarnation: 1,
-                sequence: number as u64 + 1,
+                sequence: self.sequence,
             },
-            answered_below: 1,
+            answered_below: self.sequence - UNANSWERED,
         });
         let at = EntryContext {
             log_index: self.log_index,
@@ -260,8 +310,8 @@ impl Run<'_> {
             if let Event::WaitEnded {
                 operation, outcome, ..
             } = event
+                && let Some(number) = self.waiting.remove(&operation.sequence)
             {
-                let number = usize::try_from(operation.sequence - 1).unwrap_or(0);
                 self.answered(number, &outcome);
             }
         }

@@ -24,9 +24,16 @@ impl SharedStatistics {
         }
     }
 
-    /// Sets how long the cluster takes to replace its leader.
+    /// Sets how long the cluster is expected to take to replace its leader.
     pub fn expect_failover(&self, failover: Duration) {
-        self.statistics.lock().failover_ms = u64::try_from(failover.as_millis()).unwrap_or(0);
+        self.statistics.lock().failovers.expected_ms =
+            u64::try_from(failover.as_millis()).unwrap_or(0);
+    }
+
+    /// Notes how long the cluster had no leader. `now_ms` is cluster time.
+    pub(crate) fn note_failover(&self, lasted: Duration, now_ms: u64) {
+        let lasted_ms = u64::try_from(lasted.as_millis()).unwrap_or(u64::MAX);
+        self.statistics.lock().failovers.note(lasted_ms, now_ms);
     }
 
     /// Counts the events of a batch of entries.
@@ -43,7 +50,7 @@ impl SharedStatistics {
     pub fn restart(&self, since_ms: u64) {
         let mut statistics = self.statistics.lock();
         let old = std::mem::replace(&mut *statistics, LockStatistics::new(since_ms));
-        statistics.failover_ms = old.failover_ms;
+        statistics.failovers = old.failovers;
     }
 
     /// How far the counts go back, in ms, and how many locks have a summary: up to 1,024, those that are used most in the

@@ -40,7 +40,7 @@ pub struct LockSummary {
     pub resource: Resource,
     /// How far the counts go back, in ms.
     pub reach_ms: u64,
-    /// How long the cluster takes to replace its leader, in ms.
+    /// How long the cluster takes to replace its leader, in ms: the longest recent failover, or the expected one.
     pub failover_ms: u64,
     /// The newest settings with which it was acquired.
     pub asked: Asked,

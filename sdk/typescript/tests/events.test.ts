@@ -32,6 +32,19 @@ describe.concurrent('events', () => {
     expect(seen.every(({ key }) => key === 'events/a')).toBe(true);
   });
 
+  test('start again as soon as no node has the cursor', async ({ expect }) => {
+    const asked: string[] = [];
+    const lagging = client({
+      fetch: (url, init) => {
+        if (url.includes('after=')) asked.push(url);
+        return fetch(url.replace(/after=\w+/, 'after=00000000'), init);
+      },
+    });
+    expect((await lagging.events({ types: ['extended'] }).next()).value).toEqual({ type: 'lagged' });
+    expect(asked).toHaveLength(3);
+    expect(asked[0]).toContain('types=extended');
+  });
+
   test('an election has one leader at a time, and observers see each in order', async ({ expect }) => {
     const stop = new AbortController();
     const seen: (Leader | undefined)[] = [];

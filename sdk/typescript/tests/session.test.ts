@@ -8,6 +8,20 @@ import { until } from './harness/until.ts';
 const evermind = client();
 
 describe.concurrent('a session', () => {
+  test('is opened once although a response is lost', async ({ expect }) => {
+    let lost: unknown;
+    const session = await client({
+      fetch: async (url, init) => {
+        const response = await fetch(url, init);
+        if (lost) return response;
+        lost = await response.json();
+        throw new TypeError('fetch failed');
+      },
+    }).session();
+    expect(lost).toMatchObject({ id: session.id });
+    await session.close();
+  });
+
   test('keeps its locks past its ttl, and releases them when it is closed', async ({ expect }) => {
     const session = await evermind.session({ ttl: 3_000, owner: 'ann' });
     for (const key of ['session/a', 'session/b']) await evermind.acquire({ key, session: session.id });

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 
 use crate::clocks::ClockBound;
 use crate::history::{Forced, History, Moment, Op, Record, Reply};
+use crate::mode::Mode;
 
 /// One grant as its holder saw it: a lock, a uuid and a token.
 ///
@@ -20,6 +21,8 @@ pub struct Grant<'a> {
     pub uuid: &'a str,
     /// The fencing token.
     pub token: u64,
+    /// Who else may hold the lock.
+    pub mode: Mode,
     /// When the first request was sent that may have caused it.
     pub asked: Moment,
     /// When the client first read of it.
@@ -141,6 +144,7 @@ pub fn grants<'a>(history: &'a History, clocks: ClockBound<'_>) -> Vec<Grant<'a>
             key,
             uuid,
             token,
+            mode: Mode::Exclusive,
             asked: Moment::default(),
             acked: record.returned,
             deadline,
@@ -157,9 +161,21 @@ pub fn grants<'a>(history: &'a History, clocks: ClockBound<'_>) -> Vec<Grant<'a>
     for grant in &mut grants {
         let asked = &asked[&(grant.key, grant.uuid)];
         grant.asked = asked.asked(grant.token);
-        let released = asked.released(grant.asked).unwrap_or(grant.deadline);
+        grant.until = asked.released(grant.asked).unwrap_or(grant.deadline);
+    }
+    grants.extend(history.holds.iter().map(|hold| Grant {
+        key: &hold.key,
+        uuid: &hold.uuid,
+        token: hold.token,
+        mode: hold.mode,
+        asked: hold.asked,
+        acked: hold.acked,
+        deadline: clocks.deadline(hold.asked, hold.left_ms),
+        until: hold.ended,
+    }));
+    for grant in &mut grants {
         let forced = forced.get(&grant.token).copied().unwrap_or(grant.deadline);
-        grant.until = grant.deadline.min(released).min(forced);
+        grant.until = grant.until.min(grant.deadline).min(forced);
     }
     grants.sort_unstable_by_key(|grant| (grant.key, grant.acked, grant.token, grant.uuid));
     grants

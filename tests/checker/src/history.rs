@@ -8,6 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::mode::Mode;
 use crate::watched::Watched;
 
 /// A time on the history's clock, in nanoseconds since the history began.
@@ -264,10 +265,41 @@ pub struct Write {
     pub uuid: String,
     /// The fencing token of the writer.
     pub token: u64,
+    /// Of a reader: the lowest token that the store is to accept from now on. Otherwise that is `token`.
+    #[serde(default)]
+    pub fence_from: Option<u64>,
     /// When the store decided.
     pub at: Moment,
     /// Whether the store accepted it.
     pub accepted: bool,
+}
+
+impl Write {
+    /// If the store accepts this write, it rejects lower tokens than this.
+    pub fn mark(&self) -> u64 {
+        self.fence_from.unwrap_or(self.token)
+    }
+}
+
+/// A grant on a lock that can have several holders, as its client saw it. A downgrade begins another with the same token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hold {
+    /// The lock.
+    pub key: String,
+    /// The uuid that holds it.
+    pub uuid: String,
+    /// The fencing token.
+    pub token: u64,
+    /// Who else may hold the lock.
+    pub mode: Mode,
+    /// Just before the acquire was sent.
+    pub asked: Moment,
+    /// From then to the end of the lease, in cluster ms.
+    pub left_ms: u64,
+    /// When the client had read the reply.
+    pub acked: Moment,
+    /// Just before it sent the release or the downgrade.
+    pub ended: Moment,
 }
 
 /// A lock that was released by someone else than its holder, or may have been.
@@ -303,7 +335,10 @@ pub struct History {
     /// What others released.
     #[serde(default)]
     pub forced: Vec<Forced>,
-    /// Locks whose clients record nothing.
+    /// Grants whose requests are not in `records`.
+    #[serde(default)]
+    pub holds: Vec<Hold>,
+    /// Locks whose requests are not in `records`.
     #[serde(default)]
     pub unrecorded: BTreeSet<String>,
     /// What clients that watch locks were sent.

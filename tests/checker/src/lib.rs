@@ -12,6 +12,7 @@ pub mod health;
 pub mod history;
 pub mod linearize;
 pub mod log_checker;
+pub mod mode;
 pub mod numbering;
 pub mod records;
 pub mod reply_format;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use evermind_lock::audit::AuditEvent;
 use evermind_lock::claim::ClaimTerms;
-use evermind_lock::command::{ClientId, Description, KeyHash, KeyId, LicenceId, OpId};
+use evermind_lock::command::{ClientId, Description, KeyHash, KeyId, LicenceId, OpId, SessionId};
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::licence::Period;
 use evermind_lock::member::Member;
@@ -346,6 +346,8 @@ pub enum KeptAnswer {
     Released,
     /// The operation was refused.
     Refused(Refusal),
+    /// A session was opened.
+    SessionOpened(SessionId),
 }
 
 /// An API key.

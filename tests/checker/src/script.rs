@@ -1,6 +1,7 @@
 //! Histories written by hand, for tests. Times are in milliseconds.
 
-use crate::history::{Details, History, LockView, Moment, Op, Record, Reply, Write};
+use crate::history::{Details, History, Hold, LockView, Moment, Op, Record, Reply, Write};
+use crate::mode::Mode;
 
 /// A history under construction. Each method adds one record.
 #[derive(Debug, Default)]
@@ -131,11 +132,33 @@ impl Script {
         self.add(Op::Read, "", span, Reply::Free)
     }
 
+    /// A grant that its client believed in for the whole span.
+    pub(crate) fn hold(mut self, uuid: &str, span: Span, token: u64, mode: Mode) -> Self {
+        self.history.holds.push(Hold {
+            key: self.key.clone(),
+            uuid: uuid.to_owned(),
+            token,
+            mode,
+            asked: ms(0),
+            left_ms: 1_000,
+            acked: ms(span.0),
+            ended: ms(span.1),
+        });
+        self
+    }
+
+    /// Makes the last write that of a reader.
+    pub(crate) fn fence_from(mut self, token: u64) -> Self {
+        self.history.writes.last_mut().expect("a write").fence_from = Some(token);
+        self
+    }
+
     pub(crate) fn write(mut self, uuid: &str, token: u64, at_ms: u64, accepted: bool) -> Self {
         self.history.writes.push(Write {
             key: self.key.clone(),
             uuid: uuid.to_owned(),
             token,
+            fence_from: None,
             at: ms(at_ms),
             accepted,
         });

@@ -282,6 +282,7 @@ impl World {
                         key: key.clone(),
                         uuid: uuid.clone(),
                         token,
+                        fence_from: None,
                         at: Moment(0),
                         accepted: false,
                     };

@@ -35,7 +35,7 @@ pub struct WatchFilter {
     pub prefix: String,
     /// Whether only the lock with this key is watched.
     pub is_exact: bool,
-    /// Only events of these types; all if there are none.
+    /// Only events of these types; the default ones if there are none.
     pub types: Vec<String>,
 }
 

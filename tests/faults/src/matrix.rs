@@ -332,6 +332,7 @@ pub(crate) const ROWS: &[Row] = &[
         fault: "leader transfer by SIGTERM",
         setup: Setup {
             expect: Expect::NoFailure,
+            clients: 64,
             ..DEFAULT
         },
         inject: machine::transfer,
@@ -341,6 +342,7 @@ pub(crate) const ROWS: &[Row] = &[
         fault: "rolling restart",
         setup: Setup {
             expect: Expect::NoFailure,
+            clients: 64,
             ..DEFAULT
         },
         inject: machine::rolling,

@@ -30,6 +30,7 @@ impl FencedStores {
             key: key.to_owned(),
             uuid: uuid.to_owned(),
             token,
+            fence_from: None,
             at: timeline.now(),
             accepted,
         });

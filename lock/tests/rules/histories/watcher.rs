@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evermind_lock::lock_event::{LockChange, LockEvent, LockUse};
+use evermind_lock::lock_event::{LockChange, LockEvent};
 use evermind_lock::names::Resource;
 use evermind_lock::table::LockTable;
 use proptest::prelude::*;
@@ -41,8 +41,8 @@ impl Watcher {
                 | LockChange::ForceReleased(token) => known.tokens.remove(&token),
                 LockChange::Queued(ticket) => known.tickets.insert(ticket),
                 LockChange::WaitEnded(ticket, _) => known.tickets.remove(&ticket),
-                LockChange::Used(LockUse::Extended(token)) => known.tokens.contains(&token),
-                LockChange::Used(_) => true,
+                LockChange::Extended(token) => known.tokens.contains(&token),
+                LockChange::Used(_) | LockChange::SessionEnded { .. } => true,
             };
             prop_assert!(is_news, "{change:?} a second time");
         }

@@ -7,7 +7,7 @@ use evermind_lock::names::{IdentityId, Resource};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::EventPosition;
+use super::ring::EventPosition;
 
 /// Subscribers with API keys.
 pub const SUBSCRIBERS_MAX: usize = 1_024;
@@ -22,6 +22,7 @@ pub(super) struct Signal {
     /// The place before the first event that it has not read. `None`: it has read everything.
     unread: Mutex<Option<EventPosition>>,
     notify: Notify,
+    has_optional: bool,
 }
 
 impl Signal {
@@ -89,9 +90,16 @@ impl Subscribers {
         &mut self,
         identity: Option<&IdentityId>,
         prefix: &str,
+        has_optional: bool,
     ) -> (u64, Arc<Signal>) {
         self.next += 1;
-        let (number, signal) = (self.next, Arc::new(Signal::default()));
+        let (number, signal) = (
+            self.next,
+            Arc::new(Signal {
+                has_optional,
+                ..Signal::default()
+            }),
+        );
         let signals = match identity {
             None => &mut self.all,
             Some(identity) => {
@@ -133,8 +141,9 @@ impl Subscribers {
     }
 
     /// Wakes those who watch this lock. `place` is before its event.
-    pub(super) fn wake(&self, resource: &Resource, place: EventPosition) {
-        for signal in self.all.values() {
+    pub(super) fn wake(&self, resource: &Resource, is_optional: bool, place: EventPosition) {
+        let wants = |signal: &&Arc<Signal>| signal.has_optional || !is_optional;
+        for signal in self.all.values().filter(wants) {
             signal.set(place);
         }
         let Some(by_prefix) = self.of_identity.get(&resource.identity) else {
@@ -151,6 +160,7 @@ impl Subscribers {
                 .get(prefix)
                 .into_iter()
                 .flat_map(HashMap::values)
+                .filter(wants)
             {
                 signal.set(place);
             }

@@ -1,12 +1,14 @@
 //! One client that watches locks.
 
+use std::iter::{from_fn, once};
 use std::sync::Arc;
 
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::names::IdentityId;
 
+use super::ring::{EventPosition, LOCK_EVENTS_MAX, Ring, bytes};
 use super::subscribers::Signal;
-use super::{EventPosition, LOCK_EVENTS_MAX, LockEventLog, State, bytes};
+use super::{LockEventLog, State};
 
 /// The most events that are read at once.
 const BATCH_MAX: usize = 256;
@@ -24,6 +26,8 @@ pub struct EventFilter {
     pub prefix: String,
     /// Only the lock whose key is the whole `prefix`.
     pub is_exact: bool,
+    /// Also extensions, and the ends of sessions. Those have no key, so only the empty prefix has them.
+    pub has_optional: bool,
 }
 
 impl EventFilter {
@@ -52,6 +56,8 @@ pub enum EventsLost {
     Gone {
         /// The first place from which it has them all.
         oldest: EventPosition,
+        /// The place behind its newest event.
+        newest: EventPosition,
     },
     /// The node has as many subscribers as it may.
     #[error("too many subscribers on this node")]
@@ -83,10 +89,14 @@ impl Subscription {
             return Err(EventsLost::TooMany);
         }
         let position = after.unwrap_or(EventPosition::behind(state.upto));
-        state.check(position)?;
+        state.check(&filter, position)?;
         evermind_lock::mutant!(CursorSkipsEntry: let position = EventPosition::behind(position.log_index));
         let subscribers = &mut state.subscribers;
-        let (number, signal) = subscribers.add(filter.identity.as_ref(), &filter.prefix);
+        let (number, signal) = subscribers.add(
+            filter.identity.as_ref(),
+            &filter.prefix,
+            filter.has_optional,
+        );
         signal.set(position);
         drop(state);
         Ok(Self {
@@ -111,11 +121,10 @@ impl Subscription {
         };
         // Without a signal nothing new is for this client. What came before the signal was not, even if it is gone.
         if let Some(unread) = self.signal.take() {
-            state.check(unread)?;
+            state.check(&self.filter, unread)?;
             let from = unread.max(self.position);
-            let first = state.events.partition_point(|(at, _)| *at <= from);
             let mut size = 0;
-            for (searched, (at, event)) in state.events.range(first..).enumerate() {
+            for (searched, (at, event)) in state.after(&self.filter, from).enumerate() {
                 let is_full = batch.events.len() == BATCH_MAX || size > BATCH_BYTES_MAX;
                 if is_full || searched == SEARCH_MAX {
                     self.signal.set(batch.upto);
@@ -144,8 +153,9 @@ impl Subscription {
     /// a newer one: another node would no longer have this one.
     pub fn is_outrun(&self, known: EventPosition) -> bool {
         let state = self.log.0.lock();
-        let behind = state.events.partition_point(|(at, _)| *at <= known);
-        state.events.len() - behind > LOCK_EVENTS_MAX / 4
+        state
+            .rings(&self.filter)
+            .any(|ring| ring.after(known).len() > LOCK_EVENTS_MAX / 4)
     }
 
     /// Waits until there may be more events. Cancel-safe.
@@ -166,12 +176,33 @@ impl Drop for Subscription {
 }
 
 impl State {
-    fn check(&self, position: EventPosition) -> Result<(), EventsLost> {
-        if position >= self.oldest {
-            return Ok(());
-        }
-        Err(EventsLost::Gone {
-            oldest: self.oldest,
+    fn rings<'a>(&'a self, filter: &EventFilter) -> impl Iterator<Item = &'a Ring> + use<'a> {
+        once(&self.changes).chain(filter.has_optional.then_some(&self.optional))
+    }
+
+    /// The events of those rings behind a place, in the order of the log.
+    fn after<'a>(
+        &'a self,
+        filter: &EventFilter,
+        position: EventPosition,
+    ) -> impl Iterator<Item = &'a (EventPosition, LockEvent)> + use<'a> {
+        let mut changes = self.changes.after(position).peekable();
+        let optional = filter.has_optional.then(|| self.optional.after(position));
+        let mut optional = optional.unwrap_or_default().peekable();
+        from_fn(move || {
+            let first =
+                optional.next_if(|(at, _)| changes.peek().is_none_or(|(other, _)| at < other));
+            first.or_else(|| changes.next())
         })
+    }
+
+    fn check(&self, filter: &EventFilter, position: EventPosition) -> Result<(), EventsLost> {
+        match self.rings(filter).map(|ring| ring.oldest).max() {
+            Some(oldest) if position < oldest => Err(EventsLost::Gone {
+                oldest,
+                newest: EventPosition::behind(self.upto),
+            }),
+            _ => Ok(()),
+        }
     }
 }

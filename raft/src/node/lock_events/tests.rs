@@ -4,9 +4,10 @@ use evermind_lock::lock_event::{Asked, LockChange, LockEvent, LockUse};
 use evermind_lock::names::{IdentityId, Key, Resource};
 use futures_util::FutureExt as _;
 
+use super::ring::LOCK_EVENTS_MAX;
 use super::{
-    EventFilter, EventPosition, EventsLost, LOCK_EVENTS_MAX, LockEventLog,
-    SUBSCRIBERS_PER_IDENTITY_MAX, Subscription,
+    EventFilter, EventPosition, EventsLost, LockEventLog, SUBSCRIBERS_PER_IDENTITY_MAX,
+    Subscription,
 };
 
 fn event(identity: &str, key: &str, token: u64) -> LockEvent {
@@ -27,13 +28,14 @@ fn of(identity: &str, prefix: &str) -> EventFilter {
         identity: Some(IdentityId::new(identity).unwrap()),
         prefix: prefix.to_owned(),
         is_exact: false,
+        has_optional: false,
     }
 }
 
 fn tokens(subscription: &mut Subscription) -> Vec<u64> {
     let batch = subscription.read().unwrap();
     let token = |event: &LockEvent| match event.change {
-        LockChange::Granted(token, _) => token,
+        LockChange::Granted(token, _) | LockChange::Extended(token) => token,
         other => panic!("{other:?}"),
     };
     batch.events.iter().map(|(_, event)| token(event)).collect()
@@ -165,14 +167,14 @@ fn a_long_search_is_done_in_pieces() {
 }
 
 #[test]
-fn an_extension_is_no_event_and_has_no_place() {
+fn a_refusal_is_no_event_and_has_no_place() {
     let log = Arc::new(LockEventLog::new(0));
     let mut subscription = Subscription::new(&log, of("a", ""), None).unwrap();
-    let extended = LockEvent {
-        change: LockChange::Used(LockUse::Extended(1)),
+    let refused = LockEvent {
+        change: LockChange::Used(LockUse::RefusedAtOnce),
         ..event("a", "k", 1)
     };
-    log.append(&mut vec![(1, extended), (1, event("a", "k", 2))], 1);
+    log.append(&mut vec![(1, refused), (1, event("a", "k", 2))], 1);
     let batch = subscription.read().unwrap();
     let [(position, event)] = &batch.events[..] else {
         panic!("{batch:?}");
@@ -181,4 +183,68 @@ fn an_extension_is_no_event_and_has_no_place() {
         (position.count, event.change),
         (1, LockChange::Granted(2, None))
     );
+}
+
+#[test]
+fn extensions_come_in_order_on_request_and_displace_nothing_else() {
+    let log = Arc::new(LockEventLog::new(0));
+    let all = EventFilter {
+        has_optional: true,
+        ..of("a", "")
+    };
+    let from_start = |filter| Subscription::new(&log, filter, Some(EventPosition::behind(0)));
+    let extended = |token| LockEvent {
+        change: LockChange::Extended(token),
+        ..event("a", "k", 0)
+    };
+    log.append(
+        &mut vec![
+            (1, event("a", "k", 1)),
+            (1, extended(2)),
+            (2, event("a", "k", 3)),
+            (3, extended(4)),
+        ],
+        3,
+    );
+    let mut asking = from_start(all.clone()).unwrap();
+    let mut plain = from_start(of("a", "")).unwrap();
+    assert_eq!(tokens(&mut asking), [1, 2, 3, 4]);
+    assert_eq!(tokens(&mut plain), [1, 3]);
+
+    for index in 4..=4 + LOCK_EVENTS_MAX as u64 {
+        log.append(&mut vec![(index, extended(1))], index);
+    }
+    assert!(plain.changed().now_or_never().is_none());
+    assert_eq!(tokens(&mut from_start(of("a", "")).unwrap()), [1, 3]);
+    assert!(asking.read().is_err() && from_start(all).is_err());
+}
+
+#[test]
+fn the_length_of_a_hold_is_exact_or_unknown() {
+    let log = LockEventLog::new(0);
+    for (token, at_ms) in [(5, 100), (6, 100), (7, 250)] {
+        log.append(
+            &mut vec![(
+                token,
+                LockEvent {
+                    at_ms,
+                    ..event("a", "k", token)
+                },
+            )],
+            token,
+        );
+    }
+    let held_ms = |token| {
+        log.held_ms(&LockEvent {
+            at_ms: 1_000,
+            change: LockChange::Released(token),
+            ..event("a", "k", 0)
+        })
+    };
+    assert_eq!(
+        [4, 5, 6, 7].map(held_ms),
+        [None, Some(900), Some(900), Some(750)]
+    );
+    log.restart(20);
+    assert_eq!(held_ms(8), None, "the snapshot hides this grant");
 }

@@ -27,6 +27,7 @@ fn happens(statistics: &mut LockStatistics, at_ms: u64, since_ms: u64, change: L
             fifo: false,
             is_shared: false,
             is_several: false,
+            caller: u32::try_from(since_ms).unwrap(),
         },
     });
 }
@@ -48,7 +49,7 @@ fn a_lock_is_known_by_what_its_clients_did() {
     happens(known, 170, 170, LockChange::Used(LockUse::RefusedAtOnce));
     happens(known, 200, 0, LockChange::Released(1));
     happens(known, 200, 150, LockChange::Granted(2, Some(1)));
-    happens(known, 500, 0, LockChange::Used(LockUse::Extended(2)));
+    happens(known, 500, 0, LockChange::Extended(2));
     happens(known, 900, 0, LockChange::Released(2));
     happens(known, 900, 160, LockChange::Granted(3, Some(2)));
     happens(known, 1_000, 1_000, LockChange::Queued(3));
@@ -114,7 +115,7 @@ fn old_counts_are_forgotten_and_a_long_hold_is_not() {
 fn work_counts_after_the_last_extension_and_long_after_the_lease() {
     let known = &mut LockStatistics::new(0);
     happens(known, 0, 0, LockChange::Granted(1, None));
-    happens(known, 1, 0, LockChange::Used(LockUse::Extended(1)));
+    happens(known, 1, 0, LockChange::Extended(1));
     happens(known, 901, 0, LockChange::Released(1));
     happens(known, 1_000, 1_000, LockChange::Granted(2, None));
     happens(known, 2_001, 0, LockChange::Expired(2));
@@ -222,7 +223,7 @@ fn the_hottest_of_a_million_locks_are_known_in_12_mib() {
             LockChange::Granted(round, None),
             LockChange::Released(round),
             LockChange::Granted(round, None),
-            LockChange::Used(LockUse::Extended(round)),
+            LockChange::Extended(round),
             LockChange::WaitEnded(round, WaitEnd::SessionEnded),
         ];
         let changes = if round % 8 == 0 {

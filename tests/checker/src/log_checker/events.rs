@@ -4,7 +4,9 @@
 mod snapshots;
 mod text;
 
-use evermind_lock::lock_event::LockEvent;
+use std::collections::HashMap;
+
+use evermind_lock::lock_event::{LockChange, LockEvent};
 
 use self::text::{cursor, sent};
 use super::broken;
@@ -26,13 +28,32 @@ const fn behind(index: u64) -> Place {
 
 /// Every event of the log, each with the place behind it.
 #[derive(Debug, Default)]
-pub(super) struct Events(Vec<(Place, LockEvent)>);
+pub(super) struct Events {
+    all: Vec<(Place, LockEvent)>,
+    /// The cluster time of each grant, by its fencing token.
+    granted_ms: HashMap<u64, u64>,
+}
 
 impl Events {
     pub(super) fn add(&mut self, index: u64, events: Vec<LockEvent>) {
+        for event in &events {
+            if let LockChange::Granted(token, _) = event.change {
+                self.granted_ms.insert(token, event.at_ms);
+            }
+        }
         let numbered = (1..).zip(events);
         let placed = numbered.map(|(count, event)| ((index, count), event));
-        self.0.extend(placed);
+        self.all.extend(placed);
+    }
+
+    /// How long the grant lasted that this event ends.
+    fn held_ms(&self, event: &LockEvent) -> Option<u64> {
+        match event.change {
+            LockChange::Released(token)
+            | LockChange::Expired(token)
+            | LockChange::ForceReleased(token) => Some(event.at_ms - self.granted_ms.get(&token)?),
+            _ => None,
+        }
     }
 
     /// The events behind a place that a client is to get, as they are sent.
@@ -41,13 +62,15 @@ impl Events {
         place: Place,
         watched: &'a Watched,
     ) -> impl Iterator<Item = (Place, &'a LockEvent)> {
-        let first = self.0.partition_point(|(at, _)| *at <= place);
-        let coming = self.0[first..].iter();
+        let first = self.all.partition_point(|(at, _)| *at <= place);
+        let coming = self.all[first..].iter();
         let own = coming.filter(|(_, event)| {
             let (identity, key) = (&event.resource.identity, &event.resource.key);
             let types = &watched.filter.types;
+            let is_default = !matches!(text::kind(event), "extended" | "session_ended");
             watched.filter.has(identity.as_str(), key.as_str())
-                && (types.is_empty() || types.iter().any(|kind| kind == text::kind(event)))
+                && (types.is_empty() && is_default
+                    || types.iter().any(|kind| kind == text::kind(event)))
         });
         own.map(|(at, event)| (*at, event))
     }
@@ -113,7 +136,12 @@ fn follow(watched: &Watched, mut at: Option<Place>, events: &Events) -> Result<(
             let coming = coming.get_or_insert_with(|| events.after(before, watched).peekable());
             let expected = coming.next().map(|(place, event)| {
                 let is_for_operator = watched.filter.identity.is_none();
-                sent(line, place, event, is_for_operator)
+                let mut expected = sent(line, place, event, is_for_operator);
+                // A node that has not seen the grant leaves it out.
+                if line.get("heldMs").is_some() {
+                    expected["heldMs"] = events.held_ms(event).into();
+                }
+                expected
             });
             if expected.as_ref() != Some(line) {
                 return Err(format!("it got {line}, and next is {expected:?}"));
@@ -132,6 +160,15 @@ fn count(watched: &Watched, verdict: &mut Verdict) {
     }
     if watched.snapshot && has("held") {
         verdict.count_reached("events after a snapshot");
+    }
+    for kind in ["extended", "session_ended"]
+        .into_iter()
+        .filter(|kind| has(kind))
+    {
+        verdict.count_reached(&format!("events {kind}"));
+    }
+    if watched.lines.iter().any(|line| line["heldMs"].is_u64()) {
+        verdict.count_reached("events with heldMs");
     }
     if has("lagged") {
         verdict.count_reached("events lagged");

@@ -11,10 +11,11 @@ pub(crate) fn at(moment: Moment) -> String {
 
 pub(crate) fn grant(grant: &Grant<'_>) -> String {
     format!(
-        "{:?} holds {:?} with token {}: requested at {}, granted by {}, believed until {}",
+        "{:?} holds {:?} with token {} ({:?}): requested at {}, granted by {}, believed until {}",
         grant.uuid,
         grant.key,
         grant.token,
+        grant.mode,
         at(grant.asked),
         at(grant.acked),
         at(grant.until),

@@ -1,4 +1,4 @@
-//! X: a store that checks fencing tokens accepts none below its highest, and rejects no present holder.
+//! X: a store that checks fencing tokens accepts none below its highest mark, and rejects no present holder or reader.
 
 use std::collections::HashMap;
 
@@ -10,14 +10,16 @@ use crate::verdict::Violation;
 
 pub(super) fn check(grants: &[Grant<'_>], writes: &[Write]) -> Vec<Violation> {
     let mut violations = accepted_below_the_highest(writes);
-    let mut held: HashMap<(&str, &str, u64), &Grant<'_>> = HashMap::new();
+    let mut held: HashMap<(&str, &str, u64), Vec<&Grant<'_>>> = HashMap::new();
     for grant in grants {
-        held.insert((grant.key, grant.uuid, grant.token), grant);
+        held.entry((grant.key, grant.uuid, grant.token))
+            .or_default()
+            .push(grant);
     }
     for write in writes.iter().filter(|write| !write.accepted) {
-        let grant = held.get(&(write.key.as_str(), write.uuid.as_str(), write.token));
+        let modes = held.get(&(write.key.as_str(), write.uuid.as_str(), write.token));
         let was_held = |grant: &&&Grant<'_>| grant.acked < write.at && write.at < grant.until;
-        if let Some(grant) = grant.filter(was_held) {
+        if let Some(grant) = modes.into_iter().flatten().find(was_held) {
             let what = format!(
                 "the store rejected the present holder: {}; {}",
                 describe::write(write),
@@ -37,14 +39,14 @@ fn accepted_below_the_highest(writes: &[Write]) -> Vec<Violation> {
     let mut highest: Option<&Write> = None;
     for write in accepted {
         let last = highest.filter(|last| last.key == write.key);
-        if let Some(last) = last.filter(|last| last.token > write.token) {
+        if let Some(last) = last.filter(|last| last.mark() > write.token) {
             let what = format!(
                 "the store accepted a lower token: {} after {}",
                 describe::write(write),
                 describe::write(last)
             );
             violations.push(Violation::new(Check::FencedStore, what));
-        } else {
+        } else if last.is_none_or(|last| last.mark() < write.mark()) {
             highest = Some(write);
         }
     }

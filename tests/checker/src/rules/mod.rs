@@ -15,6 +15,7 @@ mod token_unique;
 use crate::clocks::ClockBound;
 use crate::grants::grants;
 use crate::history::{History, Record, Reply};
+use crate::mode::Mode;
 use crate::verdict::Verdict;
 
 /// Returns the log entry in which an acquire joined the queue, where that is known.
@@ -44,10 +45,22 @@ pub fn check_history(
     violations.extend(fenced_store::check(&grants, writes));
     violations.extend(real_time::check(records));
     violations.extend(exactly_once::check(&grants, records));
-    Verdict {
+    let mut verdict = Verdict {
         violations,
         ..counts(history)
+    };
+    for pair in grants.windows(2).filter(|pair| pair[0].key == pair[1].key) {
+        match (pair[0].mode, pair[1].mode) {
+            (Mode::Downgraded, Mode::Shared { .. }) if pair[0].token == pair[1].token => {
+                verdict.count_reached("client downgrade");
+            }
+            (Mode::Shared { .. }, _) if pair[1].acked < pair[0].until => {
+                verdict.count_reached("client readers at once");
+            }
+            _ => {}
+        }
     }
+    verdict
 }
 
 /// Checks queue order by how long waiters say that they waited. Only for a history in which no node was

@@ -1,8 +1,9 @@
-//! M: no two clients believe that they hold one lock at the same time.
+//! M: no two clients believe that they hold one lock at the same time, unless both share it or their permits fit.
 
 use super::describe;
 use crate::check::Check;
 use crate::grants::Grant;
+use crate::mode::Mode;
 use crate::verdict::Violation;
 
 /// `grants` in the order of [`crate::grants::grants`]: by key, then by the time of the reply.
@@ -10,11 +11,10 @@ use crate::verdict::Violation;
 /// Two tokens for one uuid at the same time are two grants, and just as wrong.
 pub(super) fn check(grants: &[Grant<'_>]) -> Vec<Violation> {
     let mut violations = Vec::new();
-    // The grant of this key that its holder believes in the longest.
-    let mut longest: Option<&Grant<'_>> = None;
+    let mut holders: Vec<&Grant<'_>> = Vec::new();
     for grant in grants.iter().filter(|grant| grant.was_believed()) {
-        let last = longest.filter(|last| last.key == grant.key);
-        if let Some(last) = last.filter(|last| grant.acked < last.until) {
+        holders.retain(|holder| holder.key == grant.key && grant.acked < holder.until);
+        if let Some(last) = conflict(&holders, grant) {
             let what = format!(
                 "two clients hold one lock: {}; {}",
                 describe::grant(last),
@@ -22,9 +22,23 @@ pub(super) fn check(grants: &[Grant<'_>]) -> Vec<Violation> {
             );
             violations.push(Violation::new(Check::MutualExclusion, what));
         }
-        if last.is_none_or(|last| last.until < grant.until) {
-            longest = Some(grant);
-        }
+        holders.push(grant);
     }
     violations
+}
+
+/// A holder beside which there is no room for `new`.
+fn conflict<'a>(holders: &[&'a Grant<'a>], new: &Grant<'_>) -> Option<&'a Grant<'a>> {
+    let mut taken = 0;
+    holders
+        .iter()
+        .copied()
+        .find(|holder| match (holder.mode, new.mode) {
+            (Mode::Shared { .. }, Mode::Shared { .. }) => false,
+            (Mode::Permits { permits: held, .. }, Mode::Permits { permits, limit }) => {
+                taken += held;
+                taken + permits > limit
+            }
+            _ => true,
+        })
 }

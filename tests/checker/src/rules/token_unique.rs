@@ -6,13 +6,16 @@ use super::describe;
 use crate::check::Check;
 use crate::grants::Grant;
 use crate::history::{Record, Reply};
+use crate::mode::Mode;
 use crate::verdict::Violation;
 
 pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut owners: HashMap<u64, &Grant<'_>> = HashMap::new();
     for grant in grants {
-        if let Some(other) = owners.insert(grant.token, grant) {
+        if let Some(other) = owners.insert(grant.token, grant)
+            && (other.mode, other.key, other.uuid) != (Mode::Downgraded, grant.key, grant.uuid)
+        {
             let what = format!(
                 "two grants have one token: {}; {}",
                 describe::grant(other),

@@ -202,7 +202,9 @@ impl Model {
                 None => no(Refusal::GrantEnded { attempts }),
             },
             KeptAnswer::Refused(refusal) => no(refusal),
-            KeptAnswer::Extended { .. } | KeptAnswer::Released => Outcome::Stale,
+            KeptAnswer::Extended { .. } | KeptAnswer::Released | KeptAnswer::SessionOpened(_) => {
+                Outcome::Stale
+            }
         }
     }
 

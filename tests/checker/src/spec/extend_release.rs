@@ -9,6 +9,7 @@ use evermind_lock::record::OperationKind;
 
 use super::idempotency::{Lookup, NewRequest};
 use super::limits::LEASE_MS_MAX;
+use super::several::locks_of;
 use super::{Model, no};
 use crate::records::{KeptAnswer, KeptState};
 
@@ -120,6 +121,7 @@ impl Model {
         if held.terms.session.is_some() {
             return Err(Refusal::SessionLock);
         }
+        let (locks, share) = (locks_of(resource, &held.terms), held.terms.share);
         let delay_ms = held.terms.lock_delay_ms;
         let latest_ms = self.latest_end_ms(resource, held);
         let grant = self.grant_mut(resource, holder);
@@ -141,6 +143,7 @@ impl Model {
         grant.length_ms = left_ms;
         let token = grant.token;
         self.note_lease(left_ms + delay_ms);
+        self.tell(&locks, holder, share, LockChange::Extended(token));
         self.schedule(&self.kept_under(resource));
         Ok((token, left_ms))
     }
@@ -209,7 +212,7 @@ impl Model {
             },
             KeptAnswer::Released => Outcome::Released,
             KeptAnswer::Refused(refusal) => no(refusal),
-            KeptAnswer::Granted { .. } => Outcome::Stale,
+            KeptAnswer::Granted { .. } | KeptAnswer::SessionOpened(_) => Outcome::Stale,
         }
     }
 }

@@ -164,7 +164,7 @@ impl Model {
             }
             // A lease that has run out ended at its last ms, however late it is processed.
             free_ms = now_ms.min(expires_ms.saturating_add(1));
-            former = Some(held.grant.holder);
+            former = Some((held.grant.holder, held.terms.share));
         } else if let Some((ends_ms, _)) = holding.closed.take() {
             free_ms = now_ms.min(ends_ms + 1);
             if let Some(leases) = self.leases_of.get_mut(&resource.identity) {
@@ -174,8 +174,8 @@ impl Model {
         if holding.held.is_empty() && holding.closed.is_none() {
             self.holdings.remove(resource);
         }
-        if let Some(former) = former {
-            self.tell(&locks, &former, Share::Exclusive, change);
+        if let Some((former, share)) = former {
+            self.tell(&locks, &former, share, change);
         }
         for lock in &locks {
             self.spend();

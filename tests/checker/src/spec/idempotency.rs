@@ -71,6 +71,15 @@ impl Model {
     ) -> Result<(Caller, Lookup), Refusal> {
         let caller = self.caller(key, Some((Permission::Acquire, Some(lock.as_str()))))?;
         self.record_use(key);
+        self.look_up_request(caller, operation, idempotency)
+    }
+
+    pub(super) fn look_up_request(
+        &mut self,
+        caller: Caller,
+        operation: OperationKind,
+        idempotency: Option<&Idempotency>,
+    ) -> Result<(Caller, Lookup), Refusal> {
         let Some(Idempotency { name, fingerprint }) = idempotency else {
             return Ok((caller, Lookup::None));
         };

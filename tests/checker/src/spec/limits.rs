@@ -71,3 +71,5 @@ pub(super) const ANSWER_COST: u32 = 11;
 pub(super) const FORCED_RELEASE_MS: u64 = 600_000;
 pub(super) const FORCED_RELEASES_MAX: usize = 16_384;
 pub(super) const AUDIT_EVENTS_MAX: usize = 65_536;
+pub(super) const FORCED_RELEASES_PER_IDENTITY_MAX: usize = 4_096;
+pub(super) const FORCED_RELEASES_PER_LOCK_MAX: usize = 16;

@@ -7,7 +7,10 @@ use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{HeldReason, Outcome, Refusal};
 use evermind_lock::record::{ClaimId, RecordKey};
 
-use super::limits::{FORCED_RELEASE_MS, FORCED_RELEASES_MAX};
+use super::limits::{
+    FORCED_RELEASE_MS, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
+    FORCED_RELEASES_PER_LOCK_MAX,
+};
 use super::several::locks_of;
 use super::{Ends, Model, Subject, no};
 use crate::records::{ForcedReleaseRecord, HeldRecord, TableRecord};
@@ -126,9 +129,7 @@ impl Model {
         for lock in locks_of(&self.kept_under(&resource), &terms) {
             let claim = (lock, claim.1.clone());
             self.forget_forced(&claim);
-            if self.forced.len() >= FORCED_RELEASES_MAX
-                && let Some(first) = self.first_forced()
-            {
+            if let Some(first) = self.displaced_by(&claim.0) {
                 self.forget_forced(&first);
             }
             let deadline = (Ends::ForcedRelease, forced.until_ms, token);
@@ -140,10 +141,24 @@ impl Model {
         Outcome::ForceReleased(owner)
     }
 
-    fn first_forced(&self) -> Option<Claim> {
-        let first = self.forced.iter();
-        let first = first.min_by_key(|(_, forced)| (forced.until_ms, forced.token));
-        first.map(|(claim, _)| claim.clone())
+    fn displaced_by(&self, new: &Resource) -> Option<Claim> {
+        let first_of = |counts: &dyn Fn(&Resource) -> bool, most: usize| {
+            let these = self.forced.iter().filter(|((lock, _), _)| counts(lock));
+            let first = these
+                .clone()
+                .min_by_key(|(_, forced)| (forced.until_ms, forced.token));
+            first
+                .filter(|_| these.count() >= most)
+                .map(|(claim, _)| claim.clone())
+        };
+        first_of(&|lock| lock == new, FORCED_RELEASES_PER_LOCK_MAX)
+            .or_else(|| {
+                first_of(
+                    &|lock| lock.identity == new.identity,
+                    FORCED_RELEASES_PER_IDENTITY_MAX,
+                )
+            })
+            .or_else(|| first_of(&|_| true, FORCED_RELEASES_MAX))
     }
 
     pub(super) fn evict(&mut self, evict: &EvictWaiter) -> Outcome {

@@ -7,14 +7,16 @@ use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::{LockChange, WaitEnd};
 use evermind_lock::names::{IdentityId, Resource};
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
+use evermind_lock::record::OperationKind;
 use evermind_lock::session::{SessionCommand, SessionStep};
 
 use super::acquire::{Attempt, Terms};
+use super::idempotency::Lookup;
 use super::limits::{
     CLAIMS_PER_SESSION_MAX, LEASE_MS_MAX, SESSION_MS_MIN, SESSIONS_MAX, SESSIONS_PER_IDENTITY_MAX,
 };
 use super::{Model, no};
-use crate::records::{HeldRecord, SessionRecord};
+use crate::records::{HeldRecord, KeptAnswer, KeptState, SessionRecord};
 
 /// What ends with a session: first the grants, by lock and token, then the waits, by lock and ticket.
 type Claim<'a> = (bool, &'a Resource, u64);
@@ -41,6 +43,26 @@ impl Model {
         };
         self.record_use(command.caller);
         let (id, now_ms) = (command.id, self.now_ms);
+        if let SessionStep::OpenOnce {
+            ttl_ms,
+            description,
+            idempotency,
+        } = &command.step
+        {
+            let step = SessionStep::Open {
+                ttl_ms: *ttl_ms,
+                description: description.clone(),
+            };
+            return match self.look_up_request(caller, OperationKind::OpenSession, Some(idempotency))
+            {
+                Ok((caller, lookup)) => self.open_once(
+                    &SessionCommand { step, ..*command },
+                    &caller.identity,
+                    lookup,
+                ),
+                Err(refusal) => no(refusal),
+            };
+        }
         let is_known = self.is_open(id, &caller.identity);
         let opens = matches!(command.step, SessionStep::Open { .. });
         if !is_known && (!opens || self.sessions.contains_key(&id)) {
@@ -74,7 +96,7 @@ impl Model {
             return Outcome::Stale;
         };
         match command.step {
-            SessionStep::Open { .. } => {}
+            SessionStep::Open { .. } | SessionStep::OpenOnce { .. } => {}
             SessionStep::KeepAlive => session.ends_ms = now_ms + session.ttl_ms,
             SessionStep::Close => {
                 session.closed_ms = Some(now_ms.max(1));
@@ -84,6 +106,31 @@ impl Model {
         let expires_in_ms = session.ends_ms - now_ms;
         self.note_lease(expires_in_ms);
         Outcome::SessionOpen { expires_in_ms }
+    }
+
+    fn open_once(
+        &mut self,
+        open: &SessionCommand,
+        identity: &IdentityId,
+        lookup: Lookup,
+    ) -> Outcome {
+        match lookup {
+            Lookup::New(new) => {
+                let outcome = self.session(open);
+                if matches!(outcome, Outcome::SessionOpen { .. }) {
+                    self.keep_answer(&new, KeptAnswer::SessionOpened(open.id));
+                }
+                outcome
+            }
+            Lookup::Known(KeptState::Done(KeptAnswer::SessionOpened(id))) => {
+                if !self.is_open(id, identity) {
+                    return no(Refusal::SessionNotFound { attempts: 0 });
+                }
+                let expires_in_ms = self.sessions[&id].ends_ms - self.now_ms;
+                Outcome::SessionOpenedBefore { id, expires_in_ms }
+            }
+            _ => Outcome::Stale,
+        }
     }
 
     fn is_open(&self, id: SessionId, identity: &IdentityId) -> bool {
@@ -107,7 +154,7 @@ impl Model {
         held.grant.expires_ms.min(over_ms.saturating_sub(1))
     }
 
-    /// An acquire with a session takes its time and, if it says nothing, what the session says.
+    /// An acquire with a session takes its time and, where it says nothing, what the session says.
     pub(super) fn join_session(
         &self,
         resource: &Resource,
@@ -124,8 +171,12 @@ impl Model {
             return Err(Refusal::LimitReached(Limit::ClaimsPerSession));
         }
         terms.lease_ms = session.ttl_ms;
-        if attempt.details.description.is_empty() {
-            attempt.details.description = session.description.clone();
+        let says = &mut attempt.details.description;
+        if says.owner.is_none() {
+            says.owner.clone_from(&session.description.owner);
+        }
+        if says.metadata.is_none() {
+            says.metadata.clone_from(&session.description.metadata);
         }
         Ok(())
     }
@@ -194,7 +245,9 @@ impl Model {
             Some((false, resource, token)) => self.end_over(&resource, token),
             Some((true, resource, ticket)) => self.process_waiter(&resource, ticket),
             None => {
-                self.sessions.remove(&id);
+                if let Some(session) = self.sessions.remove(&id) {
+                    self.tell_end(session);
+                }
                 self.spend();
             }
         }

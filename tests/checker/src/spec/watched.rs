@@ -6,7 +6,7 @@ use evermind_lock::names::{Holder, Resource};
 
 use super::Model;
 use super::several::locks_of;
-use crate::records::WaiterRecord;
+use crate::records::{SessionRecord, WaiterRecord};
 
 impl Model {
     /// The change concerns each of these locks.
@@ -32,6 +32,17 @@ impl Model {
         }
     }
 
+    pub(super) fn tell_end(&mut self, session: SessionRecord) {
+        let is_closed = session.closed_ms.is_some();
+        self.lock_events.push(LockEvent {
+            resource: Resource::of_identity(session.identity),
+            change: LockChange::SessionEnded { is_closed },
+            at_ms: self.now_ms,
+            details: Some(Box::new((session.description, Share::Exclusive))),
+            asked: Asked::default(),
+        });
+    }
+
     /// Removes a waiter that does not get the lock.
     pub(super) fn give_up(
         &mut self,
@@ -42,7 +53,7 @@ impl Model {
         let waiter = self.leave(resource, ticket)?;
         let locks = locks_of(resource, &waiter.terms);
         let change = LockChange::WaitEnded(ticket, why);
-        self.tell(&locks, &waiter.holder, Share::Exclusive, change);
+        self.tell(&locks, &waiter.holder, waiter.terms.share, change);
         Some(waiter)
     }
 }

@@ -85,6 +85,8 @@ pub(crate) enum What {
     Reserve(u64),
     /// The API key, the session, and its time if it opens; otherwise whether it goes on.
     Session(u64, u64, Option<u64>, bool),
+    /// The same for a request that opens a session, and may be repeated.
+    OpenOnce(u64, u64, Option<Named>),
     Change(u64, Role, Option<u64>),
     Remove(u64),
     Level(u8),
@@ -225,6 +227,7 @@ fn what() -> impl Strategy<Value = What> {
         1 => (0..3_u64).prop_map(What::Reserve),
         5 => (1..5_u64, 0..2_u64, option::weighted(0.7, 1..60_000_u64), prop::bool::weighted(0.8))
             .prop_map(|(caller, id, ttl_ms, goes_on)| What::Session(caller, id, ttl_ms, goes_on)),
+        1 => (1..3_u64, 0..4_u64, named()).prop_map(|(caller, id, named)| What::OpenOnce(caller, id, named)),
         2 => (1..9_u64, role(), option::of(1..9_u64)).prop_map(|(node, role, old)| What::Change(node, role, old)),
         1 => (1..9_u64).prop_map(What::Remove),
         1 => (1..4_u8).prop_map(What::Level),

@@ -369,6 +369,15 @@ impl Writer {
                     },
                 }))
             }
+            What::OpenOnce(caller, id, ref named) => Action::Session(Box::new(SessionCommand {
+                caller: KeyId(caller),
+                id: session(id),
+                step: SessionStep::open(
+                    2_000,
+                    Description::default(),
+                    self.idempotency(named.as_ref(), 0),
+                ),
+            })),
             What::Reserve(token) => Action::ReserveNode { token },
             What::Change(node, role, replaces) => Action::ChangeMember(ChangeMember {
                 node,

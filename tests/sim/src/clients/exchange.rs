@@ -202,6 +202,8 @@ pub(super) struct Exchange<'a> {
     clients: &'a Clients,
     number: u64,
     open: Option<Open>,
+    /// The `Idempotency-Key` of the next [`Exchange::call`].
+    pub(super) next_name: Option<String>,
 }
 
 impl<'a> Exchange<'a> {
@@ -210,6 +212,7 @@ impl<'a> Exchange<'a> {
             clients,
             number,
             open: None,
+            next_name: None,
         }
     }
 
@@ -323,7 +326,11 @@ impl<'a> Exchange<'a> {
         within: Duration,
     ) -> Option<(u16, Value)> {
         let bytes = body.map_or_else(Bytes::new, |body| body.to_string().into());
-        let request = Request::builder()
+        let mut request = Request::builder();
+        if let Some(name) = self.next_name.take() {
+            request = request.header("idempotency-key", name);
+        }
+        let request = request
             .method(method)
             .uri(path)
             .header(header::HOST, "evermind")

@@ -1,6 +1,7 @@
 //! The clients. Each sends one request after another, retries as the contract says, and records everything.
 
 mod exchange;
+mod holders;
 mod operator;
 mod sharers;
 mod store;
@@ -97,6 +98,12 @@ impl Clients {
             let clients = self.clone();
             let rng = self.rng.named(&format!("sharer {number}"));
             tokio::spawn(async move { sharers::work(&clients, 1_000 + number, rng).await });
+        }
+        let rng = self.rng.named("holders");
+        for number in 0..rng.pick(&[0, 0, 3]) {
+            let clients = self.clone();
+            let rng = rng.named(&format!("holder {number}"));
+            tokio::spawn(async move { holders::work(&clients, 4_000 + number, rng).await });
         }
         let rng = self.rng.named("watchers");
         for number in 0..rng.between(0, 2) {

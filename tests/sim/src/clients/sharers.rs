@@ -1,7 +1,7 @@
 //! A client that shares locks: readers and writers, permits of a semaphore, several locks at once, and locks of a session.
 //!
-//! Its requests are not in the history, whose rules are about locks with one holder. The checker replays each of them
-//! from the log.
+//! The checker replays each of its requests from the log. It reuses uuids at random, so it cannot say what it holds;
+//! [`super::holders`] use the same locks, and can.
 
 use std::time::Duration;
 
@@ -64,7 +64,13 @@ impl Sharer<'_> {
                 self.call(Method::POST, "/lock/extend", Some(&body)).await;
             }
             8 => {
-                let body = json!({ "ttl": self.rng.between(1_000, 4_000), "owner": uuid });
+                let ttl_ms = 1_000 * self.rng.between(1, 4);
+                let body = json!({ "ttl": ttl_ms, "owner": format!("sharer-{}", self.number) });
+                // Few names, so that some requests are repeated.
+                self.exchange.next_name = self
+                    .rng
+                    .chance(500)
+                    .then(|| format!("{}-{ttl_ms}", self.number));
                 let opened = self.call(Method::POST, "/v1/sessions", Some(&body)).await;
                 let id = opened.and_then(|session| Some(session["id"].as_str()?.to_owned()));
                 self.sessions.extend(id);

@@ -5,21 +5,29 @@ use std::sync::{Mutex, PoisonError};
 
 use evermind_checker::history::{Moment, Write};
 
-/// One store for each lock. It rejects a write with a token below the highest that it has seen.
+/// One store for each lock. It rejects a write with a token below the highest mark that it has seen.
 #[derive(Debug, Default)]
 pub struct Stores(Mutex<BTreeMap<String, u64>>);
 
 impl Stores {
-    /// Attempts a write.
-    pub fn write(&self, key: &str, uuid: &str, token: u64, at: Moment) -> Write {
+    /// Attempts a write. Only a reader has `fence_from`.
+    pub fn write(
+        &self,
+        key: &str,
+        uuid: &str,
+        token: u64,
+        fence_from: Option<u64>,
+        at: Moment,
+    ) -> Write {
         let mut stores = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let highest = stores.entry(key.to_owned()).or_default();
         let accepted = token >= *highest;
-        *highest = token.max(*highest);
+        *highest = fence_from.unwrap_or(token).max(*highest);
         Write {
             key: key.to_owned(),
             uuid: uuid.to_owned(),
             token,
+            fence_from,
             at,
             accepted,
         }

@@ -49,7 +49,7 @@ fn filter(rng: &Rng) -> WatchFilter {
         _ => (None, "", false),
     };
     let types: &[&str] = if rng.chance(200) {
-        &["granted", "expired"]
+        &["granted", "expired", "extended", "session_ended"]
     } else {
         &[]
     };

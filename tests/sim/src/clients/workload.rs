@@ -364,7 +364,10 @@ impl Client<'_> {
     fn write(&self, acquire: &Question, token: u64) {
         let at = self.clients.now();
         let store = acquire.lock_name(&acquire.key);
-        let write = self.clients.stores.write(&store, &acquire.uuid, token, at);
+        let write = self
+            .clients
+            .stores
+            .write(&store, &acquire.uuid, token, None, at);
         self.clients.recorder.write(write);
     }
 }

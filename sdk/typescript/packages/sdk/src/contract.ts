@@ -108,6 +108,8 @@ export interface WatchOptions extends CallOptions {
   readonly key?: string | undefined;
   /** Only locks whose keys start with this. */
   readonly prefix?: string | undefined;
+  /** Only these. Default: all but `extended` and `session_ended`. */
+  readonly types?: readonly LockEvent['type'][] | undefined;
 }
 
 /** Options of {@link Evermind.elect}. */

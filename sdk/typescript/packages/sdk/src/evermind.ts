@@ -160,7 +160,7 @@ export class Evermind {
   }
 
   #watch(
-    { key, prefix, signal }: WatchOptions,
+    { key, prefix, types, signal }: WatchOptions,
     present?: () => Promise<LockEvent>,
   ): AsyncGenerator<LockEvent, never, undefined> {
     const which =
@@ -169,7 +169,7 @@ export class Evermind {
         : { key: this.#prefix + text('key', key) };
     const read: ReadEvents = (query, wait) =>
       this.#read('/v1/events', { ...query, wait: String(wait) }, signal, wait);
-    return watch(read, which, present);
+    return watch(read, types?.length ? { ...which, types: types.join() } : which, present);
   }
 
   /**
@@ -227,7 +227,10 @@ export class Evermind {
    * key, session: session.id })`.
    */
   async session({ signal, ttl = 15_000, ...rest }: SessionOptions = {}): Promise<Session> {
-    const reply = await this.#operate('/v1/sessions', { ttl, ...rest }, signal);
+    const open = () => this.#operate('/v1/sessions', { ttl, ...rest }, signal);
+    let reply = await open();
+    // A response was lost, and its session has ended since.
+    if (reply.error?.status === 404) reply = await open();
     if (reply.error) throw reply.error;
     if (!hasNumbers(reply, 'expiresIn')) throw notUnderstood();
     return new Session(this.#transport, reply);

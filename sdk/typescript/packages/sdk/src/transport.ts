@@ -120,7 +120,7 @@ export class Transport {
     const unfollow = follow(end, call.signal);
     // Only calls that can wait for a lock need a slot.
     const leave = call.window ? await waitSlots.take(end.signal) : undefined;
-    const operation = call.path.startsWith('/lock/') ? new Operation(this.#counters) : undefined;
+    const operation = /^\/(lock\/|v1\/sessions$)/.test(call.path) ? new Operation(this.#counters) : undefined;
     try {
       throwIfAborted(end.signal);
       return await this.#call(call, operation, end.signal);
@@ -164,6 +164,8 @@ export class Transport {
     let forgotten = false;
     // The last failure at each node: the one that is reported may not be the one to look at.
     const setbacks = new Map<string, { code: string; at: number }>();
+    // From a node that no longer has the events.
+    let gone: Reply | undefined;
     for (let hedges = 0; ;) {
       throwIfAborted(end);
       tries += 1;
@@ -198,6 +200,8 @@ export class Transport {
         }
         return reply;
       }
+      if (error?.status === 410) gone = reply;
+      if (gone && tries >= this.#endpoints.count) return gone;
       const now = monotonic();
       if (error) call.onTrouble?.(error);
       endpoint = this.#endpoints.after(newer.endpoint);

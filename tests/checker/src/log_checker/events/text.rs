@@ -25,6 +25,8 @@ pub(super) fn kind(event: &LockEvent) -> &'static str {
         LockChange::ForceReleased(_) => "force_released",
         LockChange::Queued(_) => "queued",
         LockChange::WaitEnded(..) => "wait_ended",
+        LockChange::Extended(_) => "extended",
+        LockChange::SessionEnded { .. } => "session_ended",
         LockChange::Used(_) => "for statistics only",
     }
 }
@@ -38,9 +40,13 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
     let mut value = json!({
         "type": kind(event),
         "cursor": format!("{cluster}-{}-{}", at.0, at.1),
-        "key": event.resource.key.as_str(),
         "clusterMs": event.at_ms,
     });
+    if let LockChange::SessionEnded { is_closed } = event.change {
+        value["reason"] = json!(if is_closed { "closed" } else { "expired" });
+    } else {
+        value["key"] = json!(event.resource.key.as_str());
+    }
     if is_for_operator {
         value["identity"] = json!(event.resource.identity.as_str());
     }
@@ -53,13 +59,14 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
         }
         LockChange::Released(token)
         | LockChange::Expired(token)
+        | LockChange::Extended(token)
         | LockChange::ForceReleased(token) => value["fencingToken"] = json!(token),
         LockChange::Queued(ticket) => value["ticket"] = json!(ticket),
         LockChange::WaitEnded(ticket, why) => {
             value["ticket"] = json!(ticket);
             value["reason"] = json!(reason(why));
         }
-        LockChange::Used(_) => {}
+        LockChange::Used(_) | LockChange::SessionEnded { .. } => {}
     }
     let Some((says, share)) = event.details.as_deref() else {
         return value;

@@ -861,8 +861,7 @@ export interface components {
             limit?: number | null;
             /**
              * Format: int32
-             * @description The permits of the semaphore to take, at most `limit`.
-             * @default 1
+             * @description The permits of the semaphore to take, at most `limit`. Only with `limit`; 1 if it is missing.
              */
             permits?: number | null;
             /**
@@ -914,8 +913,8 @@ export interface components {
             waited: number;
             /**
              * Format: int64
-             * @description Only of a shared lock: the number that a resource compares instead of the highest fencing token that it has seen,
-             *     as other holders may have higher ones. That of the first in an unbroken row of shared holders.
+             * @description Only with `mode`: the number that a resource compares instead of the highest fencing token that it has seen,
+             *     as other holders may have higher ones. That of the first in an unbroken row of shared holders. Of an exclusive lock, its token.
              */
             fenceFrom?: number;
         };
@@ -990,6 +989,18 @@ export interface components {
              * @description How long the client had the lock, in ms; if it never had it, how long it waited.
              */
             lasted: number;
+            /**
+             * Format: int32
+             * @description How often the client asked again after a refusal, with the same owner or uuid. `end` is that of its last try.
+             */
+            repeats: number;
+            /**
+             * Format: int32
+             * @description The mean time from a refusal to the next try, in ms.
+             */
+            pause: number;
+            /** @description Whether it was refused without a wait. */
+            polled: boolean;
         };
         /** @description The newest acquires of one lock, without gaps, for a replay with other settings. */
         Arrivals: {
@@ -1188,6 +1199,8 @@ export interface components {
              * @enum {boolean}
              */
             extended: true;
+            /** @description As in the request. */
+            keys?: string[];
             /** @description Always null. */
             message: null;
             /**
@@ -1354,6 +1367,12 @@ export interface components {
             waits: components["schemas"]["Times"];
             /** @description From a grant or an extension to the next extension, and from the last one to the release. */
             extensions: components["schemas"]["Times"];
+            /**
+             * Format: int64
+             * @description The failover that advised leases outlast twice, in ms: the longest that this node has seen lately, and at least what the
+             *     timing profile expects.
+             */
+            failover: number;
             /** @description What to change, the most important first. Empty if less than 200 acquires are known. */
             advice: components["schemas"]["LockAdvice"][];
         };
@@ -1541,19 +1560,19 @@ export interface components {
              */
             limit?: number;
             /**
-             * @description `held`: a client holds the lock as the stream begins. `granted`, `released`, `expired`, `force_released`: a client got or lost it. `queued`, `wait_ended`: a client began to wait for it, or stopped without it. `progress`: everything up to `cursor` was sent. `lagged`: the stream ends, because the client read too slowly or the node has no older events. `error`: the stream ends, because its API key is no longer valid.
+             * @description `held`: a client holds the lock as the stream begins. `granted`, `released`, `expired`, `force_released`: a client got or lost it. `queued`, `wait_ended`: a client began to wait for it, or stopped without it. `extended`, `session_ended`: only if `types` names them. `progress`: everything up to `cursor` was sent. `lagged`: the stream ends, because the client read too slowly or the node has no older events. `error`: the stream ends, because its API key is no longer valid.
              * @enum {string}
              */
-            type: "held" | "granted" | "released" | "expired" | "force_released" | "queued" | "wait_ended" | "progress" | "lagged" | "error";
+            type: "held" | "granted" | "released" | "expired" | "force_released" | "queued" | "wait_ended" | "extended" | "session_ended" | "progress" | "lagged" | "error";
             /** @description The parameter `after` with which a client goes on behind this event, at any node. Absent from `held`, `lagged` and `error`. */
             cursor?: string;
             /** @description The identity whose lock it is. Only for the operator. */
             identity?: string;
-            /** @description The name of the lock. */
+            /** @description The name of the lock. Absent from `session_ended`. */
             key?: string;
             /**
              * Format: int64
-             * @description That of the grant which began or ended.
+             * @description That of the grant which began, was extended or ended.
              */
             fencingToken?: number;
             /**
@@ -1562,15 +1581,20 @@ export interface components {
              */
             ticket?: number;
             /**
-             * @description Why the wait ended without the lock.
+             * @description Why the wait ended without the lock. Of `session_ended`: `expired` or `closed`.
              * @enum {string}
              */
-            reason?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered";
+            reason?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "expired" | "closed";
             /**
              * Format: int64
              * @description Of `held`: the rest of the lease, in ms.
              */
             expiresIn?: number;
+            /**
+             * Format: int64
+             * @description Of the event that ends a grant: the time since `granted`, in ms. Absent if this node does not remember that event.
+             */
+            heldMs?: number;
             /** @description Who holds the lock, held it, or waits. Absent if the client did not say. */
             owner?: string;
             /** @description What else the client shows. */
@@ -1842,6 +1866,8 @@ export interface components {
             delay?: number;
             /** @description With `cursor_gone`: the oldest cursor that this node can continue from. */
             oldest?: string;
+            /** @description With `oldest`: the newest cursor of this node. */
+            newest?: string;
         };
         /**
          * @description The kind of failure, for programs. With `softFail: true` those marked soft are HTTP 200.
@@ -1927,6 +1953,8 @@ export interface components {
              * @enum {boolean}
              */
             released: true;
+            /** @description As in the request. */
+            keys?: string[];
             /** @description Always null. */
             message: null;
         };
@@ -2997,7 +3025,7 @@ export interface operations {
             query?: {
                 /** @description The fencing token of the grant to end. */
                 fencingToken?: number;
-                /** @description Why, for the former holder: up to 256 bytes. */
+                /** @description Why, for the former holder: up to 256 bytes. It can be the field `reason` of a JSON body instead. */
                 reason?: string;
             };
             header?: {
@@ -5971,7 +5999,7 @@ export interface operations {
             query?: {
                 /** @description The fencing token of the grant to end. */
                 fencingToken?: number;
-                /** @description Why, for the former holder: up to 256 bytes. */
+                /** @description Why, for the former holder: up to 256 bytes. It can be the field `reason` of a JSON body instead. */
                 reason?: string;
             };
             header?: {
@@ -6570,6 +6598,12 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
+                /** @description Makes the operation take effect only once. A request that is repeated within 60 s of the outcome changes nothing, and reports the current state. The key is scoped to the identity and the path; the same key with another body is 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
+                /** @description 128 random bits that a client draws, as 32 hexadecimal digits. With `Evermind-Operation`, it takes the place of `Idempotency-Key`, and costs the cluster less. See docs/clients.md. */
+                "Evermind-Client"?: components["parameters"]["Client"];
+                /** @description The number of the operation, and what the client has settled: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. */
+                "Evermind-Operation"?: components["parameters"]["Operation"];
                 /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
@@ -6632,6 +6666,18 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `session_not_found`: The session is over, or does not exist (200 with `softFail`) */
+            404: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `request_timeout`: The body did not arrive in time */
             408: {
                 headers: {
@@ -6670,6 +6716,18 @@ export interface operations {
             };
             /** @description `unsupported_media_type`: The body is not plain JSON */
             415: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `idempotency_mismatch`: The Idempotency-Key was used for another request (200 with `softFail`) */
+            422: {
                 headers: {
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -6963,7 +7021,7 @@ export interface operations {
                 key?: string;
                 /** @description Return only keys that start with this. */
                 prefix?: string;
-                /** @description Only these, separated by commas: held, granted, released, expired, force_released, queued, wait_ended, progress, lagged, error. */
+                /** @description Only these, separated by commas: held, granted, released, expired, force_released, queued, wait_ended, extended, session_ended, progress, lagged, error. By default all but extended and session_ended. */
                 types?: string;
                 /** @description The `cursor` of the last event that the client has, from any node. By default: from now on. */
                 after?: string;
@@ -7074,7 +7132,7 @@ export interface operations {
                 key?: string;
                 /** @description Return only keys that start with this. */
                 prefix?: string;
-                /** @description Only these, separated by commas: held, granted, released, expired, force_released, queued, wait_ended, progress, lagged, error. */
+                /** @description Only these, separated by commas: held, granted, released, expired, force_released, queued, wait_ended, extended, session_ended, progress, lagged, error. By default all but extended and session_ended. */
                 types?: string;
                 /** @description The `cursor` of the last event that the client has, from any node. By default: from now on. */
                 after?: string;

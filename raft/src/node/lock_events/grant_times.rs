@@ -1,0 +1,29 @@
+//! When the newest grants were made. A lease does not keep that time, because there can be millions.
+
+use std::collections::VecDeque;
+
+/// Milliseconds with a grant that are remembered: 2 MiB, and two minutes of the busiest cluster.
+const TIMES_MAX: usize = 131_072;
+
+/// The first fencing token of each ms that had a grant, and that cluster time. Tokens rise with time.
+#[derive(Debug, Default)]
+pub(super) struct GrantTimes(VecDeque<(u64, u64)>);
+
+impl GrantTimes {
+    /// Must see every grant.
+    pub(super) fn note(&mut self, fencing_token: u64, at_ms: u64) {
+        if self.0.back().is_some_and(|(_, last_ms)| *last_ms == at_ms) {
+            return;
+        }
+        if self.0.len() == TIMES_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back((fencing_token, at_ms));
+    }
+
+    /// `None` if the grant is older than all that are remembered.
+    pub(super) fn granted_ms(&self, fencing_token: u64) -> Option<u64> {
+        let later = self.0.partition_point(|(first, _)| *first <= fencing_token);
+        Some(self.0[later.checked_sub(1)?].1)
+    }
+}

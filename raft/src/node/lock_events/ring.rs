@@ -1,0 +1,76 @@
+//! The newest events, bounded in number and in bytes.
+
+use std::collections::VecDeque;
+use std::collections::vec_deque::Iter;
+
+use evermind_lock::command::Description;
+use evermind_lock::lock_event::LockEvent;
+
+/// Events that a ring keeps.
+pub(super) const LOCK_EVENTS_MAX: usize = 65_536;
+/// Their bytes: 32 MiB.
+const BYTES_MAX: usize = 32 << 20;
+/// What an event takes beside its texts.
+const EVENT_BYTES: usize = 160;
+
+/// A place between two events. Ordered as the log is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct EventPosition {
+    /// The index of the log entry of the event before this place.
+    pub log_index: u64,
+    /// How many events of that entry are before this place.
+    pub count: u32,
+}
+
+impl EventPosition {
+    /// Behind every event of an entry.
+    pub fn behind(log_index: u64) -> Self {
+        Self {
+            log_index,
+            count: u32::MAX,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Ring {
+    /// Each with the place behind it.
+    events: VecDeque<(EventPosition, LockEvent)>,
+    bytes: usize,
+    /// Events before this place are no longer here.
+    pub(super) oldest: EventPosition,
+}
+
+impl Ring {
+    /// An empty ring behind the entry `upto`.
+    pub(super) fn new(upto: u64) -> Self {
+        Self {
+            events: VecDeque::new(),
+            bytes: 0,
+            oldest: EventPosition::behind(upto),
+        }
+    }
+
+    pub(super) fn push(&mut self, position: EventPosition, event: LockEvent) {
+        self.bytes += bytes(&event);
+        // Drop first: one too many would double the memory of the ring.
+        while (self.events.len() >= LOCK_EVENTS_MAX || self.bytes > BYTES_MAX)
+            && let Some((position, dropped)) = self.events.pop_front()
+        {
+            self.bytes -= bytes(&dropped);
+            self.oldest = position;
+        }
+        self.events.push_back((position, event));
+    }
+
+    pub(super) fn after(&self, position: EventPosition) -> Iter<'_, (EventPosition, LockEvent)> {
+        let first = self.events.partition_point(|(at, _)| *at <= position);
+        self.events.range(first..)
+    }
+}
+
+pub(super) fn bytes(event: &LockEvent) -> usize {
+    let description = event.description();
+    let texts = description.map_or(0, Description::text_bytes);
+    EVENT_BYTES + event.resource.key.as_str().len() + texts
+}

@@ -1,0 +1,59 @@
+//! How long the cluster takes to replace its leader.
+
+/// On a local network the first grant after a failover comes within this time.
+const EXPECTED_MS: u64 = 1_000;
+/// A longer silence was an outage, or this node was away. No lease should be chosen for that.
+const FAILOVER_MS_MAX: u64 = 30_000;
+const DAY_MS: u64 = 86_400_000;
+
+/// The longest failovers of the present day of cluster time and of the day before.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Failovers {
+    /// By the timing profile.
+    pub(super) expected_ms: u64,
+    /// The number of a day and its longest, for even and for odd days.
+    longest: [(u64, u64); 2],
+}
+
+impl Failovers {
+    pub(super) fn new() -> Self {
+        Self {
+            expected_ms: EXPECTED_MS,
+            longest: [(0, 0); 2],
+        }
+    }
+
+    pub(super) fn note(&mut self, lasted_ms: u64, now_ms: u64) {
+        if lasted_ms <= FAILOVER_MS_MAX {
+            let day = now_ms / DAY_MS;
+            let longest = &mut self.longest[usize::from(day % 2 == 1)];
+            *longest = (day, lasted_ms).max(*longest);
+        }
+    }
+
+    pub(super) fn longest_ms(&self, now_ms: u64) -> u64 {
+        let recent = self
+            .longest
+            .iter()
+            .filter(|(day, _)| day + 1 >= now_ms / DAY_MS);
+        recent.map(|(_, ms)| *ms).fold(self.expected_ms, u64::max)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_counts_until_the_next_day_ends() {
+        let mut failovers = Failovers::new();
+        for lasted_ms in [600, 4_000, 3_600_000, 1_500] {
+            failovers.note(lasted_ms, 5);
+        }
+        failovers.note(2_000, DAY_MS);
+        assert_eq!(
+            [1, 2, 3].map(|day| failovers.longest_ms(day * DAY_MS)),
+            [4_000, 2_000, 1_000]
+        );
+    }
+}
