@@ -9,6 +9,8 @@ use std::time::{Duration, SystemTime};
 use evermind_api::Gauges;
 use evermind_raft::api::Role;
 use evermind_raft::node::Node;
+use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::new_file::{NewFile, UNFINISHED};
@@ -28,7 +30,7 @@ const SUFFIX: &str = ".backup";
 pub(crate) type Every = AtLeast<60>;
 
 /// Where and how often a node makes backups.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Schedule {
     dir: PathBuf,
     every: Duration,
@@ -104,18 +106,22 @@ impl Schedule {
         // As in the ISO 8601 basic format: some file systems allow no colons.
         let time = time.replace([':', '-'], "");
         let path = self.dir.join(format!("{PREFIX}{time}{SUFFIX}"));
-        let mut file = tokio::task::block_in_place(|| NewFile::create(&path))?;
-        while let Some(bytes) = backup.next().await {
-            tokio::task::block_in_place(|| file.write(&bytes))?;
-        }
-        tokio::task::block_in_place(|| {
+        let (schedule, runtime) = (self.clone(), Handle::current());
+        let saving = spawn_blocking(move || {
+            let mut file = NewFile::create(&path)?;
+            while let Some(bytes) = runtime.block_on(backup.next()) {
+                file.write(&bytes)?;
+            }
             file.finish()?;
-            self.delete_old().map_err(|error| {
+            schedule.delete_old().map_err(|error| {
                 Failure::new(format!("old backups cannot be deleted: {error}"))
                     .hint("the new backup is saved; delete old ones before the disk is full")
-            })
-        })?;
-        Ok(path)
+            })?;
+            Ok(path)
+        });
+        saving
+            .await
+            .map_err(|error| Failure::new(error.to_string()))?
     }
 
     /// Deletes all but the newest, and what interrupted backups left.

@@ -1,7 +1,10 @@
 //! Resources of this process: the async runtime, open files, random bytes.
 
+use std::{io, thread};
+
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::oneshot;
 
 use super::exit::Failure;
 
@@ -10,14 +13,36 @@ pub(crate) fn single_threaded() -> Result<Runtime, Failure> {
     build(&mut Builder::new_current_thread())
 }
 
-/// The async runtime of `serve`.
-pub(crate) fn multi_threaded(worker_threads: usize) -> Result<Runtime, Failure> {
-    build(Builder::new_multi_thread().worker_threads(worker_threads))
+/// Runs `main` on this thread, and its tasks on `worker_threads` others. Tasks that outlive it are dropped.
+pub(crate) fn run_with_workers<T>(
+    worker_threads: usize,
+    main: impl Future<Output = T>,
+) -> Result<T, Failure> {
+    // One worker has nobody to steal from. The simple scheduler does 15 % more cycles for 8 clients:
+    // docs/lab/2026-12-25-peers-2.md.
+    let runtime = match worker_threads {
+        1 => single_threaded()?,
+        _ => build(Builder::new_multi_thread().worker_threads(worker_threads))?,
+    };
+    let handle = runtime.handle().clone();
+    let (_running, ended) = oneshot::channel::<()>();
+    let driver = thread::Builder::new()
+        .name("runtime".to_owned())
+        .spawn(move || {
+            let _ = runtime.block_on(ended);
+            runtime.shutdown_background();
+        });
+    driver.map_err(|error| not_started(&error))?;
+    Ok(handle.block_on(main))
 }
 
 fn build(builder: &mut Builder) -> Result<Runtime, Failure> {
     let runtime = builder.enable_all().build();
-    runtime.map_err(|error| Failure::new(format!("cannot start the async runtime: {error}")))
+    runtime.map_err(|error| not_started(&error))
+}
+
+fn not_started(error: &io::Error) -> Failure {
+    Failure::new(format!("cannot start the async runtime: {error}"))
 }
 
 /// Raises the soft limit on open files to the hard limit, and returns the limit in effect.

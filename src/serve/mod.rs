@@ -24,7 +24,7 @@ use evermind_raft::peer::{Plain, Wrap};
 use nix::sys::stat::{Mode, umask};
 
 use crate::cli::exit::{Failure, NODE_UNFIT};
-use crate::cli::runtime::{disable_core_dumps, multi_threaded, raise_open_file_limit};
+use crate::cli::runtime::{disable_core_dumps, raise_open_file_limit, run_with_workers};
 use crate::tls::{Credentials, HttpListener, PeerTls};
 use audit_file::JsonLines;
 use config::ServeConfig;
@@ -105,11 +105,11 @@ pub(crate) fn run(args: &Args, flags: &ArgMatches) -> Result<ExitCode, Failure> 
         bytes: args.log_bytes_kept,
         entries: args.log_entries_kept,
     };
-    let runtime = multi_threaded(config.worker_threads)?;
-    let outcome = runtime.block_on(serve(config, log_kept, connections_max));
     // Tasks that still run may be dropped: everything that was acknowledged is on disk.
-    runtime.shutdown_background();
-    outcome
+    run_with_workers(
+        config.worker_threads,
+        serve(config, log_kept, connections_max),
+    )?
 }
 
 async fn serve(
