@@ -426,6 +426,11 @@ fn check_prediction(
 ) {
     let expected = contract::expected(fields, body, idempotency);
     match expected {
+        Expected::Unknown => assert!(
+            matches!(status.as_u16(), 200 | 400),
+            "{}",
+            shown(body, answer)
+        ),
         Expected::TooLarge => assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE),
         Expected::Invalid { is_soft: false } => {
             assert_eq!(status, StatusCode::BAD_REQUEST, "{}", shown(body, answer));

@@ -48,6 +48,12 @@ impl Args {
 
 /// Prints events until it is stopped.
 pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
+    let has_all_keys = args.key.is_none() && args.prefix.is_empty();
+    if !has_all_keys && args.types.iter().any(|kind| kind == "session_ended") {
+        return Err(
+            Failure::usage("the event session_ended has no key").hint("leave out KEY and --prefix")
+        );
+    }
     let client = args.client()?;
     let mut events = client.watch(Watch {
         key: args.key.clone(),

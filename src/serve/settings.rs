@@ -139,7 +139,7 @@ pub(crate) struct Settings {
     /// Allowed CORS origin; repeatable; * allows any [default: none]
     #[arg(long, value_name = "SCHEME://HOST[:PORT],…", value_delimiter = ',')]
     pub(crate) cors_origin: Option<Vec<Origin>>,
-    /// Directory for regular backups, which the leader writes [default: none are made]
+    /// Existing directory for regular backups, which the leader writes [default: none are made]
     #[arg(long, value_name = "DIR")]
     pub(crate) backup_dir: Option<PathBuf>,
     /// Time between two backups, at least 1m [default: 1h]

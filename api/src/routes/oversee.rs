@@ -10,6 +10,7 @@ use evermind_lock::key_terms::Permission;
 use evermind_lock::names::Owner;
 use evermind_lock::outcome::Outcome;
 use evermind_lock::view::PageSize;
+use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 
 use super::audit::{Actor, Record, Sender};
@@ -117,7 +118,7 @@ pub(crate) async fn release<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     who.may_force(&state, &sender, resource.key.as_str())?;
-    let bytes = if request.body().is_end_stream() {
+    let bytes = if request.body().is_end_stream() || !request.headers().contains_key(CONTENT_TYPE) {
         Bytes::new()
     } else {
         body::take(request, state.limits.body_timeout).await?

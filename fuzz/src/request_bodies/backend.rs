@@ -429,9 +429,14 @@ impl evermind_api::Backend for Backend {
                 },
             ),
             Action::Release(release) => (Seen::Release(release), Outcome::Released),
-            Action::ExtendSeveral(_) | Action::ReleaseSeveral(_) => {
-                (Seen::Other, Outcome::Released)
-            }
+            Action::ExtendSeveral(_) => (
+                Seen::Other,
+                Outcome::Extended {
+                    fencing_token: 42,
+                    expires_in_ms: 7_000,
+                },
+            ),
+            Action::ReleaseSeveral(_) => (Seen::Other, Outcome::Released),
             Action::CreateLicence(create) => (
                 Seen::CreateLicence(create),
                 Outcome::LicenceCreated(LicenceId(7)),

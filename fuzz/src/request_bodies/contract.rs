@@ -43,6 +43,17 @@ pub(super) const RELEASE: &[Field] = &[
     Field("softFail", false, Kind::Flag),
 ];
 
+/// Fields whose rules this model lacks. `api/tests/http` tests them.
+const UNMODELLED: [&str; 7] = [
+    "keys",
+    "mode",
+    "limit",
+    "permits",
+    "session",
+    "maxHold",
+    "lockDelay",
+];
+
 /// The value of a field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Value {
@@ -54,7 +65,11 @@ pub(super) enum Value {
 /// The predicted result of a body.
 pub(super) enum Expected {
     TooLarge,
-    Invalid { is_soft: bool },
+    /// It has a field of [`UNMODELLED`].
+    Unknown,
+    Invalid {
+        is_soft: bool,
+    },
     Valid(BTreeMap<&'static str, Value>),
 }
 
@@ -79,6 +94,12 @@ pub(super) fn expected(
     let Some(pairs) = pairs(body) else {
         return Expected::Invalid { is_soft: false };
     };
+    if pairs
+        .iter()
+        .any(|(name, _)| UNMODELLED.contains(&name.as_str()))
+    {
+        return Expected::Unknown;
+    }
     let soft: Vec<&str> = pairs
         .iter()
         .filter(|(name, _)| name == "softFail")

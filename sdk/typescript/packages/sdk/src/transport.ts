@@ -201,7 +201,8 @@ export class Transport {
         return reply;
       }
       if (error?.status === 410) gone = reply;
-      if (gone && tries >= this.#endpoints.count) return gone;
+      // A request that still waits may be at a node that has them.
+      if (gone && outcome && !older && tries >= this.#endpoints.count) return gone;
       const now = monotonic();
       if (error) call.onTrouble?.(error);
       endpoint = this.#endpoints.after(newer.endpoint);
@@ -256,6 +257,7 @@ export class Transport {
         await pause(wait, end);
         continue;
       }
+      if (gone) return gone;
       const others = [...setbacks].filter(([, setback]) => now - setback.at < SETBACK);
       if (others.length > 0)
         failure.message += `; other nodes: ${others.map(([url, { code }]) => `${url} (${code})`).join(', ')}`;
