@@ -3,7 +3,8 @@
 use crate::description::ClaimId;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::names::Resource;
-use crate::record::{ClientKey, IdempotencyId, RecordKey};
+use crate::record::{ClientKey, RecordKey};
+use crate::request::KeptId;
 use crate::state::changed::Changed;
 
 /// The keys of records that were added, changed or dropped. A lock that was added and dropped in
@@ -13,7 +14,7 @@ pub struct Changes {
     pub(crate) meta: bool,
     pub(crate) locks: Changed<Resource>,
     pub(crate) node_records: Changed<NodeId>,
-    pub(crate) idempotency: Changed<IdempotencyId>,
+    pub(crate) idempotency: Changed<KeptId>,
     pub(crate) api_keys: Changed<KeyHash>,
     pub(crate) members: Changed<NodeId>,
     pub(crate) licences: Changed<LicenceId>,
@@ -57,8 +58,9 @@ impl Changes {
         let meta = self.meta.then_some(RecordKey::Meta).into_iter();
         let locks = self.locks.keys().cloned().map(RecordKey::Lock);
         let node_records = self.node_records.keys().copied().map(RecordKey::Node);
-        let idempotency = self.idempotency.keys().cloned();
-        let idempotency = idempotency.map(RecordKey::Idempotency);
+        let idempotency = self.idempotency.keys().cloned().map(RecordKey::from);
+        let (texts, digests): (Vec<_>, Vec<_>) =
+            idempotency.partition(|key| matches!(key, RecordKey::Idempotency(_)));
         let api_keys = self.api_keys.keys().copied().map(RecordKey::ApiKey);
         let members = self.members.keys().copied().map(RecordKey::Member);
         let licences = self.licences.keys().copied().map(RecordKey::Licence);
@@ -76,7 +78,7 @@ impl Changes {
         let pinned_limits = pinned_limits.map(RecordKey::PinnedLimit);
         meta.chain(locks)
             .chain(node_records)
-            .chain(idempotency)
+            .chain(texts)
             .chain(api_keys)
             .chain(members)
             .chain(licences)
@@ -88,12 +90,15 @@ impl Changes {
             .chain(reserved_nodes)
             .chain(sessions)
             .chain(pinned_limits)
+            .chain(digests)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::names::IdentityId;
+    use crate::request::{DigestId, KeyDigest, OperationKind};
 
     #[test]
     fn keys_come_in_order() {
@@ -106,8 +111,13 @@ mod tests {
         changes.node_records.insert(2);
         changes.node_records.insert(1);
         changes.members.insert(1);
+        changes.idempotency.insert(KeptId::Digest(DigestId {
+            digest: KeyDigest([1; 16]),
+            identity: IdentityId::new("acme").expect("allowed"),
+            operation: OperationKind::Acquire,
+        }));
         let keys: Vec<_> = changes.keys().collect();
-        assert_eq!((changes.len(), keys.len()), (6, 6));
+        assert_eq!((changes.len(), keys.len()), (7, 7));
         assert!(keys.is_sorted(), "{keys:?}");
     }
 }

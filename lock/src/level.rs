@@ -8,7 +8,7 @@
 //! | level | since | adds |
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 | |
-//! | 2 | | [`crate::command::Action::UpdateLicence`], [`crate::command::Action::CreateLimitedKey`], [`crate::command::Action::BeginAudit`], [`crate::command::Action::AcquireAs`], [`crate::command::Action::ForceRelease`], [`crate::command::Action::EvictWaiter`], [`crate::command::Action::ReserveNode`], [`crate::command::Action::Session`], [`crate::command::Action::ExtendSeveral`], [`crate::command::Action::SetLimit`], [`crate::command::Action::KeepSessions`] |
+//! | 2 | | [`crate::command::Action::UpdateLicence`], [`crate::command::Action::CreateLimitedKey`], [`crate::command::Action::BeginAudit`], [`crate::command::Action::AcquireAs`], [`crate::command::Action::ForceRelease`], [`crate::command::Action::EvictWaiter`], [`crate::command::Action::ReserveNode`], [`crate::command::Action::Session`], [`crate::command::Action::ExtendSeveral`], [`crate::command::Action::SetLimit`], [`crate::command::Action::KeepSessions`], [`crate::record::KeyDigest`] |
 //!
 //! From level 1 on, no encoding changes. What is new is a new variant at the end of its enum, with a
 //! higher level. A changed rule applies from its level on.
@@ -17,3 +17,6 @@
 pub const LEVEL_MIN: u8 = 1;
 /// The highest level that this program knows.
 pub const LEVEL_MAX: u8 = 2;
+
+/// From this level on, a new idempotency record is named by the digest of its key.
+pub(crate) const DIGEST_LEVEL: u8 = 2;

@@ -6,10 +6,12 @@ use crate::audit::AuditEvent;
 pub use crate::description::{ClaimId, Description};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
+use crate::level::{DIGEST_LEVEL, LEVEL_MIN};
 pub use crate::licence::{ApiKey, Licence};
 use crate::member::Member;
 use crate::names::Resource;
-pub use crate::request::{ClientKey, IdempotencyId, OperationKind};
+use crate::request::KeptId;
+pub use crate::request::{ClientKey, DigestId, IdempotencyId, KeyDigest, OperationKind};
 pub use crate::session::Session;
 pub use crate::state::client_record::ClientRecord;
 use crate::state::clients::LogGap;
@@ -55,6 +57,27 @@ pub enum RecordKey {
     Session(SessionId),
     /// The limit of a semaphore that counts in place of those that requests name.
     PinnedLimit(Resource),
+    /// An operation with an idempotency key, by the digest of the key. Has a [`Record::Idempotency`].
+    IdempotencyDigest(DigestId),
+}
+
+impl RecordKey {
+    /// The level that it is stored with: 2 if it has a [`KeyDigest`]. See [`crate::level`].
+    pub fn level(&self) -> u8 {
+        match self {
+            Self::IdempotencyDigest(_) => DIGEST_LEVEL,
+            _ => LEVEL_MIN,
+        }
+    }
+}
+
+impl From<KeptId> for RecordKey {
+    fn from(id: KeptId) -> Self {
+        match id {
+            KeptId::Text(id) => Self::Idempotency(id),
+            KeptId::Digest(id) => Self::IdempotencyDigest(id),
+        }
+    }
 }
 
 /// One record. Each encodes to less than 16 MiB.
@@ -78,6 +101,17 @@ pub enum Record {
     TermedLock(Box<TermedLock>),
     Session(Session),
     PinnedLimit(PinnedLimit),
+}
+
+impl Record {
+    /// The level that it is stored with: 2 if it has, or may have, a [`KeyDigest`]. See [`crate::level`].
+    pub fn level(&self) -> u8 {
+        match self {
+            Self::Lock(lock) if lock.lists_digest() => DIGEST_LEVEL,
+            Self::TermedLock(_) => DIGEST_LEVEL,
+            _ => LEVEL_MIN,
+        }
+    }
 }
 
 /// Cluster time, counters, and settings of the whole table.

@@ -2,11 +2,12 @@
 //! gave it.
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use crate::client_operation::ClientOperation;
 use crate::collections::{HashKey, ShardKey};
 use crate::ids::ClientId;
-use crate::names::{IdempotencyKey, IdentityId, Resource};
+use crate::names::{IdempotencyKey, IdentityId};
 
 /// What makes an operation take effect once, however often its request comes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,12 +33,20 @@ impl From<IdempotencyKey> for RequestName {
     }
 }
 
-impl RequestName {
-    pub(crate) fn id(&self) -> RequestId {
-        match self {
-            Self::Key(key) => RequestId::Key(key.clone()),
-            Self::Client(operation) => RequestId::Client(operation.client, operation.sequence),
-        }
+/// The first 128 bits of the SHA-256 of an `Idempotency-Key`. From level 2 on it stands for the text
+/// in the table, so that a record has a fixed size and needs no allocation.
+///
+/// A secret key would buy nothing. A record is scoped by its identity, so only that identity can
+/// make a collision, and it only gets what it gets by sending one text twice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct KeyDigest(pub [u8; 16]);
+
+impl KeyDigest {
+    /// The digest of a key.
+    pub fn of(key: &IdempotencyKey) -> Self {
+        let mut digest = [0; 16];
+        digest.copy_from_slice(&Sha256::digest(key.as_str())[..16]);
+        Self(digest)
     }
 }
 
@@ -46,6 +55,8 @@ impl RequestName {
 pub(crate) enum RequestId {
     Key(IdempotencyKey),
     Client(ClientId, u64),
+    /// From level 2 on.
+    Digest(KeyDigest),
 }
 
 /// An HTTP operation that takes an `Idempotency-Key`.
@@ -72,21 +83,58 @@ pub struct IdempotencyId {
     pub key: IdempotencyKey,
 }
 
-impl IdempotencyId {
-    /// The id of an acquire of this resource.
-    pub(crate) fn acquire(resource: &Resource, key: &IdempotencyKey) -> Self {
-        Self {
-            identity: resource.identity.clone(),
-            operation: OperationKind::Acquire,
-            key: key.clone(),
+/// The same by the digest of the key. From level 2 on.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DigestId {
+    /// The digest. First, because it tells two ids apart at once.
+    pub digest: KeyDigest,
+    /// The identity of the API key.
+    pub identity: IdentityId,
+    /// The operation that the key was sent with.
+    pub operation: OperationKind,
+}
+
+/// The name of an idempotency record.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KeptId {
+    /// Its first request was applied at level 1.
+    Text(IdempotencyId),
+    Digest(DigestId),
+}
+
+impl KeptId {
+    pub(crate) fn identity(&self) -> &IdentityId {
+        match self {
+            Self::Text(id) => &id.identity,
+            Self::Digest(id) => &id.identity,
+        }
+    }
+
+    pub(crate) fn operation(&self) -> OperationKind {
+        match self {
+            Self::Text(id) => id.operation,
+            Self::Digest(id) => id.operation,
+        }
+    }
+
+    /// The name by which a waiter or a grant lists the request.
+    pub(crate) fn request(&self) -> RequestId {
+        match self {
+            Self::Text(id) => RequestId::Key(id.key.clone()),
+            Self::Digest(id) => RequestId::Digest(id.digest),
         }
     }
 }
 
-impl ShardKey for IdempotencyId {
+impl ShardKey for KeptId {
     fn shard_hash(&self, key: HashKey) -> u64 {
+        let name = match self {
+            Self::Text(id) => id.key.as_str().as_bytes(),
+            // Hashed again: a client can search for digests that begin alike.
+            Self::Digest(id) => &id.digest.0,
+        };
         // Without the operation: at most four ids have the same hash for it.
-        key.hash([self.identity.as_str(), self.key.as_str()].map(str::as_bytes))
+        key.hash([self.identity().as_str().as_bytes(), name])
     }
 }
 
@@ -102,5 +150,26 @@ pub struct ClientKey {
 impl ShardKey for ClientKey {
     fn shard_hash(&self, key: HashKey) -> u64 {
         key.hash([self.identity.as_str().as_bytes(), &self.client.0])
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_digest_is_the_first_half_of_sha_256() {
+        // FIPS 180-2, appendix B.1.
+        let digest = KeyDigest::of(&IdempotencyKey::new("abc").unwrap());
+        let expected = 0xba78_16bf_8f01_cfea_4141_40de_5dae_2223_u128;
+        assert_eq!(digest.0, expected.to_be_bytes());
+    }
+
+    #[test]
+    fn a_digest_is_kept_in_place() {
+        assert_eq!(size_of::<KeptId>(), 32);
+        // Each held lock has room for one. A numbered operation needs as much.
+        assert_eq!(size_of::<RequestId>(), 32);
     }
 }

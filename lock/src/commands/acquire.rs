@@ -10,7 +10,7 @@ use crate::names::Resource;
 use crate::outcome::{Granted, Limit, Outcome, Refusal};
 use crate::request::OperationKind;
 use crate::state::accounts::Caller;
-use crate::state::kept_request::{Answer, Lookup};
+use crate::state::kept_request::{Answer, Lookup, RequestSlot};
 use crate::state::lock::Lock;
 use crate::state::queue::Waiter;
 use crate::transition::Transition;
@@ -46,7 +46,6 @@ pub(super) fn run_from(
     }
     let (caller, lookup) = look_up_current(t, &acquire)?;
     let terms = Terms::of(&acquire);
-    let name = acquire.idempotency.map(|idempotency| idempotency.name.id());
     let resource = Resource {
         identity: caller.identity.clone(),
         key: (keys.as_ref()).map_or(acquire.key, |keys| keys.first().clone()),
@@ -54,13 +53,13 @@ pub(super) fn run_from(
     let slot = match lookup {
         Lookup::New(slot) => slot,
         // The first request still waits: this one shares its wait, and its outcome.
-        Lookup::Open(resource, holder) => {
+        Lookup::Open(resource, holder, name) => {
             let request = Request {
                 operation,
                 caller,
                 resource,
                 holder,
-                name,
+                name: Some(name),
                 details,
                 credit: 0,
                 progress,
@@ -78,6 +77,7 @@ pub(super) fn run_from(
         t.state.accounts.check_access(caller.key, keys)?;
     }
     let credit = slot.as_ref().map_or(0, |slot| slot.credit);
+    let name = slot.as_ref().map(RequestSlot::name);
     let kept = slot.map(|slot| (slot, resource.clone(), acquire.holder.clone()));
     let request = Request {
         operation,
@@ -110,7 +110,7 @@ fn look_up_current(t: &mut Transition<'_>, acquire: &Acquire) -> Result<(Caller,
         OperationKind::Acquire,
         idempotency,
     )?;
-    let (_, Lookup::Open(resource, holder)) = &found else {
+    let (_, Lookup::Open(resource, holder, _)) = &found else {
         return Ok(found);
     };
     if !t.state.is_behind() {

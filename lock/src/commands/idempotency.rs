@@ -25,7 +25,8 @@ pub(super) fn look_up(
         return Ok((caller, Lookup::New(None)));
     };
     let (requests, identity) = (&mut state.requests, &caller.identity);
-    let lookup = requests.look_up(identity, operation, idempotency, state.now_ms)?;
+    let level = state.cluster.settings().level;
+    let lookup = requests.look_up(identity, operation, idempotency, level, state.now_ms)?;
     Ok((caller, lookup))
 }
 

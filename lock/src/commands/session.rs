@@ -37,8 +37,9 @@ fn open_once(
     idempotency: Idempotency,
 ) -> Result<Outcome, Refusal> {
     let now_ms = t.now_ms();
+    let (kind, level) = (OperationKind::OpenSession, t.state.cluster.settings().level);
     let requests = &mut t.state.requests;
-    match requests.look_up(&identity, OperationKind::OpenSession, idempotency, now_ms)? {
+    match requests.look_up(&identity, kind, idempotency, level, now_ms)? {
         Lookup::New(slot) => {
             let outcome = step(t, identity, id, open)?;
             if let Some(slot) = slot {

@@ -19,7 +19,7 @@ use crate::limits::{
 };
 use crate::names::IdentityId;
 use crate::outcome::{Limit, Refusal};
-use crate::request::ClientKey;
+use crate::request::{ClientKey, RequestId};
 
 /// The last time for which the log had no entry, if it was longer than [`LOG_GAP_MS`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,7 +147,10 @@ impl Clients {
             record.look_up(operation, fingerprint, is_full, now_ms)
         });
         let credit = match found.ok_or(Refusal::ClientExpired)?? {
-            Some(Found::Open(resource, holder)) => return Ok(Lookup::Open(resource, holder)),
+            Some(Found::Open(resource, holder)) => {
+                let name = RequestId::Client(operation.client, operation.sequence);
+                return Ok(Lookup::Open(resource, holder, name));
+            }
             Some(Found::Answered(answer)) => return Ok(Lookup::Answered(answer)),
             Some(Found::Paid(attempts)) => attempts,
             None => 0,

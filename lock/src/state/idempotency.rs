@@ -1,4 +1,8 @@
 //! Operations that came with an `Idempotency-Key`. A repeated one gets the first one's answer.
+//!
+//! A record is named by the text of its key at level 1, and by the digest from level 2 on. Raising
+//! the level renames nothing: a record keeps its name until it is removed, so the waiter or the
+//! grant that lists that name still finds it.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,9 +11,10 @@ use super::kept_request::{Answer, Found, KeptRequest, Lookup, RequestSlot, Reque
 use super::shares::Shares;
 use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::ensure::ensure;
+use crate::level::DIGEST_LEVEL;
 use crate::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
 use crate::outcome::{Limit, Refusal};
-use crate::request::IdempotencyId;
+use crate::request::{DigestId, IdempotencyId, KeptId, KeyDigest};
 
 /// One operation with an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,15 +30,24 @@ pub struct IdempotencyRecord {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
     /// Records that expire, by the time and their sequence.
-    deadlines: ChunkedMap<IdempotencyId>,
+    deadlines: ChunkedMap<KeptId>,
     shares: Shares,
+    /// The number of records that are named by a text.
+    texts: usize,
 }
 
 impl Index {
-    fn of(records: &CowMap<IdempotencyId, IdempotencyRecord>) -> Self {
+    fn count(&mut self, id: &KeptId, before: usize, after: usize) {
+        self.shares.change(id.identity(), before, after);
+        if matches!(id, KeptId::Text(_)) {
+            self.texts = self.texts + after - before;
+        }
+    }
+
+    fn of(records: &CowMap<KeptId, IdempotencyRecord>) -> Self {
         let mut index = Self::default();
         for (id, record) in records.iter() {
-            index.shares.change(&id.identity, 0, 1);
+            index.count(id, 0, 1);
             if let Some(until_ms) = record.until_ms {
                 let at = (until_ms, record.sequence);
                 index.deadlines.insert(at, id.clone());
@@ -46,10 +60,10 @@ impl Index {
 /// The store of all idempotency records.
 #[derive(Debug)]
 pub(crate) struct IdempotencyRecords {
-    records: CowMap<IdempotencyId, IdempotencyRecord>,
+    records: CowMap<KeptId, IdempotencyRecord>,
     next_sequence: u64,
     index: Index,
-    pub(crate) changed: Changed<IdempotencyId>,
+    pub(crate) changed: Changed<KeptId>,
 }
 
 impl IdempotencyRecords {
@@ -57,10 +71,7 @@ impl IdempotencyRecords {
         Self::restore(CowMap::new(hash_key), 1)
     }
 
-    pub(crate) fn restore(
-        records: CowMap<IdempotencyId, IdempotencyRecord>,
-        next_sequence: u64,
-    ) -> Self {
+    pub(crate) fn restore(records: CowMap<KeptId, IdempotencyRecord>, next_sequence: u64) -> Self {
         Self {
             index: Index::of(&records),
             records,
@@ -69,7 +80,7 @@ impl IdempotencyRecords {
         }
     }
 
-    pub(crate) fn records(&self) -> &CowMap<IdempotencyId, IdempotencyRecord> {
+    pub(crate) fn records(&self) -> &CowMap<KeptId, IdempotencyRecord> {
         &self.records
     }
 
@@ -77,10 +88,25 @@ impl IdempotencyRecords {
         self.next_sequence
     }
 
+    /// The name of the record of a key, in a cluster of this level.
+    pub(super) fn id_of(&self, id: IdempotencyId, level: u8) -> KeptId {
+        // An expired record decides too. A disconnect can renew it, so a second record under the
+        // digest could come to stand beside it.
+        let has_text = || self.records.get(&KeptId::Text(id.clone())).is_some();
+        if level < DIGEST_LEVEL || self.index.texts > 0 && has_text() {
+            return KeptId::Text(id);
+        }
+        KeptId::Digest(DigestId {
+            digest: KeyDigest::of(&id.key),
+            identity: id.identity,
+            operation: id.operation,
+        })
+    }
+
     /// What is known of an operation with this key.
     pub(super) fn look_up(
         &self,
-        id: IdempotencyId,
+        id: KeptId,
         fingerprint: [u8; 16],
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
@@ -89,11 +115,13 @@ impl IdempotencyRecords {
         let record = record.filter(|record| record.until_ms.is_none_or(|ms| ms >= now_ms));
         let credit = match record {
             Some(record) => match record.request.look_up(fingerprint)? {
-                Found::Open(resource, holder) => return Ok(Lookup::Open(resource, holder)),
+                Found::Open(resource, holder) => {
+                    return Ok(Lookup::Open(resource, holder, id.request()));
+                }
                 Found::Answered(answer) => return Ok(Lookup::Answered(answer)),
                 Found::Paid(attempts) => attempts,
             },
-            None if (self.index.shares).is_used_up(&id.identity, IDEMPOTENCY_KEYS_MAX) => {
+            None if (self.index.shares).is_used_up(id.identity(), IDEMPOTENCY_KEYS_MAX) => {
                 return Err(Refusal::LimitReached(Limit::IdempotencyKeys));
             }
             None => 0,
@@ -105,13 +133,13 @@ impl IdempotencyRecords {
         })))
     }
 
-    pub(super) fn insert(&mut self, id: IdempotencyId, request: KeptRequest, now_ms: u64) {
+    pub(super) fn insert(&mut self, id: KeptId, request: KeptRequest, now_ms: u64) {
         // Replaces the record of an earlier grant that was released, and one that has expired.
         self.remove(&id);
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         self.changed.insert(id.clone());
-        self.index.shares.change(&id.identity, 0, 1);
+        self.index.count(&id, 0, 1);
         let until_ms = (!request.is_open()).then(|| now_ms.saturating_add(IDEMPOTENCY_MS));
         if let Some(until_ms) = until_ms {
             self.index
@@ -127,7 +155,7 @@ impl IdempotencyRecords {
     }
 
     /// Gives an acquire that waited its answer.
-    pub(super) fn resolve(&mut self, id: &IdempotencyId, answer: Answer, now_ms: u64) {
+    pub(super) fn resolve(&mut self, id: &KeptId, answer: Answer, now_ms: u64) {
         // A record that is not open belongs to an earlier acquire. It is replaced when this one is
         // kept.
         let record = self.records.get(id);
@@ -136,11 +164,11 @@ impl IdempotencyRecords {
         }
     }
 
-    pub(super) fn remove(&mut self, id: &IdempotencyId) {
+    pub(super) fn remove(&mut self, id: &KeptId) {
         let Some(record) = self.records.remove(id) else {
             return;
         };
-        self.index.shares.change(&id.identity, 1, 0);
+        self.index.count(id, 1, 0);
         if let Some(until_ms) = record.until_ms {
             self.index.deadlines.remove(&(until_ms, record.sequence));
         }
@@ -148,17 +176,17 @@ impl IdempotencyRecords {
     }
 
     /// What an acquire cost, if it was granted with this token.
-    pub(super) fn granted_with(&self, id: &IdempotencyId, token: u64) -> Option<u32> {
+    pub(super) fn granted_with(&self, id: &KeptId, token: u64) -> Option<u32> {
         self.records.get(id)?.request.granted_with(token)
     }
 
     /// A grant was released. A retry is not charged again.
-    pub(super) fn give_credit(&mut self, id: &IdempotencyId, attempts: u32, now_ms: u64) {
+    pub(super) fn give_credit(&mut self, id: &KeptId, attempts: u32, now_ms: u64) {
         self.change(id, RequestState::Paid { attempts }, now_ms);
     }
 
     /// Changes a record. It expires later from now on.
-    fn change(&mut self, id: &IdempotencyId, state: RequestState, now_ms: u64) {
+    fn change(&mut self, id: &KeptId, state: RequestState, now_ms: u64) {
         let Some(record) = self.records.get_mut(id) else {
             return;
         };
@@ -176,7 +204,7 @@ impl IdempotencyRecords {
     }
 
     /// The first record that has expired.
-    pub(crate) fn first_expired(&self, now_ms: u64) -> Option<&IdempotencyId> {
+    pub(crate) fn first_expired(&self, now_ms: u64) -> Option<&KeptId> {
         let ((until_ms, _), id) = self.index.deadlines.first()?;
         (until_ms < now_ms).then_some(id)
     }
@@ -193,15 +221,14 @@ impl IdempotencyRecords {
             "too many idempotency keys"
         );
         for (id, record) in self.records.iter() {
-            let key = &id.key;
             ensure!(
                 record.sequence < self.next_sequence,
-                "the record of {key} was not written yet"
+                "the record of {id:?} was not written yet"
             );
             ensure!(
-                record.request.fits(id.operation)
+                record.request.fits(id.operation())
                     && record.request.is_open() == record.until_ms.is_none(),
-                "the record of {key} answers another operation"
+                "the record of {id:?} answers another operation"
             );
         }
         Ok(())

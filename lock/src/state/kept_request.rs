@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::SessionId;
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::Refusal;
-use crate::request::{ClientKey, IdempotencyId, OperationKind};
+use crate::request::{ClientKey, KeptId, OperationKind, RequestId};
 
 /// An operation that is recognised when it is repeated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,8 +77,8 @@ impl Answer {
 pub(crate) enum Lookup {
     /// The first request. `None` if it could not be recognised again.
     New(Option<RequestSlot>),
-    /// An acquire that still waits, for this resource and holder.
-    Open(Resource, Holder),
+    /// An acquire that still waits, for this resource and holder. Its waiter lists it by this name.
+    Open(Resource, Holder, RequestId),
     Answered(Answer),
 }
 
@@ -98,8 +98,20 @@ pub(crate) struct RequestSlot {
     pub(crate) credit: u32,
 }
 
+impl RequestSlot {
+    /// The name by which a waiter or a grant lists the request.
+    pub(crate) fn name(&self) -> RequestId {
+        match &self.at {
+            SlotAt::Key(id) => id.request(),
+            SlotAt::Client {
+                client, sequence, ..
+            } => RequestId::Client(client.client, *sequence),
+        }
+    }
+}
+
 pub(super) enum SlotAt {
-    Key(IdempotencyId),
+    Key(KeptId),
     Client {
         client: ClientKey,
         sequence: u64,

@@ -15,6 +15,7 @@ use crate::key_set::KeySet;
 use crate::names::Resource;
 use crate::outcome::Refusal;
 use crate::record::Record;
+use crate::request::RequestId;
 use crate::session::Session;
 
 /// The leases and the wait queue of a resource: one record, so that a command finds both at once.
@@ -131,6 +132,16 @@ impl Lock {
         termed.latest_end_ms(self.queue.first_attached().is_some())
     }
 
+    /// Whether a grant or a waiter lists a request by a digest, which level 1 does not know.
+    pub(crate) fn lists_digest(&self) -> bool {
+        let grants = self.grants.iter();
+        let sole = grants.filter_map(|grant| grant.release_on_disconnect.as_ref());
+        let granted = sole.flat_map(|sole| sole.names.iter());
+        let waiting = self.queue.iter().flat_map(|waiter| &waiter.names);
+        let mut names = granted.chain(waiting);
+        names.any(|name| matches!(name, RequestId::Digest(_)))
+    }
+
     /// Whether it has the format of [`TermedLock`], which level 1 does not know.
     fn has_terms(&self) -> bool {
         matches!(self.grants, Grants::Termed(_) | Grants::Delayed(..)) || self.queue.has_terms()
@@ -207,7 +218,6 @@ mod tests {
         WAITERS_PER_RESOURCE_MAX,
     };
     use crate::names::{Holder, IdempotencyKey, Key};
-    use crate::request::RequestId;
     use crate::state::grant::SoleRequest;
     use crate::state::holders::TermedGrant;
     use crate::state::queue::WaitingRequest;

@@ -7,7 +7,7 @@ use crate::collections::HashKey;
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::{
-    ClientKey, Idempotency, IdempotencyId, OperationKind, RequestId, RequestName,
+    ClientKey, DigestId, Idempotency, IdempotencyId, KeptId, OperationKind, RequestId, RequestName,
 };
 
 /// The stores of idempotency keys and of clients.
@@ -25,12 +25,13 @@ impl Requests {
         }
     }
 
-    /// What is known of a request.
+    /// What is known of a request, in a cluster of this level.
     pub(crate) fn look_up(
         &mut self,
         identity: &IdentityId,
         operation: OperationKind,
         request: Idempotency,
+        level: u8,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
         match request.name {
@@ -40,6 +41,7 @@ impl Requests {
                     operation,
                     key,
                 };
+                let id = self.keys.id_of(id, level);
                 self.keys.look_up(id, request.fingerprint, now_ms)
             }
             RequestName::Client(operation) => {
@@ -168,7 +170,7 @@ impl Requests {
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (RequestId, &Resource, &Holder)> {
         let keys = self.keys.records().iter().filter_map(|(id, record)| {
             let (resource, holder) = record.request.open()?;
-            Some((RequestId::Key(id.key.clone()), resource, holder))
+            Some((id.request(), resource, holder))
         });
         let clients = self.clients.records().iter().flat_map(|(key, record)| {
             record.operations().iter().filter_map(|(sequence, kept)| {
@@ -193,17 +195,27 @@ impl Requests {
 
 /// Where an acquire is kept.
 enum At {
-    Key(IdempotencyId),
+    Key(KeptId),
     Client(ClientKey, u64),
 }
 
 impl At {
     fn of(resource: &Resource, id: &RequestId) -> Self {
+        let (identity, operation) = (resource.identity.clone(), OperationKind::Acquire);
         match id {
-            RequestId::Key(key) => Self::Key(IdempotencyId::acquire(resource, key)),
+            RequestId::Key(key) => Self::Key(KeptId::Text(IdempotencyId {
+                identity,
+                operation,
+                key: key.clone(),
+            })),
+            RequestId::Digest(digest) => Self::Key(KeptId::Digest(DigestId {
+                digest: *digest,
+                identity,
+                operation,
+            })),
             RequestId::Client(client, sequence) => {
                 let client = ClientKey {
-                    identity: resource.identity.clone(),
+                    identity,
                     client: *client,
                 };
                 Self::Client(client, *sequence)

@@ -13,9 +13,10 @@ use crate::licence::{ApiKey, Licence};
 use crate::member::Member;
 use crate::names::{IdentityId, Resource};
 use crate::record::{
-    ClaimId, ClientKey, ClientRecord, Description, ForcedRelease, IdempotencyId, IdempotencyRecord,
-    Lock, Meta, NodeRecord, PinnedLimit, Record, RecordKey, Session,
+    ClaimId, ClientKey, ClientRecord, Description, ForcedRelease, IdempotencyRecord, Lock, Meta,
+    NodeRecord, PinnedLimit, Record, RecordKey, Session,
 };
+use crate::request::KeptId;
 use crate::state::State;
 use crate::state::accounts::Accounts;
 use crate::state::attachments::Attachments;
@@ -56,7 +57,7 @@ pub enum RestoreError {
 pub struct Frozen {
     pub(super) meta: Meta,
     pub(super) locks: CowMap<Resource, Arc<Lock>>,
-    idempotency: CowMap<IdempotencyId, IdempotencyRecord>,
+    idempotency: CowMap<KeptId, IdempotencyRecord>,
     node_records: Arc<BTreeMap<NodeId, Arc<NodeRecord>>>,
     licences: CowMap<LicenceId, Licence>,
     api_keys: CowMap<KeyHash, ApiKey>,
@@ -95,8 +96,7 @@ impl Frozen {
         let locks = locks
             .map(|(resource, lock)| (RecordKey::Lock(resource), Arc::unwrap_or_clone(lock).into()));
         let idempotency = self.idempotency.into_entries();
-        let idempotency =
-            idempotency.map(|(id, r)| (RecordKey::Idempotency(id), Record::Idempotency(r)));
+        let idempotency = idempotency.map(|(id, r)| (id.into(), Record::Idempotency(r)));
         let clients = self.clients.into_entries();
         let clients = clients.map(|(key, client)| (RecordKey::Client(key), Record::Client(client)));
         let key_terms = self.key_terms.into_entries();
@@ -145,10 +145,8 @@ impl Frozen {
                 let record = self.node_records.get(node)?;
                 Some(Record::Node(record.as_ref().clone()))
             }
-            RecordKey::Idempotency(id) => {
-                let record = self.idempotency.get(id).cloned();
-                record.map(Record::Idempotency)
-            }
+            RecordKey::Idempotency(id) => self.kept(&KeptId::Text(id.clone())),
+            RecordKey::IdempotencyDigest(id) => self.kept(&KeptId::Digest(id.clone())),
             RecordKey::ApiKey(hash) => self.api_keys.get(hash).cloned().map(Record::ApiKey),
             RecordKey::Licence(id) => self.licences.get(id).cloned().map(Record::Licence),
             RecordKey::Member(node) => self.members.get(node).cloned().map(Record::Member),
@@ -173,6 +171,10 @@ impl Frozen {
                 token.map(Record::ReservedNode)
             }
         }
+    }
+
+    fn kept(&self, id: &KeptId) -> Option<Record> {
+        self.idempotency.get(id).cloned().map(Record::Idempotency)
     }
 
     /// The number of records.
@@ -303,11 +305,13 @@ impl Frozen {
                 let node_records = Arc::make_mut(&mut self.node_records);
                 node_records.insert(node, Arc::new(record)).is_some()
             }
-            (RecordKey::Idempotency(mut id), Record::Idempotency(mut record)) => {
-                crate::mutant!(IdempotencyForgottenBySnapshot: if !record.request.is_open() { return Ok(()) });
+            (RecordKey::Idempotency(mut id), Record::Idempotency(record)) => {
                 id.identity = identities.shared(id.identity);
-                record.request.share_identity(&id.identity);
-                self.idempotency.insert(id, record).is_some()
+                self.add_kept(KeptId::Text(id), record)
+            }
+            (RecordKey::IdempotencyDigest(mut id), Record::Idempotency(record)) => {
+                id.identity = identities.shared(id.identity);
+                self.add_kept(KeptId::Digest(id), record)
             }
             (RecordKey::Licence(id), Record::Licence(mut licence)) => {
                 licence.identity = identities.shared(licence.identity);
@@ -356,6 +360,13 @@ impl Frozen {
             return Err(RestoreError::Repeated(Box::new(key)));
         }
         Ok(())
+    }
+
+    /// Returns whether the record is a duplicate.
+    fn add_kept(&mut self, id: KeptId, mut record: IdempotencyRecord) -> bool {
+        crate::mutant!(IdempotencyForgottenBySnapshot: if !record.request.is_open() { return false });
+        record.request.share_identity(id.identity());
+        self.idempotency.insert(id, record).is_some()
     }
 
     fn into_state(self) -> State {

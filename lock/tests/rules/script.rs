@@ -16,6 +16,7 @@ use evermind_lock::lock_event::LockEvent;
 use evermind_lock::member::Member;
 use evermind_lock::names::Key;
 use evermind_lock::outcome::{Event, Outcome};
+use evermind_lock::record::RecordKey;
 use evermind_lock::table::{ApplyBudget, AttachmentState, EntryContext, LockTable, Restoration};
 use evermind_lock::view::{PageSize, WaiterView, WaitersPage};
 
@@ -218,6 +219,7 @@ impl Script {
                 self.table.waiting(),
                 self.table.idempotency_keys(),
             ),
+            "stored" => stored_text(&self.table),
             "audit" => audit_text(&self.table, line)?,
             "cluster" => cluster_text(&self.table),
             "key" => format!("{:?}", self.table.api_key(&line.hash(1)?)),
@@ -270,6 +272,25 @@ impl Script {
         };
         Ok(Some(format!("{}\n", read.trim_end())))
     }
+}
+
+/// The locks and the idempotency records, with the levels of key and record.
+fn stored_text(table: &LockTable) -> String {
+    let lines = table.freeze().into_records().filter_map(|(key, record)| {
+        let name = match &key {
+            RecordKey::Lock(resource) => format!("lock {}", resource.key),
+            RecordKey::Idempotency(id) => format!("{:?} {}", id.operation, id.key),
+            RecordKey::IdempotencyDigest(id) => {
+                let digest = u128::from_be_bytes(id.digest.0);
+                format!("{:?} {digest:032x}", id.operation)
+            }
+            _ => return None,
+        };
+        Some(format!("{name} {}/{}", key.level(), record.level()))
+    });
+    let mut lines: Vec<_> = lines.collect();
+    lines.sort();
+    lines.join(", ")
 }
 
 fn event_text(event: &LockEvent) -> String {

@@ -2,6 +2,7 @@
 //! digests are comparable.
 
 use evermind_lock::record::{Record, RecordKey};
+use serde::Serialize;
 use twox_hash::XxHash3_128;
 
 use crate::codec::{self, CodecError};
@@ -16,10 +17,24 @@ pub(super) struct RawRecord {
 impl RawRecord {
     pub(super) fn new(key: &RecordKey, record: &Record) -> Self {
         Self {
-            key: codec::encode(key),
-            value: codec::encode(record),
+            key: encode_key(key),
+            value: encode_record(record),
         }
     }
+}
+
+pub(super) fn encode_key(key: &RecordKey) -> Vec<u8> {
+    encode_at(key.level(), key)
+}
+
+pub(super) fn encode_record(record: &Record) -> Vec<u8> {
+    encode_at(record.level(), record)
+}
+
+fn encode_at(level: u8, value: &impl Serialize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(64);
+    codec::encode_at(level, value, &mut out);
+    out
 }
 
 pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<(RecordKey, Record), CodecError> {

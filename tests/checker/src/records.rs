@@ -251,6 +251,8 @@ pub enum RequestName {
     Key(IdempotencyKey),
     /// By its client, and its number there.
     Client(ClientId, u64),
+    /// By the first half of the SHA-256 of its `Idempotency-Key`. From level 2 on.
+    Digest([u8; 16]),
 }
 
 /// The open operations of one node.

@@ -8,7 +8,7 @@ use evermind_lock::table::Frozen;
 use super::{CheckpointMeta, META_KEY, UNFINISHED_KEY};
 use crate::codec;
 use crate::state_machine::meta::StateMeta;
-use crate::state_machine::record::{Digest, RawRecord};
+use crate::state_machine::record::{Digest, RawRecord, encode_key, encode_record};
 use crate::state_machine::shared_table::{Changed, FrozenState, SharedTable};
 use crate::state_machine::table::{TableError, TableStore, WriteBatch};
 use crate::types::LogId;
@@ -130,10 +130,7 @@ impl Checkpointer {
         } else {
             let encode = |key: RecordKey| {
                 let record = records.record(&key);
-                (
-                    codec::encode(&key),
-                    record.map(|record| codec::encode(&record)),
-                )
+                (encode_key(&key), record.as_ref().map(encode_record))
             };
             Contents::Changes(changes.keys().map(encode).collect())
         };

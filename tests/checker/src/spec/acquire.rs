@@ -11,7 +11,7 @@ use evermind_lock::outcome::{Granted, HeldReason, Limit, Outcome, Refusal};
 use evermind_lock::record::OperationKind;
 
 use super::holders::within_bounds;
-use super::idempotency::{Lookup, name_of};
+use super::idempotency::Lookup;
 use super::licences::Caller;
 use super::limits::{
     LEASE_MS_MAX, LOCKS_MAX, LOCKS_PER_IDENTITY_MAX, RETRY_ATTEMPTS_MAX, WAITERS_PER_IDENTITY_MAX,
@@ -106,7 +106,7 @@ impl Model {
             operation,
             caller,
             holder: acquire.holder.clone(),
-            name: idempotency.map(name_of),
+            name: idempotency.map(|idempotency| self.name_of(&resource, idempotency)),
             credit: 0,
             terms: Some(Terms {
                 lease_ms: acquire.lease_ms.clamp(1, LEASE_MS_MAX),

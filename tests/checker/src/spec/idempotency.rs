@@ -1,10 +1,13 @@
 //! Requests that may be sent again: a retry reports the outcome of the first request.
 
-use evermind_lock::command::{Idempotency, KeyId, RequestName as Name};
+use evermind_lock::command::{ClientId, Idempotency, KeyId, RequestName as Name};
 use evermind_lock::key_terms::Permission;
-use evermind_lock::names::{IdempotencyKey, Key, Resource};
+use evermind_lock::names::{IdempotencyKey, IdentityId, Key, Resource};
 use evermind_lock::outcome::{Limit, Refusal};
-use evermind_lock::record::{ClientKey, IdempotencyId, OperationKind};
+use evermind_lock::record::{
+    ClientKey, DigestId, IdempotencyId, KeyDigest, OperationKind, RecordKey,
+};
+use sha2::{Digest as _, Sha256};
 
 use super::licences::Caller;
 use super::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
@@ -23,7 +26,7 @@ pub(super) struct NewRequest {
 /// Where the outcome of a request is kept.
 #[derive(Debug, Clone)]
 pub(super) enum Place {
-    Key(IdempotencyId),
+    Key(RecordKey),
     /// With the number of the operation, and whether it is the client's last.
     Client(ClientKey, u64, bool),
 }
@@ -37,19 +40,34 @@ pub(super) enum Lookup {
     Known(KeptState),
 }
 
-/// How a request is listed by its waiter.
-pub(super) fn name_of(idempotency: &Idempotency) -> RequestName {
-    match &idempotency.name {
-        Name::Key(key) => RequestName::Key(key.clone()),
-        Name::Client(operation) => RequestName::Client(operation.client, operation.sequence),
-    }
+fn by_text(identity: &IdentityId, operation: OperationKind, key: &IdempotencyKey) -> RecordKey {
+    RecordKey::Idempotency(IdempotencyId {
+        identity: identity.clone(),
+        operation,
+        key: key.clone(),
+    })
 }
 
-fn acquire_id(resource: &Resource, key: &IdempotencyKey) -> IdempotencyId {
-    IdempotencyId {
-        identity: resource.identity.clone(),
-        operation: OperationKind::Acquire,
-        key: key.clone(),
+fn by_digest(identity: &IdentityId, operation: OperationKind, digest: [u8; 16]) -> RecordKey {
+    RecordKey::IdempotencyDigest(DigestId {
+        digest: KeyDigest(digest),
+        identity: identity.clone(),
+        operation,
+    })
+}
+
+/// Where the outcome of an acquire is kept that a waiter or a grant lists.
+enum Listed {
+    Key(RecordKey),
+    Client(ClientId, u64),
+}
+
+fn listed(resource: &Resource, name: &RequestName) -> Listed {
+    let (identity, acquire) = (&resource.identity, OperationKind::Acquire);
+    match name {
+        RequestName::Key(key) => Listed::Key(by_text(identity, acquire, key)),
+        RequestName::Digest(digest) => Listed::Key(by_digest(identity, acquire, *digest)),
+        RequestName::Client(client, sequence) => Listed::Client(*client, *sequence),
     }
 }
 
@@ -62,6 +80,34 @@ pub(super) fn known(request: &KeptRequest, fingerprint: [u8; 16]) -> Result<Kept
 }
 
 impl Model {
+    /// The digest that stands for a key; `None` at level 1, and while its text has a record.
+    fn digest_of(
+        &self,
+        identity: &IdentityId,
+        operation: OperationKind,
+        key: &IdempotencyKey,
+    ) -> Option<[u8; 16]> {
+        if self.level < 2
+            || self
+                .idempotency
+                .contains_key(&by_text(identity, operation, key))
+        {
+            return None;
+        }
+        Sha256::digest(key.as_str()).first_chunk().copied()
+    }
+
+    /// How an acquire is listed by its waiter.
+    pub(super) fn name_of(&self, resource: &Resource, idempotency: &Idempotency) -> RequestName {
+        match &idempotency.name {
+            Name::Key(key) => {
+                let digest = self.digest_of(&resource.identity, OperationKind::Acquire, key);
+                digest.map_or_else(|| RequestName::Key(key.clone()), RequestName::Digest)
+            }
+            Name::Client(operation) => RequestName::Client(operation.client, operation.sequence),
+        }
+    }
+
     /// Identifies the client of a request, and what is known of the request.
     pub(super) fn look_up(
         &mut self,
@@ -87,10 +133,9 @@ impl Model {
         let identity = caller.identity.clone();
         let (place, known) = match name {
             Name::Key(key) => {
-                let id = IdempotencyId {
-                    identity,
-                    operation,
-                    key: key.clone(),
+                let id = match self.digest_of(&identity, operation, key) {
+                    Some(digest) => by_digest(&identity, operation, digest),
+                    None => by_text(&identity, operation, key),
                 };
                 let known = self.look_up_key(&id, fingerprint)?;
                 (Place::Key(id), known)
@@ -123,7 +168,7 @@ impl Model {
 
     fn look_up_key(
         &self,
-        id: &IdempotencyId,
+        id: &RecordKey,
         fingerprint: [u8; 16],
     ) -> Result<Option<KeptState>, Refusal> {
         let record = self.idempotency.get(id);
@@ -157,7 +202,7 @@ impl Model {
         }
     }
 
-    fn keep_key(&mut self, id: &IdempotencyId, request: KeptRequest) {
+    fn keep_key(&mut self, id: &RecordKey, request: KeptRequest) {
         self.drop_idempotency(id);
         self.idempotency_records += 1;
         let record = IdempotencyRecord {
@@ -173,7 +218,7 @@ impl Model {
     }
 
     /// The outcome is dropped a minute from now.
-    fn keep_from_now(&mut self, id: &IdempotencyId) {
+    fn keep_from_now(&mut self, id: &RecordKey) {
         let Some(record) = self.idempotency.get_mut(id) else {
             return;
         };
@@ -188,7 +233,7 @@ impl Model {
             .insert((Ends::Idempotency, until_ms, number), subject);
     }
 
-    pub(super) fn drop_idempotency(&mut self, id: &IdempotencyId) {
+    pub(super) fn drop_idempotency(&mut self, id: &RecordKey) {
         if let Some(record) = self.idempotency.remove(id)
             && let Some(until_ms) = record.until_ms
         {
@@ -199,24 +244,23 @@ impl Model {
 
     /// An acquire that waited for a lock can be sent again, as if it were new.
     pub(super) fn drop_kept(&mut self, resource: &Resource, name: &RequestName) {
-        match name {
-            RequestName::Key(key) => self.drop_idempotency(&acquire_id(resource, key)),
-            RequestName::Client(client, sequence) => {
-                self.drop_operation(&resource.identity, *client, *sequence);
+        match listed(resource, name) {
+            Listed::Key(id) => self.drop_idempotency(&id),
+            Listed::Client(client, sequence) => {
+                self.drop_operation(&resource.identity, client, sequence);
             }
         }
     }
 
     /// The wait of an acquire has ended.
     pub(super) fn resolve(&mut self, resource: &Resource, name: &RequestName, answer: KeptAnswer) {
-        let key = match name {
-            RequestName::Key(key) => key,
-            RequestName::Client(client, sequence) => {
-                self.resolve_operation(&resource.identity, *client, *sequence, answer);
+        let id = match listed(resource, name) {
+            Listed::Key(id) => id,
+            Listed::Client(client, sequence) => {
+                self.resolve_operation(&resource.identity, client, sequence, answer);
                 return;
             }
         };
-        let id = acquire_id(resource, key);
         let record = self.idempotency.get_mut(&id);
         if let Some(record) = record
             && matches!(record.request.state, KeptState::Open { .. })
@@ -234,12 +278,13 @@ impl Model {
         released: u64,
         is_paid: bool,
     ) {
-        let request = match name {
-            RequestName::Key(key) => {
-                let record = self.idempotency.get_mut(&acquire_id(resource, key));
+        let listed = listed(resource, name);
+        let request = match &listed {
+            Listed::Key(id) => {
+                let record = self.idempotency.get_mut(id);
                 record.map(|record| &mut record.request)
             }
-            RequestName::Client(client, sequence) => {
+            Listed::Client(client, sequence) => {
                 self.operation_mut(&resource.identity, *client, *sequence)
             }
         };
@@ -257,8 +302,8 @@ impl Model {
             return;
         }
         request.state = KeptState::Paid { attempts };
-        if let RequestName::Key(key) = name {
-            self.keep_from_now(&acquire_id(resource, key));
+        if let Listed::Key(id) = &listed {
+            self.keep_from_now(id);
         }
     }
 }

@@ -36,7 +36,7 @@ use evermind_lock::lock_event::LockEvent;
 use evermind_lock::member::Member;
 use evermind_lock::names::{Holder, IdentityId, Resource};
 use evermind_lock::outcome::{Decision, Event, Outcome, Refusal, RevokeReason};
-use evermind_lock::record::{ClientKey, IdempotencyId};
+use evermind_lock::record::{ClientKey, RecordKey};
 use evermind_lock::table::EntryContext;
 
 use self::holders::Holding;
@@ -93,7 +93,7 @@ type Deadline = (Ends, u64, u64);
 #[derive(Debug, Clone)]
 enum Subject {
     Lock(Resource),
-    Idempotency(IdempotencyId),
+    Idempotency(RecordKey),
     Client(ClientKey),
     Forced((Resource, Holder)),
 }
@@ -136,7 +136,7 @@ pub struct Model {
     /// The resource and the ticket that each waiting request belongs to, detached ones included.
     requests: BTreeMap<OpId, (Resource, u64)>,
     nodes: BTreeMap<NodeId, NodeState>,
-    idempotency: BTreeMap<IdempotencyId, IdempotencyRecord>,
+    idempotency: BTreeMap<RecordKey, IdempotencyRecord>,
     clients: BTreeMap<ClientKey, ClientRecord>,
     keys: BTreeMap<KeyId, (KeyHash, ApiKeyRecord)>,
     /// What some API keys may do.

@@ -162,10 +162,10 @@ impl Model {
             };
             records.insert(RecordKey::Node(*node), TableRecord::Node(known));
         }
-        let idempotency = self.idempotency.iter().map(|(id, record)| {
-            let key = RecordKey::Idempotency(id.clone());
-            (key, TableRecord::Idempotency(record.clone()))
-        });
+        let idempotency = self
+            .idempotency
+            .iter()
+            .map(|(id, record)| (id.clone(), TableRecord::Idempotency(record.clone())));
         let keys = self.keys.values().map(|(hash, key)| {
             let record = TableRecord::ApiKey(key.clone());
             (RecordKey::ApiKey(*hash), record)

@@ -19,7 +19,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-use plans::{How, Planned, crowded, planned};
+use plans::{How, Planned, What, crowded, planned};
 use writer::{Writer, beginning};
 
 /// The names of the outcomes that the specification returned.
@@ -131,6 +131,17 @@ proptest! {
         plans in vec(planned(), 1..200),
         budget in small_budget(),
     ) {
+        compare(&plans, budget, &mut Reached::new())?;
+    }
+
+    #[test]
+    fn the_table_agrees_while_the_level_is_raised(
+        mut plans in vec(planned(), 1..200),
+        at in any::<prop::sample::Index>(),
+        budget in small_budget(),
+    ) {
+        let at = at.index(plans.len());
+        plans[at].what = What::Level(2);
         compare(&plans, budget, &mut Reached::new())?;
     }
 
