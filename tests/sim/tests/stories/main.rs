@@ -1,9 +1,11 @@
-//! Tests of the simulator itself: a fault that is not really injected proves nothing.
+//! Tests of the simulator itself: a fault that is not really injected proves nothing. And stories of a whole
+//! cluster that take minutes of its time.
 //!
 //! A failed test prints the command that runs it alone.
 #![allow(clippy::unwrap_used)]
 
 mod clock;
+mod delayed_openings;
 mod disk;
 mod host;
 mod invariants;
