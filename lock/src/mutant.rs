@@ -23,7 +23,7 @@
 //! | `stale-read` | a read by a follower that lags | L W1 |
 //! | `fifo-bypass` | two waiters | Q W3 |
 //! | `release-of-anothers-lock` | a release with a uuid that does not hold the lock | M W3 |
-//! | `usage-counted-twice` | an acquire that is repeated with its idempotency key after its grant | W3 by the usage |
+//! | `usage-counted-twice` | an acquire that is repeated with its idempotency key or its number after its grant | W3 by the usage |
 //! | `vote-not-persisted` | a node that restarts between two elections of one term, or a power failure of all | W0 W5, a panic |
 //! | `ack-before-sync` | a power failure of a majority between an answer and its sync | W0 W5, a refused start |
 //! | `clock-jumps-on-failover` | a new leader whose machine has run for longer than the cluster, while leases live | M W2 |
@@ -55,6 +55,7 @@
 //! | `close-without-tombstone` | an operation that arrives after its client has closed | W3 W4 |
 //! | `mark-goes-back` | two operations of one client that reach the log in another order than they were sent | W3 W4 W5 |
 //! | `silent-client-kept` | an operation of a client that was silent for a minute | W3 |
+//! | `late-opening` | an opening request at a node that has been cut off for more than 10 s | W3 W5 |
 //! | `outcome-of-another` | the second operation of a client | W3 W4 |
 //! | `removed-node-served` | an operation that reaches the log after its node was removed | W3 W4 W5 |
 //! | `force-releases-next` | a forced release of a lock that was granted to someone else meanwhile | W3 |
@@ -114,7 +115,7 @@ mutants! {
     StaleRead = "stale-read": "a linearizable read answers from the local state";
     FifoBypass = "fifo-bypass": "the lock is granted to the last in the queue";
     ReleaseOfAnothersLock = "release-of-anothers-lock": "a release does not check the holder";
-    UsageCountedTwice = "usage-counted-twice": "an acquire that is repeated with its idempotency key is charged again";
+    UsageCountedTwice = "usage-counted-twice": "an acquire that is repeated with its idempotency key or its number is charged again";
     VoteNotPersisted = "vote-not-persisted": "a vote is kept in memory only";
     AckBeforeSync = "ack-before-sync": "a batch is acknowledged before it is written and synced";
     ClockJumpsOnFailover = "clock-jumps-on-failover": "a new leader's clock starts at its machine's time since boot";
@@ -146,6 +147,7 @@ mutants! {
     CloseWithoutTombstone = "close-without-tombstone": "a client that closes is forgotten at once";
     MarkGoesBack = "mark-goes-back": "an older request of a client takes back what it has settled since";
     SilentClientKept = "silent-client-kept": "a client is never forgotten";
+    LateOpening = "late-opening": "an opening request is applied however long ago its node read it";
     OutcomeOfAnother = "outcome-of-another": "an operation is answered with the outcome of the client's last one";
     ForceReleasesNext = "force-releases-next": "a forced release ends whatever grant the lock has";
     ReaderPassesWriter = "reader-passes-writer": "a shared request joins the holders although others wait";

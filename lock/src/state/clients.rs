@@ -175,6 +175,7 @@ impl Clients {
         now_ms: u64,
     ) -> Result<(), Refusal> {
         let arrived_ms = opened_ms.map(|ms| self.log_gap.arrival_ms(ms));
+        crate::mutant!(LateOpening: let arrived_ms = arrived_ms.map(|_| now_ms));
         arrived_ms
             .filter(|ms| now_ms.saturating_sub(*ms) <= CLIENT_OPENING_MS)
             .ok_or(Refusal::ClientExpired)?;

@@ -123,6 +123,17 @@ fn a_repeated_acquire_is_charged_twice() {
 }
 
 #[test]
+fn a_repeated_numbered_acquire_is_charged_twice() {
+    let (right, wrong) = run_twice(Mutant::UsageCountedTwice, || {
+        let mut story = Story::begins();
+        story.acquire_numbered("ann", 1, 1);
+        story.acquire_numbered("ann", 1, 1);
+        story.used()
+    });
+    assert_eq!((right, wrong), (1, 2));
+}
+
+#[test]
 fn a_restored_table_has_no_idempotency_records() {
     let (right, wrong) = run_twice(Mutant::IdempotencyForgottenBySnapshot, || {
         let mut story = Story::begins();
@@ -222,6 +233,19 @@ fn a_silent_client_is_still_known() {
         story.is_held()
     });
     assert_eq!((right, wrong), (false, true));
+}
+
+#[test]
+fn an_opening_request_is_applied_after_its_10_s() {
+    let is_applied_at = |now_ms| {
+        let mut story = Story::begins();
+        // The node missed this entry, so the gap behind it does not excuse the request.
+        story.at(1_000).expire();
+        story.at(now_ms).acquire_numbered("ann", 1, 1);
+        story.is_held()
+    };
+    let (right, wrong) = run_twice(Mutant::LateOpening, || [10_000, 10_001].map(is_applied_at));
+    assert_eq!((right, wrong), ([true, false], [true, true]));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use evermind_lock::limits::CLIENT_OPENING_MS;
 use evermind_raft::node::Node;
 use serde::Serialize;
 
@@ -34,6 +35,12 @@ const GIVE_UP_SERVING_US: u64 = 30_000_000;
 const ABSENCE_PER_MILLE: u64 = 500;
 /// How long the cluster is healthy before the clients wait there, and how long they wait before the node is away.
 const WAIT_BEFORE_US: u64 = 500_000;
+/// How many of a thousand other seeds with faults end them with a node that is cut off for long.
+const LONG_ABSENCE_PER_MILLE: u64 = 200;
+/// How long it is cut off before new clients come: longer than an opening request may be on its way.
+const LONG_ABSENCE_US: u64 = CLIENT_OPENING_MS * 1_000 + 500_000;
+/// How long it stays cut off after that, so that it reads their requests before it catches up.
+const OPEN_BEFORE_US: u64 = 100_000;
 /// A cluster that does not serve after this time skips the absence.
 const SERVES_WITHIN_US: u64 = 5_000_000;
 /// How long the clients continue after the heal, at least.
@@ -119,6 +126,8 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     let mut finished = run.trouble();
     if rng.named("absence").chance(ABSENCE_PER_MILLE) {
         finished = finished.and_then(|()| run.absence());
+    } else if rng.named("long absence").chance(LONG_ABSENCE_PER_MILLE) {
+        finished = finished.and_then(|()| run.long_absence());
     }
     let finished = finished.and_then(|()| run.heal());
     let finished = finished.and_then(|()| run.live.at_rest(&mut run.world));
@@ -187,19 +196,44 @@ impl Run {
     /// [`Run::heal`]. Without this, few seeds have a client that waits before and after such a fault, and nothing else
     /// that is wrong.
     fn absence(&mut self) -> Result<(), String> {
-        self.chaos.heal(&mut self.world);
-        let by_us = self.world.now_us() + SERVES_WITHIN_US;
-        while self.chaos.harms_clients(&self.world) || self.world.leader().is_none() {
-            if self.world.now_us() > by_us {
-                return Ok(());
-            }
-            self.step()?;
+        if !self.serves_again()? {
+            return Ok(());
         }
         self.steps(WAIT_BEFORE_US)?;
         self.world.wait_everywhere();
         self.steps(WAIT_BEFORE_US)?;
         let lasts_us = self.chaos.take_away_follower(&mut self.world);
         self.steps(lasts_us.unwrap_or_default())
+    }
+
+    /// One node is cut off for long, and new clients come just before it is back. It stamps their opening requests with
+    /// the time that it applied last, so they are too old when they reach the log. No other fault lasts that long. It
+    /// ends with [`Run::heal`].
+    fn long_absence(&mut self) -> Result<(), String> {
+        let lasts_us = LONG_ABSENCE_US + OPEN_BEFORE_US;
+        if !self.serves_again()? {
+            return Ok(());
+        }
+        self.steps(WAIT_BEFORE_US)?;
+        if !self.chaos.isolate_follower(&mut self.world, lasts_us) {
+            return Ok(());
+        }
+        self.steps(LONG_ABSENCE_US)?;
+        self.world.open_everywhere();
+        self.steps(OPEN_BEFORE_US)
+    }
+
+    /// Ends the faults. Returns whether the cluster serves soon after.
+    fn serves_again(&mut self) -> Result<bool, String> {
+        self.chaos.heal(&mut self.world);
+        let by_us = self.world.now_us() + SERVES_WITHIN_US;
+        while self.chaos.harms_clients(&self.world) || self.world.leader().is_none() {
+            if self.world.now_us() > by_us {
+                return Ok(false);
+            }
+            self.step()?;
+        }
+        Ok(true)
     }
 
     fn steps(&mut self, us: u64) -> Result<(), String> {

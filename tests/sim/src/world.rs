@@ -109,6 +109,7 @@ impl World {
             stop: Arc::new(AtomicBool::new(false)),
             working: Arc::new(AtomicU64::new(0)),
             wait_everywhere: Arc::default(),
+            open_everywhere: Arc::default(),
             began: Instant::now(),
             think_max: Duration::from_millis(setup.pick(&[5, 30, 200])),
         };
@@ -171,6 +172,12 @@ impl World {
     pub fn wait_everywhere(&self) {
         self.clients.working.fetch_add(1, Ordering::Relaxed);
         self.clients.wait_everywhere.notify_one();
+    }
+
+    /// Lets a new client begin at every node. To be called once at most, in place of [`World::wait_everywhere`].
+    pub fn open_everywhere(&self) {
+        self.clients.working.fetch_add(1, Ordering::Relaxed);
+        self.clients.open_everywhere.notify_one();
     }
 
     /// Lets the clients finish.

@@ -180,9 +180,7 @@ impl Chaos {
     /// A follower stands still or is cut off from its peers. `None` if there is no leader, or no fault in this seed.
     /// Returns for how long: its waiting clients are detached, and it is back in time to attach them again.
     pub fn take_away_follower(&mut self, world: &mut World) -> Option<u64> {
-        let leader = world.leader().filter(|_| !self.kinds.is_empty())?;
-        let followers: Vec<HostId> = NODES.into_iter().filter(|id| *id != leader).collect();
-        let id = self.rng.pick(&followers);
+        let id = self.follower(world)?;
         let (kind, fault) = if self.rng.chance(500) {
             (Kind::Stop, Fault::Pause(id, Pause::Process))
         } else {
@@ -191,6 +189,21 @@ impl Chaos {
         let lasts_us = self.rng.between(AWAY_US.0, AWAY_US.1);
         self.start(world, kind, fault, lasts_us);
         Some(lasts_us)
+    }
+
+    /// Cuts a follower off from its peers for this long. Returns `false` if there is no leader, or no fault in this seed.
+    pub fn isolate_follower(&mut self, world: &mut World, lasts_us: u64) -> bool {
+        let Some(id) = self.follower(world) else {
+            return false;
+        };
+        self.start(world, Kind::Isolate, Fault::isolate(id), lasts_us);
+        true
+    }
+
+    fn follower(&self, world: &World) -> Option<HostId> {
+        let leader = world.leader().filter(|_| !self.kinds.is_empty())?;
+        let followers: Vec<HostId> = NODES.into_iter().filter(|id| *id != leader).collect();
+        Some(self.rng.pick(&followers))
     }
 
     fn start(&mut self, world: &mut World, kind: Kind, fault: Fault, lasts_us: u64) {

@@ -2,6 +2,7 @@
 
 mod exchange;
 mod holders;
+mod newcomers;
 mod operator;
 mod sharers;
 mod store;
@@ -67,6 +68,8 @@ pub struct Clients {
     pub working: Arc<AtomicU64>,
     /// Notified when clients shall wait at every node: see `Run::absence`.
     pub wait_everywhere: Arc<Notify>,
+    /// Notified when a new client shall begin at every node: see `Run::long_absence`.
+    pub open_everywhere: Arc<Notify>,
     /// When the history began, by their clock.
     pub began: Instant,
     /// The longest pause between two actions of a client.
@@ -113,8 +116,11 @@ impl Clients {
         }
         let clients = self.clone();
         tokio::spawn(async move {
-            clients.wait_everywhere.notified().await;
-            waiters::wait_everywhere(&clients).await;
+            tokio::select! {
+                biased;
+                () = clients.wait_everywhere.notified() => waiters::wait_everywhere(&clients).await,
+                () = clients.open_everywhere.notified() => newcomers::open_everywhere(&clients).await,
+            }
             clients.working.fetch_sub(1, Ordering::Relaxed);
         });
         for number in 1..=count {
