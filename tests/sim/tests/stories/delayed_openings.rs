@@ -139,12 +139,12 @@ impl Story {
         let closes = self.release(Some("2/2;close"));
         let next = self.acquire("ben", LEASE_MS, None);
         let (calls, opening) = match case {
-            Case::AcquireOfFreeLock => (vec![acquire.clone(), closes], acquire),
-            Case::AcquireOfAnothersLock => (vec![acquire.clone(), closes, next], acquire),
-            Case::ExtendOfOwnLock => (vec![holds, extend.clone()], extend),
-            Case::ExtendOfAnothersLock => (vec![holds, extend.clone(), closes, next], extend),
-            Case::ReleaseOfFreeLock => (vec![holds, release.clone()], release),
-            Case::ReleaseOfAnothersLock => (vec![holds, release.clone(), next], release),
+            Case::AcquireOfFree => (vec![acquire.clone(), closes], acquire),
+            Case::AcquireOfTaken => (vec![acquire.clone(), closes, next], acquire),
+            Case::ExtendOfOwn => (vec![holds, extend.clone()], extend),
+            Case::ExtendOfTaken => (vec![holds, extend.clone(), closes, next], extend),
+            Case::ReleaseOfFree => (vec![holds, release.clone()], release),
+            Case::ReleaseOfTaken => (vec![holds, release.clone(), next], release),
         };
         self.tell(&calls, &opening).await
     }
@@ -153,23 +153,23 @@ impl Story {
 /// The opening operation, and the state of its lock when the copy is read.
 #[derive(Debug, Clone, Copy)]
 enum Case {
-    AcquireOfFreeLock,
-    AcquireOfAnothersLock,
-    ExtendOfOwnLock,
-    ExtendOfAnothersLock,
-    ReleaseOfFreeLock,
-    ReleaseOfAnothersLock,
+    AcquireOfFree,
+    AcquireOfTaken,
+    ExtendOfOwn,
+    ExtendOfTaken,
+    ReleaseOfFree,
+    ReleaseOfTaken,
 }
 
 /// The reply and the effect while the client is known, and after it was forgotten.
 #[rustfmt::skip]
 const EXPECTED: [(Case, &str, &str); 6] = [
-    (Case::AcquireOfFreeLock, "operation_stale, free", "ok, held for one lease"),
-    (Case::AcquireOfAnothersLock, "operation_stale, 0 s longer", "lock_held, 0 s longer"),
-    (Case::ExtendOfOwnLock, "ok, 0 s longer", "ok, 100 s longer"),
-    (Case::ExtendOfAnothersLock, "operation_stale, 0 s longer", "not_owner, 0 s longer"),
-    (Case::ReleaseOfFreeLock, "ok, free", "lock_not_found, free"),
-    (Case::ReleaseOfAnothersLock, "ok, 0 s longer", "not_owner, 0 s longer"),
+    (Case::AcquireOfFree, "operation_stale, free", "ok, held for one lease"),
+    (Case::AcquireOfTaken, "operation_stale, 0 s longer", "lock_held, 0 s longer"),
+    (Case::ExtendOfOwn, "ok, 0 s longer", "ok, 100 s longer"),
+    (Case::ExtendOfTaken, "operation_stale, 0 s longer", "not_owner, 0 s longer"),
+    (Case::ReleaseOfFree, "ok, free", "lock_not_found, free"),
+    (Case::ReleaseOfTaken, "ok, 0 s longer", "not_owner, 0 s longer"),
 ];
 
 #[test]
