@@ -84,10 +84,10 @@ impl Settled {
     /// other's are left out: their operations stay known until the mark has passed them.
     pub(crate) fn merge(&mut self, other: &Self) -> bool {
         // The usual case: one operation after the other.
-        if other.ranges.is_empty() && other.below <= self.below {
-            return false;
-        }
         let mark = self.below.max(other.below);
+        if other.ranges.is_empty() && (self.ranges.is_empty() || mark == self.below) {
+            return std::mem::replace(&mut self.below, mark) < mark;
+        }
         let mut union = self.clone();
         union.below = mark;
         union.ranges.extend(&other.ranges);

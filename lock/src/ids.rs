@@ -1,5 +1,6 @@
 //! The numbers by which nodes, operations, licences and API keys are known.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -33,8 +34,21 @@ pub struct LicenceId(pub u64);
 pub struct AuditId(pub u64);
 
 /// A client that numbers its operations: 128 random bits that it drew.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ClientId(pub [u8; 16]);
+
+/// The order of the bytes, without a call to `memcmp`: each operation compares dozens.
+impl Ord for ClientId {
+    fn cmp(&self, other: &Self) -> Ordering {
+        u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
+    }
+}
+
+impl PartialOrd for ClientId {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl fmt::Display for ClientId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

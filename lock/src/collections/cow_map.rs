@@ -137,7 +137,11 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
     /// Copies the shard if it is shared, and only if the key is there.
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let at = At::of(key, self.hash_key);
-        self.groups[at.group].shards[at.shard].get(key)?;
+        let group = &self.groups[at.group];
+        let shard = &group.shards[at.shard];
+        if Arc::strong_count(group) > 1 || Arc::strong_count(shard) > 1 {
+            shard.get(key)?;
+        }
         let group = Arc::make_mut(&mut self.groups[at.group]);
         Arc::make_mut(&mut group.shards[at.shard]).get_mut(key)
     }
