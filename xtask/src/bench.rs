@@ -40,6 +40,9 @@ pub(crate) struct Bench {
     /// The program of an etcd 3.5 server, which Debian does not have
     #[arg(long = "etcd-3-5", value_name = "FILE", conflicts_with = "own")]
     etcd_3_5: Option<PathBuf>,
+    /// Measure this build of the server, such as that of `cargo xtask pgo` [default: a release build]
+    #[arg(long, value_name = "FILE")]
+    evermind: Option<PathBuf>,
     /// Print JSON instead of tables
     #[arg(long)]
     json: bool,
@@ -47,7 +50,7 @@ pub(crate) struct Bench {
 
 /// Returns whether the benchmark ran to its end.
 pub(crate) fn run(workspace: &Workspace, bench: &Bench) -> Result<bool> {
-    if !bench.redraw {
+    if !bench.redraw && bench.evermind.is_none() {
         let build = ["build", "--locked", "--release", "--package", "evermind"];
         process::run(workspace.cargo(&build))?;
     }
@@ -74,9 +77,13 @@ pub(crate) fn run(workspace: &Workspace, bench: &Bench) -> Result<bool> {
     if bench.own {
         command.arg("own");
     }
+    let server = match &bench.evermind {
+        Some(program) => std::path::absolute(program)?,
+        None => target_dir.join("release/evermind"),
+    };
     command
         .arg("--evermind")
-        .arg(target_dir.join("release/evermind"))
+        .arg(server)
         .arg("--dir")
         .arg(target_dir.join("bench"));
     if let Some(rounds) = bench.rounds {

@@ -168,9 +168,7 @@ impl Client {
 /// Copies the working tree, also files that are not committed yet.
 fn copy(workspace: &Workspace) -> Result<PathBuf> {
     let copy = workspace.target_dir()?.join("client-mutants");
-    if copy.exists() {
-        fs::remove_dir_all(&copy)?;
-    }
+    process::remove_dir(&copy)?;
     let listed = [
         "ls-files",
         "-z",

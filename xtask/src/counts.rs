@@ -93,9 +93,7 @@ pub(crate) fn run(workspace: &Workspace, counts: &Counts) -> Result<bool> {
 fn compiler(workspace: &Workspace) -> Result<(String, String)> {
     let said = process::output(workspace.program("rustc", &["-vV"]))?;
     let rustc = said.lines().next().context("rustc -vV printed nothing")?;
-    let host = said.lines().find_map(|line| line.strip_prefix("host: "));
-    let host = host.context("rustc -vV names no host")?;
-    Ok((rustc.to_owned(), host.to_owned()))
+    Ok((rustc.to_owned(), workspace.compiler("host")?))
 }
 
 /// Builds the bench program and returns its path.

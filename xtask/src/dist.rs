@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::process;
+use crate::pgo;
+use crate::process::{self, remove_dir};
 use crate::tidy;
 use crate::workspace::Workspace;
 
@@ -26,25 +27,14 @@ pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
             paper.display()
         );
     }
-    let target = host(workspace)?;
-    let build = [
-        "auditable",
-        "build",
-        "--release",
-        "--locked",
-        "--package",
-        "evermind",
-        "--bin",
-        "evermind",
-    ];
-    process::run(workspace.cargo(&build))?;
+    let binary = pgo::build(workspace, &["auditable", "build"])?;
 
+    let target = workspace.compiler("host")?;
     let name = format!("evermind-{}-{target}", workspace.version()?);
-    let binary = workspace.target_dir()?.join("release/evermind");
     tidy::check_binary(workspace, &binary)?;
     let dist = workspace.target_dir()?.join("dist");
     let stage = dist.join(&name);
-    remove(&stage)?;
+    remove_dir(&stage)?;
     fs::create_dir_all(&stage).with_context(|| format!("making {}", stage.display()))?;
     copy(&binary, &stage.join("evermind"))?;
     for paper in PAPERS {
@@ -57,7 +47,7 @@ pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
 
     let tarball = dist.join(format!("{name}.tar.gz"));
     pack(workspace, &dist, &name, date.trim(), &tarball)?;
-    remove(&stage)?;
+    remove_dir(&stage)?;
     try_out(workspace, &dist, &name, &tarball)?;
     Ok(tarball)
 }
@@ -84,7 +74,7 @@ fn try_out(workspace: &Workspace, dist: &Path, name: &str, tarball: &Path) -> Re
     process::run(check)?;
 
     let trial = dist.join("trial");
-    remove(&trial)?;
+    remove_dir(&trial)?;
     fs::create_dir_all(&trial).with_context(|| format!("making {}", trial.display()))?;
     let mut tar = workspace.program("tar", &["--extract", "--file"]);
     tar.arg(tarball).arg("--directory").arg(&trial);
@@ -98,25 +88,10 @@ fn try_out(workspace: &Workspace, dist: &Path, name: &str, tarball: &Path) -> Re
     );
     let crates = components::check(&trial.join(name))?;
     eprintln!("the tarball lists {crates} crates");
-    remove(&trial)
-}
-
-/// The target triple of this machine's toolchain.
-fn host(workspace: &Workspace) -> Result<String> {
-    let said = process::output(workspace.program("rustc", &["-vV"]))?;
-    let host = said.lines().find_map(|line| line.strip_prefix("host: "));
-    Ok(host.context("rustc does not name its host")?.to_owned())
+    remove_dir(&trial)
 }
 
 fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::copy(from, to).with_context(|| format!("copying {}", from.display()))?;
-    Ok(())
-}
-
-fn remove(directory: &Path) -> Result<()> {
-    if directory.exists() {
-        let removed = fs::remove_dir_all(directory);
-        removed.with_context(|| format!("removing {}", directory.display()))?;
-    }
     Ok(())
 }

@@ -9,6 +9,7 @@ mod faults;
 mod fuzz;
 mod lexer;
 mod mutants;
+mod pgo;
 mod previous;
 mod process;
 mod report;
@@ -72,6 +73,8 @@ enum Command {
     Claims,
     /// Build the previous release, for a rolling upgrade to this version, and print the path of its program.
     Previous,
+    /// Build the server with profile-guided optimisation, and print the path of its program.
+    Pgo,
     /// Build the release tarball, target/dist/evermind-VERSION-TARGET.tar.gz, and its sha256.
     Dist,
 }
@@ -112,6 +115,10 @@ fn run(cli: &Cli) -> Result<bool> {
         Command::Claims => claims::run(&workspace),
         Command::Previous => {
             println!("{}", previous::build(&workspace)?.display());
+            Ok(true)
+        }
+        Command::Pgo => {
+            println!("{}", pgo::build(&workspace, &["build"])?.display());
             Ok(true)
         }
         Command::Dist => {

@@ -38,9 +38,7 @@ pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
         return Ok(program);
     }
     let source = dir.join("source");
-    if source.exists() {
-        std::fs::remove_dir_all(&source).context("removing an older source")?;
-    }
+    process::remove_dir(&source)?;
     std::fs::create_dir_all(&source).context("creating a directory for the source")?;
     let archive = dir.join("source.tar");
     let (archive, source) = (archive.display().to_string(), source.display().to_string());

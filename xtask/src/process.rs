@@ -1,5 +1,6 @@
 //! Runs programs: with their output on the terminal, captured, or both.
 
+use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
@@ -57,6 +58,15 @@ pub(crate) fn watched(mut command: Command) -> Result<(bool, String)> {
         .wait()
         .with_context(|| format!("waiting for {shown}"))?;
     Ok((status.success(), text))
+}
+
+/// Removes a directory with everything in it, if it exists.
+pub(crate) fn remove_dir(directory: &Path) -> Result<()> {
+    if directory.exists() {
+        let removed = fs::remove_dir_all(directory);
+        removed.with_context(|| format!("removing {}", directory.display()))?;
+    }
+    Ok(())
 }
 
 /// Removes colour codes from a line.

@@ -68,6 +68,15 @@ impl Workspace {
             .context("cargo's metadata does not know the package evermind")
     }
 
+    /// A field of `rustc -vV`, such as `host`.
+    pub(crate) fn compiler(&self, field: &str) -> Result<String> {
+        let printed = process::output(self.program("rustc", &["-vV"]))?;
+        let mut fields = printed.lines().filter_map(|line| line.split_once(": "));
+        let found = fields.find(|(name, _)| *name == field);
+        let (_, value) = found.with_context(|| format!("rustc does not name its {field}"))?;
+        Ok(value.to_owned())
+    }
+
     /// Prepares `cargo` with these arguments, to run at the root.
     pub(crate) fn cargo(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.cargo);
