@@ -192,6 +192,7 @@ impl Frozen {
             + self.forced_releases.len()
             + self.reserved_nodes.len()
             + self.sessions.len()
+            + self.pinned_limits.len()
     }
 
     /// Cluster time of the view, in ms.
