@@ -283,8 +283,8 @@ impl Backend for Node {
         Node::cluster_ms(self)
     }
 
-    async fn decide(&self, action: Action) -> Result<Decision, NodeError> {
-        Node::decide(self, action).await
+    fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send {
+        Node::decide(self, action)
     }
 
     async fn join_token(

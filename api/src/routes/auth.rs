@@ -1,6 +1,7 @@
 //! Checks API keys and the admin token.
 
 use std::borrow::Cow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,7 +57,7 @@ pub(crate) async fn authenticate<B: Backend>(
         return Err(Problem::new(Code::Unauthorized, fault));
     }
     // 2. Look the key up. This proposes nothing, so the outcome is never unknown.
-    let lookup = state.backend.authenticate(hash(key));
+    let lookup = pin!(state.backend.authenticate(hash(key)));
     let caller = match poll_or_timeout(state.limits.answer_margin, lookup).await {
         Some(Ok(Some(caller))) => caller,
         Some(Ok(None)) => {

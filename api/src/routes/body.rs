@@ -1,5 +1,6 @@
 //! Reads a request's body: plain JSON, limited in size and time.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
@@ -28,7 +29,8 @@ pub(crate) async fn read(
     plain_json(headers)?;
     // With `Expect: 100-continue` the client has not sent the body yet.
     let expects_continue = headers.contains_key(EXPECT);
-    match poll_or_timeout(timeout, collect(body, expects_continue)).await {
+    let collecting = pin!(collect(body, expects_continue));
+    match poll_or_timeout(timeout, collecting).await {
         Some(read) => read,
         None => Err(Problem::new(
             Code::RequestTimeout,

@@ -1,7 +1,7 @@
 //! `POST /lock/acquire`, `/lock/extend`, `/lock/release`.
 
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -166,17 +166,8 @@ async fn wait_for_grant<B: Backend>(
     };
     let began = Instant::now();
     let mut pending = (state.backend).acquire(&caller.identity, acquire, details);
-    let bound = state.limits.answer_margin + Duration::from_millis(window_ms);
     // An error drops `pending`: if the lock was granted meanwhile, the grant is released.
-    let decision = tokio::select! {
-        biased;
-        decision = respond::decision(bound, pending.decision()) => decision,
-        () = state.waits_end.wait() => Err(Problem::new(
-            Code::Stopping,
-            "this node is stopping: send the request to another node, with the same uuid to keep the position in the queue",
-        )),
-    };
-    let Decision { log_index, outcome } = decision?;
+    let Decision { log_index, outcome } = decision(state, &mut pending, window_ms).await?;
     show_limit(state, &caller.identity, config);
     let granted = match outcome {
         Outcome::Granted(granted) => granted,
@@ -244,6 +235,24 @@ async fn wait_for_grant<B: Backend>(
     Ok(decided(log_index, response))
 }
 
+/// Waits for the decision of an acquire, unless the server stops first.
+async fn decision<B: Backend>(
+    state: &AppState<B>,
+    pending: &mut B::Pending,
+    window_ms: u64,
+) -> Result<Decision, Problem> {
+    let bound = state.limits.answer_margin + Duration::from_millis(window_ms);
+    let deciding = pin!(pending.decision());
+    tokio::select! {
+        biased;
+        decision = respond::decision(bound, deciding) => decision,
+        () = state.waits_end.wait() => Err(Problem::new(
+            Code::Stopping,
+            "this node is stopping: send the request to another node, with the same uuid to keep the position in the queue",
+        )),
+    }
+}
+
 fn resource(identity: &IdentityId, key: &Key) -> Resource {
     Resource {
         identity: identity.clone(),
@@ -304,6 +313,7 @@ pub(crate) async fn extend<B: Backend>(
         let idempotency = idempotency(&headers, || wanted.fingerprint(), received_ms)?;
         Ok((wanted, idempotency))
     })?;
+    drop((headers, bytes));
     let extended = async {
         let Admitted { caller, .. } = &caller.admitted()?;
         let resource = resource(&caller.identity, &wanted.key);
@@ -314,13 +324,13 @@ pub(crate) async fn extend<B: Backend>(
             extend_by_ms: wanted.extend_by_ms,
             idempotency,
         };
-        let extending = state.backend.decide(match wanted.keys.clone() {
+        let extending = pin!(state.backend.decide(match wanted.keys.clone() {
             None => Action::Extend(extend),
             Some(keys) => Action::ExtendSeveral(Box::new(OfSeveral {
                 keys,
                 request: extend,
             })),
-        });
+        }));
         let reply = |outcome| match outcome {
             Outcome::Extended {
                 fencing_token,
@@ -357,6 +367,7 @@ pub(crate) async fn release<B: Backend>(
         let idempotency = idempotency(&headers, || wanted.fingerprint(), received_ms)?;
         Ok((wanted, idempotency))
     })?;
+    drop((headers, bytes));
     let released = async {
         let Admitted { caller, .. } = &caller.admitted()?;
         let release = Release {
@@ -365,13 +376,13 @@ pub(crate) async fn release<B: Backend>(
             holder: wanted.uuid,
             idempotency,
         };
-        let releasing = state.backend.decide(match wanted.keys.clone() {
+        let releasing = pin!(state.backend.decide(match wanted.keys.clone() {
             None => Action::Release(release),
             Some(keys) => Action::ReleaseSeveral(Box::new(OfSeveral {
                 keys,
                 request: release,
             })),
-        });
+        }));
         let reply = |outcome| match outcome {
             Outcome::Released => Ok(json(&ReleasedReply {
                 released: true,

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 /// Returns the output of `work`, or `None` if it takes longer than `limit`. Polls once before it
 /// arms a timer: work that is done at once does not read the clock.
+///
+/// Hot paths pass `pin!(work)`. Each `async fn` that takes a future by value has room for a copy, and that made the
+/// future of a release 5.8 KB.
 pub(crate) async fn poll_or_timeout<T>(
     limit: Duration,
     work: impl Future<Output = T>,

@@ -191,8 +191,9 @@ impl App {
             }
             extensions.insert(connection);
             extensions.insert(RequestId(id.clone()));
-            // The router is a service that is always ready.
-            match self.router.clone().call(request).await {
+            // The router is a service that is always ready. Its large future is boxed, or lock requests would copy it.
+            let routing = Box::pin(self.router.clone().call(request));
+            match routing.await {
                 Ok(response) => response,
                 Err(never) => match never {},
             }
