@@ -72,7 +72,7 @@ fn profdata(workspace: &Workspace) -> Result<Command> {
         );
         PROFDATA.into()
     };
-    let version = process::output(workspace.program(&program, &["--version"]))?;
+    let version = process::output(workspace.program(&program, &["merge", "--version"]))?;
     check_version(&version, &workspace.compiler("LLVM version")?)?;
     Ok(workspace.program(&program, &[]))
 }

@@ -1,5 +1,6 @@
 //! The load under which the server counts its branches. Code that it does not reach is optimised for size.
 
+use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Stdio};
@@ -12,6 +13,9 @@ use crate::workspace::Workspace;
 
 /// The base port of the cluster. Not the default, which a developer's own cluster may have.
 const PORT: &str = "27600";
+
+/// `evermind dev` and its nodes.
+const PROCESSES: usize = 4;
 
 /// The arguments of each `evermind bench`. Few clients run for longer: they send fewer requests, and the work for each
 /// batch must count as hot too.
@@ -41,7 +45,8 @@ struct Announcement {
 /// Runs every load against a cluster of `program`, without TLS and with it. The nodes write their counts to `counts`.
 pub(super) fn run(workspace: &Workspace, program: &Path, counts: &Path) -> Result<()> {
     let program = program.to_string_lossy();
-    for tls in [None, Some("--tls")] {
+    for (name, tls) in [("plain", None), ("tls", Some("--tls"))] {
+        let counts = counts.join(name);
         let mut dev = workspace.program(&program, &["dev", "--json", "--port", PORT]);
         dev.args(tls)
             .env("LLVM_PROFILE_FILE", counts.join("%p.profraw"))
@@ -54,7 +59,21 @@ pub(super) fn run(workspace: &Workspace, program: &Path, counts: &Path) -> Resul
         let status = dev.wait().context("waiting for evermind dev")?;
         loaded?;
         ensure!(status.success(), "evermind dev: {status}");
+        check_counts(&counts)?;
     }
+    Ok(())
+}
+
+/// `evermind dev` outlives a node that crashes. Without the leader's counts, its work would be optimised for size.
+fn check_counts(counts: &Path) -> Result<()> {
+    let mut written = 0;
+    for file in fs::read_dir(counts).with_context(|| format!("reading {}", counts.display()))? {
+        written += usize::from(file?.metadata()?.len() > 0);
+    }
+    ensure!(
+        written == PROCESSES,
+        "{written} of {PROCESSES} processes wrote their counts\nhint: see above why a node stopped"
+    );
     Ok(())
 }
 
@@ -78,4 +97,20 @@ fn load(workspace: &Workspace, program: &str, dev: &mut Child) -> Result<()> {
         process::output(bench)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_wrote_no_counts_fails_the_training() -> Result<()> {
+        let counts = tempfile::tempdir()?;
+        for (process, text) in ["dev", "one", "two", ""].iter().enumerate() {
+            fs::write(counts.path().join(process.to_string()), text)?;
+        }
+        assert!(check_counts(counts.path()).is_err());
+        fs::write(counts.path().join("3"), "three")?;
+        check_counts(counts.path())
+    }
 }
