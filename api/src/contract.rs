@@ -25,6 +25,7 @@ pub(crate) mod ids;
 pub(crate) mod lock_replies;
 pub(crate) mod lock_requests;
 pub(crate) mod lock_statistics;
+mod metadata;
 pub(crate) mod operation;
 pub(crate) mod problem;
 pub(crate) mod query;

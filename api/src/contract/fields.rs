@@ -4,13 +4,11 @@
 //! thousand deep, is an error in one named field: it costs no stack, and does not hide a `softFail` beside it.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
 
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, MapAccess, Visitor};
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::problem::Problem;
@@ -200,18 +198,9 @@ impl<'a, const N: usize> Fields<'a, N> {
         self.given(name).map(read).transpose()
     }
 
-    /// An optional object, as compact JSON with sorted names.
-    pub(crate) fn optional_object(
-        &self,
-        name: &str,
-        allowed: &dyn fmt::Display,
-    ) -> Result<Option<String>, Problem> {
-        let read = |raw: &RawValue| {
-            let object = serde_json::from_str::<BTreeMap<String, Value>>(raw.get());
-            let text = object.and_then(|object| serde_json::to_string(&object));
-            text.map_err(|_| Problem::invalid(format!("{name} {allowed}")))
-        };
-        self.given(name).map(read).transpose()
+    /// An optional value of any type, as unparsed JSON text.
+    pub(crate) fn optional_json(&self, name: &str) -> Option<&'a str> {
+        self.given(name).map(RawValue::get)
     }
 
     /// Whether the field is there, if only as null.

@@ -319,9 +319,9 @@ pub(super) fn owner<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<Own
 pub(super) fn metadata<const N: usize>(
     fields: &Fields<'_, N>,
 ) -> Result<Option<Metadata>, Problem> {
-    let text = fields.optional_object(METADATA, &NameError::Metadata)?;
-    let metadata = text.map(|text| Metadata::new(&text)).transpose();
-    metadata.map_err(|error| Problem::invalid_name(METADATA, &error))
+    let sent = fields.optional_json(METADATA);
+    sent.map(|sent| super::metadata::read(METADATA, sent))
+        .transpose()
 }
 
 fn key<const N: usize>(fields: &Fields<'_, N>) -> Result<Key, Problem> {

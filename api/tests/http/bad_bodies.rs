@@ -256,3 +256,39 @@ async fn over_64_kib_is_413() {
 fn untouched(fake: &Fake) {
     assert!(fake.acquires().is_empty() && fake.extends().is_empty() && fake.releases().is_empty());
 }
+
+/// Wraps a value in `rounds` strings that `serde_json::Value` would parse again, each 125 levels deep.
+fn reparsed(name: &str, rounds: usize) -> String {
+    (0..rounds).fold("1".to_owned(), |inner, _| {
+        let quoted = inner.replace('\\', r"\u005c").replace('"', r"\u0022");
+        let (open, close) = ("[".repeat(125), "]".repeat(125));
+        format!(r#"{open}{{"{name}":"{quoted}"}}{close}"#)
+    })
+}
+
+#[tokio::test]
+async fn metadata_is_bounded_before_it_is_parsed() {
+    let nested = |levels| format!("{}1{}", "[".repeat(levels), "]".repeat(levels));
+    let marker = "$serde_json::private::RawValue";
+    let escaped = marker.replace('$', r"\u0024");
+    let rows = [
+        (reparsed(marker, 55), "at most 1024 bytes"),
+        (reparsed(marker, 5), "32 levels"),
+        (nested(32), "32 levels"),
+        (format!(r#"{{"{marker}":"1"}}"#), "reserved"),
+        (format!(r#"[{{"b":1,"{escaped}":"1"}}]"#), "reserved"),
+        (format!("{}1", " ".repeat(8192)), "at most 1024 bytes"),
+    ];
+    let server = Server::start(Answer::Grant).await;
+    for (path, field) in [(ACQUIRE, r#""key":"k""#), ("/v1/sessions", r#""ttl":1000"#)] {
+        for (value, fragment) in &rows {
+            let body = format!(r#"{{{field},"metadata":{{"a":{value}}}}}"#);
+            let reply = server.post(path, body).await;
+            assert_eq!(reply.status, 400, "{path} {fragment}: {reply:?}");
+            assert!(reply.message().contains(fragment), "{path}: {reply:?}");
+        }
+    }
+    untouched(&server.fake);
+    let deepest = format!(r#"{{"key":"k","metadata":{{"a":{}}}}}"#, nested(31));
+    assert_eq!(server.post(ACQUIRE, deepest).await.status, 200);
+}
