@@ -1,7 +1,9 @@
 //! What this node remembers of its peers' data directories, on its own disk.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use evermind_lock::command::NodeId;
 use evermind_storage::blocking::{BlockingExecutor, offload};
@@ -19,16 +21,22 @@ pub(crate) struct PeerWitness {
     executor: Arc<dyn BlockingExecutor>,
     dir: PathBuf,
     known: Mutex<Known>,
-    /// The newest change that is on disk. Locked during a write, also if its caller has given up: a second write at the
-    /// same time would take away the file that the first is about to rename, and the node would stop.
-    saved: Arc<tokio::sync::Mutex<u64>>,
+    /// The newest change that is on disk.
+    saved: Arc<AtomicU64>,
+    /// Locked during a write, also if its caller has given up: a second write at the same time would take away the
+    /// file that the first is about to rename, and the node would stop.
+    writing: Arc<tokio::sync::Mutex<()>>,
     /// Notified after each handshake and each change.
     pub(crate) news: Notify,
+    /// Notified when a write begins.
+    pub(crate) write_began: Notify,
 }
 
 struct Known {
     witness: Witness,
     changes: u64,
+    /// The change that recorded the current start of each peer, unless it was read from disk.
+    starts: BTreeMap<NodeId, u64>,
 }
 
 impl PeerWitness {
@@ -46,14 +54,18 @@ impl PeerWitness {
             known: Mutex::new(Known {
                 witness,
                 changes: 0,
+                starts: BTreeMap::new(),
             }),
             saved: Arc::default(),
+            writing: Arc::default(),
             news: Notify::new(),
+            write_began: Notify::new(),
         })
     }
 
-    /// Checks that a peer's data directory is the one that it had last, and no older copy. What the peer says is
-    /// on disk before this returns.
+    /// Checks that a peer's data directory is the one that it had last, and no older copy. The peer's start is
+    /// on disk before this returns. A start that is on disk already waits for no write, so a peer can reconnect while
+    /// this node's disk is stalled.
     ///
     /// # Errors
     /// If it cannot be written.
@@ -62,26 +74,27 @@ impl PeerWitness {
         node: NodeId,
         history: &DiskHistory,
     ) -> Result<Result<(), PeerRejection>, DataDirError> {
-        let met = self.change(|witness| match witness.meet(node, history) {
-            Ok(is_new) => (is_new, Ok(())),
-            Err(contradiction) => (false, Err(contradiction)),
-        });
-        if let Err(contradiction) = met {
-            return Ok(Err(match contradiction {
-                Contradiction::OtherDisk => PeerRejection::DiskRefused,
-                Contradiction::OlderCopy => PeerRejection::OlderCopy,
-            }));
-        }
+        let recorded_by = {
+            let mut known = self.known.lock();
+            match known.witness.meet(node, history) {
+                Err(Contradiction::OtherDisk) => return Ok(Err(PeerRejection::DiskRefused)),
+                Err(Contradiction::OlderCopy) => return Ok(Err(PeerRejection::OlderCopy)),
+                Ok(false) => {}
+                Ok(true) => {
+                    let change = known.changes + 1;
+                    known.changes = change;
+                    known.starts.insert(node, change);
+                }
+            }
+            known.starts.get(&node).copied().unwrap_or(0)
+        };
         self.news.notify_one();
-        self.save().await.map(Ok)
+        self.save_up_to(recorded_by).await.map(Ok)
     }
 
     /// Records that a committed entry is on a peer's disk. It is saved later.
     pub(crate) fn synced(&self, node: NodeId, entry: LogIdRecord) {
-        if self.change(|witness| {
-            let is_new = witness.synced(node, entry);
-            (is_new, is_new)
-        }) {
+        if self.change(|known| known.witness.synced(node, entry)) {
             self.news.notify_one();
         }
     }
@@ -93,14 +106,31 @@ impl PeerWitness {
 
     /// Forgets a node that was removed.
     pub(crate) fn forget(&self, node: NodeId) {
-        self.change(|witness| (witness.forget(node), ()));
+        self.change(|known| {
+            known.starts.remove(&node);
+            known.witness.forget(node)
+        });
     }
 
     /// Saves all changes up to now.
     pub(crate) async fn save(&self) -> Result<(), DataDirError> {
         let wanted = self.known.lock().changes;
-        let mut saved = Arc::clone(&self.saved).lock_owned().await;
-        if *saved >= wanted {
+        self.save_up_to(wanted).await
+    }
+
+    /// Identifies the write in progress; `None` if there is none. The value changes when a write completes.
+    pub(crate) fn pending_write(&self) -> Option<u64> {
+        let is_writing = self.writing.try_lock().is_err();
+        is_writing.then(|| self.saved.load(Ordering::Acquire))
+    }
+
+    async fn save_up_to(&self, change: u64) -> Result<(), DataDirError> {
+        let is_saved = || self.saved.load(Ordering::Acquire) >= change;
+        if is_saved() {
+            return Ok(());
+        }
+        let writing = Arc::clone(&self.writing).lock_owned().await;
+        if is_saved() {
             return Ok(());
         }
         let (witness, changes) = {
@@ -108,74 +138,81 @@ impl PeerWitness {
             (known.witness.clone(), known.changes)
         };
         let (disk, dir) = (Arc::clone(&self.disk), self.dir.clone());
+        let saved = Arc::clone(&self.saved);
+        self.write_began.notify_one();
         offload(&*self.executor, "save-peers", move || {
             witness.write(&*disk, &dir)?;
-            *saved = changes;
+            saved.store(changes, Ordering::Release);
+            drop(writing);
             Ok(())
         })
         .await
     }
 
-    /// `change` returns whether it has changed anything, and its result.
-    fn change<T>(&self, change: impl FnOnce(&mut Witness) -> (bool, T)) -> T {
+    /// Counts a change. `change` returns whether it has changed anything, and so does this.
+    fn change(&self, change: impl FnOnce(&mut Known) -> bool) -> bool {
         let mut known = self.known.lock();
-        let (is_changed, result) = change(&mut known.witness);
+        let is_changed = change(&mut known);
         known.changes += u64::from(is_changed);
-        result
+        is_changed
     }
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
-    use std::ops::ControlFlow;
-
-    use evermind_storage::blocking::Signal;
     use evermind_storage::disk::RealDisk;
     use futures_util::FutureExt as _;
 
     use super::*;
+    use crate::node::testing::HeldExecutor;
 
-    type Job = Box<dyn FnOnce() + Send>;
-
-    /// Keeps each job until the test runs it.
-    #[derive(Default)]
-    struct Slow(Mutex<Vec<Job>>);
-
-    impl BlockingExecutor for Slow {
-        fn run_on_signal(
-            &self,
-            _: &'static str,
-            _: Arc<Signal>,
-            _: Box<dyn FnMut() -> ControlFlow<()> + Send>,
-        ) {
-        }
-
-        fn spawn(&self, _: &'static str, job: Job) {
-            self.0.lock().push(job);
-        }
+    fn open(dir: &tempfile::TempDir) -> (PeerWitness, Arc<HeldExecutor>) {
+        let held = Arc::new(HeldExecutor::default());
+        let witness = PeerWitness::open(Arc::new(RealDisk), held.clone(), dir.path().into());
+        (witness.unwrap(), held)
     }
 
     #[test]
     fn a_write_that_its_caller_gave_up_ends_before_the_next_one() {
         let dir = tempfile::tempdir().unwrap();
-        let slow = Arc::new(Slow::default());
-        let executor = Arc::clone(&slow) as Arc<dyn BlockingExecutor>;
-        let disk = Arc::new(RealDisk);
-        let witness = PeerWitness::open(disk, executor, dir.path().into()).unwrap();
-        witness.change(|_| (true, ()));
+        let (witness, held) = open(&dir);
+        witness.change(|_| true);
         // The handshake that wants it takes too long, and is cancelled.
         assert!(witness.save().now_or_never().is_none());
-        witness.change(|_| (true, ()));
+        witness.change(|_| true);
         let mut next = Box::pin(witness.save());
         assert!((&mut next).now_or_never().is_none());
-        assert_eq!(slow.0.lock().len(), 1, "two writes at the same time");
 
         for _ in 0..2 {
-            let job = slow.0.lock().remove(0);
-            job();
+            assert_eq!(held.run(), 1, "one write at a time");
             let _ = (&mut next).now_or_never();
         }
-        assert_eq!(*witness.saved.try_lock().unwrap(), 2);
+        assert_eq!(witness.saved.load(Ordering::Acquire), 2);
+    }
+
+    #[test]
+    fn only_a_new_start_of_a_peer_waits_for_the_disk() {
+        let dir = tempfile::tempdir().unwrap();
+        let (witness, held) = open(&dir);
+        let is_admitted = |history| witness.meet(2, &history).now_or_never().is_some();
+        let first = DiskHistory::default();
+        assert!(!is_admitted(first));
+        assert!(!is_admitted(first), "the start is not on disk yet");
+        held.run();
+        assert_eq!(witness.pending_write(), None);
+
+        // The disk stalls in a write that concerns no handshake.
+        let entry = LogIdRecord { term: 1, index: 1 };
+        witness.synced(2, entry);
+        assert!(witness.save().now_or_never().is_none());
+        assert_eq!(witness.pending_write(), Some(1));
+        assert!(is_admitted(first));
+        assert!(!is_admitted(DiskHistory {
+            incarnation: 1,
+            start: 1,
+            last: Some(entry),
+            ..first
+        }));
     }
 }

@@ -1,13 +1,15 @@
 //! The state of a node without consensus, for unit tests.
 
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
 use evermind_lock::table::ApplyBudget;
-use evermind_storage::blocking::ThreadExecutor;
+use evermind_storage::blocking::{BlockingExecutor, Signal, ThreadExecutor};
 use evermind_storage::disk::RealDisk;
 use evermind_storage::state_machine::{LogExtent, NoopObserver, StateMachine, StateMachineOptions};
 use evermind_storage::testing::MemoryTables;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use evermind_lock::level::LEVEL_MAX;
@@ -55,5 +57,37 @@ pub(super) fn identity() -> Identity {
             ..NodeInfo::default()
         },
         secret: None,
+    }
+}
+
+type Step = Box<dyn FnMut() -> ControlFlow<()> + Send>;
+
+/// A stalled disk: keeps all blocking work until the test runs it.
+#[derive(Default)]
+pub(super) struct HeldExecutor {
+    jobs: Mutex<Vec<Box<dyn FnOnce() + Send>>>,
+    steps: Mutex<Vec<Step>>,
+}
+
+impl HeldExecutor {
+    /// Runs the waiting jobs, and one step of each worker. Returns the number of jobs.
+    pub(super) fn run(&self) -> usize {
+        let jobs = std::mem::take(&mut *self.jobs.lock());
+        let count = jobs.len();
+        for job in jobs {
+            job();
+        }
+        self.steps.lock().retain_mut(|step| step().is_continue());
+        count
+    }
+}
+
+impl BlockingExecutor for HeldExecutor {
+    fn run_on_signal(&self, _: &'static str, _: Arc<Signal>, step: Step) {
+        self.steps.lock().push(step);
+    }
+
+    fn spawn(&self, _: &'static str, job: Box<dyn FnOnce() + Send>) {
+        self.jobs.lock().push(job);
     }
 }
