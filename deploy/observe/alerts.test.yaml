@@ -174,3 +174,19 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: n1}
             exp_annotations: {summary: The disk of n1 will be full within 4 hours}
+
+  # The disk of n1 stalls from 1 min to 3 min. The disk of n2 stalls for one scrape.
+  - interval: 15s
+    input_series:
+      - series: evermind_disk_stalled{instance="n1"}
+        values: 0x3 1x8 0x10
+      - series: evermind_disk_stalled{instance="n2"}
+        values: 0x7 1 0x14
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: EvermindDiskStalled
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: n1}
+            exp_annotations: {summary: The disk of n1 is stalled}
+      - eval_time: 4m
+        alertname: EvermindDiskStalled

@@ -30,6 +30,15 @@ groups:
         annotations:
           summary: The leader has changed {{ $value | humanize }} times in 15 minutes
 
+      - alert: EvermindDiskStalled
+        # A write that never completes is in no bucket of `evermind_disk_sync_seconds`.
+        expr: evermind_disk_stalled == 1
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: The disk of {{ $labels.instance }} is stalled
+
       - alert: EvermindSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(evermind_disk_sync_seconds_bucket[5m]))) > 0.05
         for: 10m

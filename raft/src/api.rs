@@ -100,6 +100,8 @@ pub struct ClusterStatus {
     pub timing: &'static str,
     /// How long, after a restore, no new lock is granted.
     pub hold_off: Duration,
+    /// True if a write to this node's data directory has been pending for 3 s or longer.
+    pub disk_stalled: bool,
 }
 
 /// A member that has not answered the leader for so long counts as failed.

@@ -301,6 +301,9 @@ pub(crate) struct ClusterReply<'a> {
     timing: &'static str,
     /// After a restore from a backup, how long no new lock is granted, in ms; otherwise 0.
     hold_off_ms: u64,
+    /// True if a write to this node's data directory has been pending for 3 s or longer. The node then is not ready,
+    /// and does not lead.
+    disk_stalled: bool,
     /// Whether there is a leader, and every member keeps up with it and has its role. Null if another node
     /// leads: ask that one.
     #[schema(required = true)]
@@ -383,6 +386,7 @@ impl<'a> From<&'a ClusterStatus> for ClusterReply<'a> {
             healthy: status.is_healthy(),
             failure_tolerance: status.failure_tolerance(),
             timing: status.timing,
+            disk_stalled: status.disk_stalled,
             hold_off_ms: u64::try_from(status.hold_off.as_millis()).unwrap_or(u64::MAX),
         }
     }

@@ -6,9 +6,9 @@ use evermind_raft::node::NodeMetrics;
 use super::page::Page;
 use super::process;
 use super::table::{
-    APPLIED_INDEX, BUILD_INFO, DISK_SYNC, FAILURE_TOLERANCE, GRANTS, HAS_LEADER, IS_LEADER,
-    LAST_CONTACT, LEADER_CHANGES, LEASES, LEASES_ENDED, LIMIT_USAGE, REPLICATION_LAG, TERM, VOTERS,
-    WAITERS,
+    APPLIED_INDEX, BUILD_INFO, DISK_STALLED, DISK_SYNC, FAILURE_TOLERANCE, GRANTS, HAS_LEADER,
+    IS_LEADER, LAST_CONTACT, LEADER_CHANGES, LEASES, LEASES_ENDED, LIMIT_USAGE, REPLICATION_LAG,
+    TERM, VOTERS, WAITERS,
 };
 use crate::backend::Backend;
 use crate::routes::state::AppState;
@@ -30,6 +30,7 @@ fn write_cluster(page: &mut Page, status: &ClusterStatus, has_leader: bool) {
     let leads = status.role == Role::Leader && has_leader;
     page.count(HAS_LEADER, &[], has_leader.into());
     page.count(IS_LEADER, &[], leads.into());
+    page.count(DISK_STALLED, &[], status.disk_stalled.into());
     page.count(TERM, &[], status.term);
     page.count(APPLIED_INDEX, &[], status.applied_index);
     let voters = status.members.iter().filter(|member| member.voter);

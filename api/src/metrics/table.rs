@@ -51,6 +51,7 @@ metrics! {
     REQUESTS = "evermind_http_requests" Counter ["operation", "outcome"] "HTTP requests, by outcome: ok, disconnected, or the code of the failure",
     REQUEST_DURATION = "evermind_http_request_duration_seconds" Histogram ["operation"] "The time to a successful response. Acquires that waited for their lock are left out",
     DISK_SYNC = "evermind_disk_sync_seconds" Histogram [] "How long the disk took to make writes durable; each change of a lock waits for it",
+    DISK_STALLED = "evermind_disk_stalled" Gauge [] "1 if a write to the data directory has been pending for 3 s or longer; the node then is not ready and does not lead",
     DISK_FREE = "evermind_disk_free_bytes" Gauge [] "The free space of the file system with the data",
     CERTIFICATE_EXPIRY = "evermind_tls_certificate_expiry_timestamp_seconds" Gauge [] "When the TLS certificate of this node expires, in seconds since 1970",
     BACKUP_LAST = "evermind_backup_last_success_timestamp_seconds" Gauge [] "When this node last saved a regular backup (until then, when their directory was made), in seconds since 1970",

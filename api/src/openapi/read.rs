@@ -154,7 +154,7 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
             "/readyz",
             "readyz",
             "Check that this node can serve requests",
-            "A node is ready when it knows a leader and has applied everything that was committed when it started.",
+            "A node is ready when it knows a leader, has applied everything that was committed when it started, and its disk is not stalled.",
             (200, "The node is ready", Some("Readiness")),
             vec![&[Code::NotReady]],
         ),

@@ -39,6 +39,14 @@ pub(crate) fn check_ready<B: Backend>(state: &AppState<B>) -> Result<(), Problem
     if state.backend.is_ready() {
         return Ok(());
     }
+    let status = state.backend.status();
+    if status.disk_stalled {
+        let detail = format!(
+            "this node is not ready: the disk of node {} is stalled",
+            status.id
+        );
+        return Err(Problem::new(Code::NotReady, detail));
+    }
     Err(Problem::new(
         Code::NotReady,
         "this node is not ready: it knows no leader, or has not applied everything that was committed when it started",

@@ -413,6 +413,7 @@ impl Backend for Fake {
             joint: false,
             timing: "lan",
             hold_off: std::time::Duration::ZERO,
+            disk_stalled: false,
         }
     }
 

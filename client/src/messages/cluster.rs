@@ -28,6 +28,9 @@ pub struct ClusterInfo {
     /// After a restore from a backup, how long no new lock is granted, in ms.
     #[serde(default)]
     pub hold_off_ms: u64,
+    /// True if a write to the node's data directory has been pending for 3 s or longer.
+    #[serde(default)]
+    pub disk_stalled: bool,
     /// The timing profile of the node: `lan` or `wan`. Empty for version 0.1.0.
     #[serde(default)]
     pub timing: String,

@@ -362,6 +362,7 @@ impl evermind_api::Backend for Backend {
             joint: false,
             timing: "lan",
             hold_off: std::time::Duration::ZERO,
+            disk_stalled: false,
         }
     }
 

@@ -66,7 +66,7 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, prefe
         let open_for = open_since.map_or(Duration::ZERO, |since| since.elapsed());
         // A node to which the leader hands over stands in any case.
         raft.runtime_config()
-            .elect(stands(preference, open_for, timing));
+            .elect(stands(preference, open_for, timing) && !state.is_disk_stalled());
         raft.runtime_config().tick(is_open);
         let next_check = async {
             match quiet {

@@ -37,8 +37,10 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, ti
         leading: None,
         unreached_since: None,
     };
+    let mut disk_stalled = state.disk_stalled.subscribe();
     let mut has_ended = false;
     loop {
+        disk_stalled.mark_unchanged();
         let (observed, failure, is_current) = {
             let now = metrics.borrow_and_update();
             let observed = watch.observe(&now);
@@ -69,11 +71,18 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, ti
             }
             is_changed
         });
-        let changed = async {
+        let consensus_changed = async {
             if is_current {
                 server_metrics.changed().await
             } else {
                 metrics.changed().await
+            }
+        };
+        let changed = async {
+            tokio::select! {
+                biased;
+                changed = consensus_changed => changed,
+                _ = disk_stalled.changed() => Ok(()),
             }
         };
         // openraft sets the final metrics, then drops both senders.
@@ -102,9 +111,9 @@ struct Observed {
 }
 
 impl Observed {
-    /// Replaces the hint by `fallback` if the leader is silent or this node is behind.
-    fn checked(mut self, fallback: LeaderHint) -> Self {
-        if self.silence >= self.silence_max || self.lag >= LAG_MAX {
+    /// Replaces the hint by `fallback` if the leader is silent, this node is behind, or its disk is stalled.
+    fn checked(mut self, state: &NodeState, fallback: LeaderHint) -> Self {
+        if self.silence >= self.silence_max || self.lag >= LAG_MAX || state.is_disk_stalled() {
             self.leader = fallback;
         }
         self
@@ -154,7 +163,7 @@ impl LeaderWatch {
                 leader: LeaderHint::Local { term },
                 lag: Duration::ZERO,
             }
-            .checked(LeaderHint::None);
+            .checked(&self.state, LeaderHint::None);
         }
         match metrics.current_leader {
             Some(leader) if leader != self.state.id => self.follow(leader, term, now),
@@ -191,11 +200,14 @@ impl LeaderWatch {
             .filter(|_| is_unreached)
             .or(is_unreached.then_some(now));
         self.log_health(leader, observed.lag);
-        observed.checked(if answers {
-            LeaderHint::NotServing { leader, term }
-        } else {
-            LeaderHint::None
-        })
+        observed.checked(
+            &self.state,
+            if answers {
+                LeaderHint::NotServing { leader, term }
+            } else {
+                LeaderHint::None
+            },
+        )
     }
 
     /// Logs why this node does not serve clients although it reaches its leader.

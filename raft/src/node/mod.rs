@@ -381,8 +381,8 @@ impl Node {
         if known > present { known } else { LEVEL_MAX }
     }
 
-    /// Returns whether this node can serve clients: it knows a leader, and has applied everything
-    /// that was committed when it started.
+    /// Returns whether this node can serve clients: it knows a leader, has applied everything
+    /// that was committed when it started, and its disk is not stalled.
     pub fn is_ready(&self) -> bool {
         let state = &self.inner.state;
         !state.shutdown.has_begun()

@@ -218,6 +218,8 @@ fn start_peer_tasks(
         Arc::clone(witness),
         synced,
     ));
+    let stall = tasks::disk_stall::run(Arc::clone(state), log.clone(), Arc::clone(witness));
+    background.spawn(stall);
     background.spawn(tasks::log_failure::run(Arc::clone(state), log.clone()));
 }
 
@@ -234,6 +236,10 @@ fn start_cluster_tasks(
     let elections = elections::run(Arc::clone(&state), raft.clone(), timing, preference);
     background.spawn(elections);
     background.spawn(tasks::heartbeats::run(raft.clone(), timing.heartbeat));
+    background.spawn(tasks::disk_stall::step_down(
+        Arc::clone(&state),
+        raft.clone(),
+    ));
     background.spawn(tasks::backoff::run(raft.clone(), peers.clone()));
     background.spawn(leadership::run(state, raft, peers, timing));
 }

@@ -41,6 +41,8 @@ pub(crate) struct NodeState {
     pub(crate) leader_liveness: LeaderLiveness,
     /// Notified when the leader transfers its leadership to this node: its lease no longer counts.
     pub(crate) leader_transfer: Notify,
+    /// True while a write to the data directory does not complete: see `tasks::disk_stall`.
+    pub(crate) disk_stalled: watch::Sender<bool>,
     /// The index of the newest applied entry.
     pub(crate) applied: watch::Sender<u64>,
     /// How often the members have changed: see [`LockTable::member_changes`].
@@ -74,6 +76,7 @@ impl NodeState {
             leader: watch::Sender::new(LeaderHint::None),
             leader_liveness: LeaderLiveness::default(),
             leader_transfer: Notify::new(),
+            disk_stalled: watch::Sender::default(),
             applied: watch::Sender::new(applied_index(&progress)),
             members: watch::Sender::default(),
             log_throttle: LogThrottle::default(),
@@ -87,6 +90,10 @@ impl NodeState {
 
     pub(crate) fn leader(&self) -> LeaderHint {
         *self.leader.borrow()
+    }
+
+    pub(crate) fn is_disk_stalled(&self) -> bool {
+        *self.disk_stalled.borrow()
     }
 
     /// Notes how long the cluster has had no leader, for the advice on leases. Only a node that takes part in the election

@@ -44,13 +44,16 @@ impl Node {
             let followed = members::followed(&now);
             (now.state, now.current_term, membership, followed)
         };
+        let voters: Vec<_> = membership.membership().voter_ids().collect();
+        let disk_stalled = state.is_disk_stalled();
         let role = match server_state {
+            // It has stepped down, but consensus waits for the disk before it reports that.
+            ServerState::Leader if disk_stalled && voters.len() > 1 => Role::Follower,
             ServerState::Leader => Role::Leader,
             ServerState::Candidate => Role::Candidate,
             ServerState::Learner => Role::Learner,
             ServerState::Follower | ServerState::Shutdown => Role::Follower,
         };
-        let voters: Vec<_> = membership.membership().voter_ids().collect();
         let own = &self.inner.peers.endpoint().identity.info;
         let (members, global_prefix, level, hold_off_ms) = state.table.read(|table| {
             let nodes = membership.membership().nodes().map(|(id, _)| *id);
@@ -102,6 +105,7 @@ impl Node {
             joint: membership.membership().get_joint_config().len() > 1,
             timing: self.inner.timing,
             hold_off: Duration::from_millis(hold_off_ms),
+            disk_stalled,
         }
     }
 }

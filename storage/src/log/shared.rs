@@ -26,6 +26,8 @@ pub(super) struct SharedLog {
     memory: Mutex<Memory>,
     /// Notified whenever the queue becomes shorter or the log stops.
     pub(super) drained: Notify,
+    /// Notified whenever records are queued.
+    pub(super) queued: Notify,
     pub(super) failed: watch::Sender<Option<LogFailure>>,
     pub(super) last_synced: watch::Sender<Option<LogId>>,
 }
@@ -47,6 +49,7 @@ impl SharedLog {
             signal: Arc::default(),
             memory: Mutex::new(memory),
             drained: Notify::new(),
+            queued: Notify::new(),
             failed: watch::channel(None).0,
             last_synced: watch::channel(last_synced).0,
         }
@@ -86,6 +89,12 @@ impl SharedLog {
             }
             drained.await;
         }
+    }
+
+    /// Wakes the writer after records were queued.
+    pub(super) fn start_write(&self) {
+        self.signal.notify();
+        self.queued.notify_one();
     }
 
     /// Stops accepting records. Queued ones are still written.

@@ -184,6 +184,19 @@ impl LogStore {
         segments.map(|segment| segment.bytes).sum::<u64>() + spare
     }
 
+    /// Identifies the oldest write that is not on disk yet; `None` if there is none. The value changes
+    /// whenever a write completes, so a value that stays means that the disk is stalled.
+    pub fn pending_write(&self) -> Option<u64> {
+        let memory = self.shared().lock();
+        (memory.queued_bytes > 0 || !memory.queue.is_empty()).then_some(memory.position)
+    }
+
+    /// Waits until a write is queued, or returns at once if one was queued since the last call. Supports
+    /// one caller at a time.
+    pub async fn write_queued(&self) {
+        self.shared().queued.notified().await;
+    }
+
     /// Waits for the error that stops this log. The node must then stop.
     pub async fn failed(&self) -> LogFailure {
         let mut failed = self.shared().failed.subscribe();
@@ -208,7 +221,7 @@ impl LogStore {
             queue(&mut memory);
             memory.notify_when_synced(Completion::Wait(sender));
         }
-        self.shared().signal.notify();
+        self.shared().start_write();
         match receiver.await {
             Ok(result) => Ok(result?),
             Err(_) => Err(io::Error::other("the write step ended without a result")),
@@ -284,7 +297,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             memory.notify_when_synced(Completion::Append(callback));
             memory.shrink();
         }
-        self.shared().signal.notify();
+        self.shared().start_write();
         Ok(())
     }
 
@@ -300,7 +313,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         // No wait for the disk: if the purge is lost, the log merely starts earlier.
         if self.shared().writable()?.purge(log_id.into()) {
-            self.shared().signal.notify();
+            self.shared().start_write();
         }
         Ok(())
     }

@@ -24,6 +24,9 @@ pub type Archive = BTreeMap<String, Vec<u8>>;
 /// The rows of a checkpoint.
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
+/// The [`Pace::stall_ms`] of a frozen file system: no step completes until the pace changes.
+pub const HANG_MS: u64 = u64::MAX;
+
 /// How long the work of a disk takes.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
@@ -31,7 +34,7 @@ pub struct Pace {
     pub slow_ms: u64,
     /// How many of a thousand steps are delayed at all.
     pub slow_per_mille: u64,
-    /// An additional delay of every step: the disk stalls.
+    /// An additional delay of every step: the disk stalls. See also [`HANG_MS`].
     pub stall_ms: u64,
 }
 
@@ -292,6 +295,12 @@ impl HostDisk {
         let mut wait_ms = pace.stall_ms;
         if wait_ms > 0 {
             self.stalls.fetch_add(1, Ordering::Relaxed);
+        }
+        if wait_ms == HANG_MS {
+            while lock(&self.pace).stall_ms == HANG_MS {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            wait_ms = 0;
         }
         if self.rng.chance(pace.slow_per_mille) {
             wait_ms += self.rng.between(1, pace.slow_ms);

@@ -4,6 +4,7 @@ pub(super) mod backoff;
 pub(super) mod catch_up;
 pub(super) mod checkpoints;
 pub(super) mod compaction;
+pub(super) mod disk_stall;
 pub(super) mod heartbeats;
 pub(super) mod log_failure;
 pub(super) mod members;

@@ -183,7 +183,7 @@ impl Fault {
             Kind::Stop => Self::Pause(one, Pause::Process),
             Kind::Freeze => Self::Pause(one, Pause::Machine),
             Kind::Suspend => Self::Pause(one, Pause::Suspended),
-            Kind::Stall => Self::Stall(one, rng.pick(&[20, 300, 2_000])),
+            Kind::Stall => Self::Stall(one, rng.pick(&[20, 300, 2_000, crate::disk::HANG_MS])),
             Kind::DiskError => Self::DiskError(one, rng.between(0, 60)),
             Kind::DiskFull => Self::DiskFull(one, rng.between(0, 60)),
             Kind::PowerCutInCall => Self::PowerCutInCall(one, rng.between(0, 60)),

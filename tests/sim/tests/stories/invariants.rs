@@ -17,6 +17,7 @@ fn node(id: u64, leads: bool, term: u64, applied_index: u64) -> (u64, u64, Clust
         joint: false,
         timing: "lan",
         hold_off: std::time::Duration::ZERO,
+        disk_stalled: false,
     };
     (id, 1, status)
 }

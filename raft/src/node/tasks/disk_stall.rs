@@ -1,0 +1,113 @@
+//! Detects a disk that hangs instead of failing, and moves the leadership away from it.
+//!
+//! A leader can commit with its followers' disks alone, so nothing else notices its stall. But it
+//! cannot record a follower's restart or a vote, and the cluster stops at the next such event.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_storage::log::LogStore;
+use tokio::time::sleep;
+
+use crate::node::consensus::Raft;
+use crate::node::peer_witness::PeerWitness;
+use crate::node::state::NodeState;
+use crate::node::transfer::transfer;
+
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+/// A write that is pending at this many further checks is stalled: 3 s. Checks are counted instead of
+/// time, so that a process that was suspended does not blame its disk.
+const CHECKS_MAX: u32 = 6;
+
+/// Keeps [`NodeState::disk_stalled`] up to date. Sleeps while nothing is written.
+pub(crate) async fn run(state: Arc<NodeState>, log: LogStore, witness: Arc<PeerWitness>) {
+    let (mut log_write, mut peers_write) = (PendingWrite::default(), PendingWrite::default());
+    loop {
+        if log_write.id.is_none() && peers_write.id.is_none() {
+            tokio::select! {
+                biased;
+                () = log.write_queued() => {}
+                () = witness.write_began.notified() => {}
+            }
+        }
+        sleep(CHECK_EVERY).await;
+        log_write.observe(log.pending_write());
+        peers_write.observe(witness.pending_write());
+        let is_stalled = log_write.is_stalled() || peers_write.is_stalled();
+        if is_stalled == state.is_disk_stalled() {
+            continue;
+        }
+        state.disk_stalled.send_replace(is_stalled);
+        if is_stalled {
+            tracing::error!(
+                "the disk is stalled: a write to the data directory has not completed for 3 s, so this node \
+                 takes no requests and does not lead; hint: check the volume, and whether its file system is frozen"
+            );
+        } else {
+            tracing::info!("the disk completes writes again");
+        }
+    }
+}
+
+/// Transfers the leadership whenever this node leads with a stalled disk.
+///
+/// A separate task, because consensus may itself be waiting for the disk and not respond.
+pub(crate) async fn step_down(state: Arc<NodeState>, raft: Raft) {
+    let mut stalled = state.disk_stalled.subscribe();
+    while stalled.wait_for(|is_stalled| *is_stalled).await.is_ok() {
+        // A leader that has begun a transfer sends no more heartbeats, so the other nodes elect a
+        // leader even if the chosen successor cannot take over. The result therefore does not matter.
+        let _ = transfer(&raft, &state, None).await;
+        sleep(CHECK_EVERY).await;
+    }
+}
+
+/// The write that was pending at the last check.
+#[derive(Default)]
+struct PendingWrite {
+    id: Option<u64>,
+    /// The number of consecutive checks, after the first, that have seen this write.
+    checks: u32,
+}
+
+impl PendingWrite {
+    fn observe(&mut self, id: Option<u64>) {
+        let is_same = id.is_some() && id == self.id;
+        self.checks = if is_same {
+            self.checks.saturating_add(1)
+        } else {
+            0
+        };
+        self.id = id;
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.checks >= CHECKS_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stalls(ids: impl IntoIterator<Item = Option<u64>>) -> bool {
+        let mut write = PendingWrite::default();
+        for id in ids {
+            write.observe(id);
+        }
+        write.is_stalled()
+    }
+
+    #[test]
+    fn only_a_write_that_stays_pending_is_a_stall() {
+        assert!(stalls([Some(1); 7]));
+        assert!(!stalls([Some(1); 6]));
+        assert!(!stalls([None; 20]), "an idle disk");
+        assert!(!stalls((0..20).map(Some)), "a busy disk");
+        assert!(
+            !stalls([Some(1); 7].into_iter().chain([Some(2)])),
+            "recovered"
+        );
+    }
+}
