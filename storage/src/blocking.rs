@@ -67,6 +67,12 @@ pub trait BlockingExecutor: Send + Sync + 'static {
     /// Runs one job. `name` is the name of its thread, if it gets one.
     fn spawn(&self, name: &'static str, job: Box<dyn FnOnce() + Send>);
 
+    /// Runs a job for a destructor, which may run on any thread and cannot wait. The default runs the
+    /// job in place, which is right only if the disk is simulated.
+    fn clean_up(&self, job: Box<dyn FnOnce() + Send>) {
+        job();
+    }
+
     /// Returns a throttle for a long background job to call between units of work. It sleeps, so that
     /// foreground work gets the processors and the disk: on an idle machine the job takes `slowdown` times as long.
     fn throttle(&self, _slowdown: u32) -> Box<dyn FnMut() + Send> {
@@ -161,6 +167,10 @@ impl BlockingExecutor for ThreadExecutor {
                 job();
             })
             .expect("the system provides a thread");
+    }
+
+    fn clean_up(&self, job: Box<dyn FnOnce() + Send>) {
+        self.spawn("clean-up", job);
     }
 
     fn throttle(&self, slowdown: u32) -> Box<dyn FnMut() + Send> {

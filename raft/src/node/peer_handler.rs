@@ -166,6 +166,10 @@ impl PeerHandler for Handler {
             if bytes > SNAPSHOT_BYTES_MAX {
                 return Err(io::Error::other("the snapshot is larger than allowed"));
             }
+            // Each attempt would leave one more thread waiting for the disk.
+            if self.state.is_disk_stalled() {
+                return Err(io::Error::other("the disk is stalled"));
+            }
             let receiver = self.snapshots.receive().await?;
             let raft = self.raft.clone();
             Ok(Box::new(Incoming { receiver, raft }) as Box<dyn SnapshotSink>)

@@ -1,6 +1,7 @@
 //! A state machine over a directory, without a node.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -10,7 +11,7 @@ use evermind_lock::command::{
 use evermind_lock::names::{Holder, IdentityId, Key};
 use evermind_lock::outcome::Event;
 use evermind_lock::table::{ApplyBudget, Frozen, LockTable};
-use evermind_storage::blocking::{BlockingExecutor, ThreadExecutor};
+use evermind_storage::blocking::{BlockingExecutor, Signal, ThreadExecutor};
 use evermind_storage::disk::{Disk, RealDisk};
 use evermind_storage::state_machine::{
     Applied, Checkpointer, LogExtent, Observer, Progress, SledTables, SnapshotFile, StateMachine,
@@ -22,6 +23,24 @@ use futures_util::stream;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, Membership, RaftSnapshotBuilder};
 use tokio::sync::watch;
+
+/// Runs jobs on threads but cleans up in place, so that a test can list the files right after a drop.
+struct Threads;
+
+impl BlockingExecutor for Threads {
+    fn run_on_signal(
+        &self,
+        name: &'static str,
+        signal: Arc<Signal>,
+        step: Box<dyn FnMut() -> ControlFlow<()> + Send>,
+    ) {
+        ThreadExecutor.run_on_signal(name, signal, step);
+    }
+
+    fn spawn(&self, name: &'static str, job: Box<dyn FnOnce() + Send>) {
+        ThreadExecutor.spawn(name, job);
+    }
+}
 
 /// A splitmix64 generator.
 pub(crate) struct Random(pub(crate) u64);
@@ -202,7 +221,7 @@ impl Place {
         let place = Self {
             path: dir.path().into(),
             disk: Arc::new(RealDisk),
-            executor: Arc::new(ThreadExecutor),
+            executor: Arc::new(Threads),
             tables: Arc::new(SledTables),
             _dir: Some(dir),
         };
@@ -223,7 +242,7 @@ impl Place {
         Self {
             path: "/node".into(),
             disk: Arc::new(disk),
-            executor: Arc::new(ThreadExecutor),
+            executor: Arc::new(Threads),
             tables: Arc::new(MemoryTables::default()),
             _dir: None,
         }

@@ -35,6 +35,7 @@ pub struct SnapshotFile {
 /// A temporary file. It is deleted when this is dropped, unless [`TempFile::keep`] was called.
 pub(super) struct TempFile {
     disk: Arc<dyn Disk>,
+    executor: Arc<dyn BlockingExecutor>,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) path: PathBuf,
     kept: AtomicBool,
@@ -42,10 +43,15 @@ pub(super) struct TempFile {
 
 impl TempFile {
     /// Creates the file. Blocks.
-    pub(super) fn create(disk: Arc<dyn Disk>, path: PathBuf) -> io::Result<Self> {
+    pub(super) fn create(
+        disk: Arc<dyn Disk>,
+        executor: Arc<dyn BlockingExecutor>,
+        path: PathBuf,
+    ) -> io::Result<Self> {
         let file = disk.create(&path)?;
         Ok(Self {
             disk,
+            executor,
             file,
             path,
             kept: AtomicBool::new(false),
@@ -61,27 +67,25 @@ impl TempFile {
 impl Drop for TempFile {
     fn drop(&mut self) {
         if !*self.kept.get_mut() {
+            // An aborted transfer drops this on the async runtime, which must not wait for the disk.
+            let (disk, path) = (Arc::clone(&self.disk), self.path.clone());
             // If this fails, the next start deletes the file.
-            let _ = self.disk.remove(&self.path);
+            let remove = move || drop(disk.remove(&path));
+            self.executor.clean_up(Box::new(remove));
         }
     }
 }
 
 impl SnapshotFile {
     /// Wraps a temporary file that has been written and verified.
-    pub(super) fn received(
-        temp: TempFile,
-        len: u64,
-        meta: StateMeta,
-        executor: Arc<dyn BlockingExecutor>,
-    ) -> Self {
+    pub(super) fn received(temp: TempFile, len: u64, meta: StateMeta) -> Self {
         Self {
             file: Arc::clone(&temp.file),
             path: temp.path.clone(),
             len,
             meta,
+            executor: Arc::clone(&temp.executor),
             temp: Some(Arc::new(temp)),
-            executor,
         }
     }
 
@@ -211,5 +215,34 @@ impl Iterator for SnapshotRecords<'_> {
             Err(error) => Err(invalid(error)),
         };
         read.map_err(|error| self.failure = Some(error)).ok()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use std::sync::mpsc;
+    use std::thread;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::blocking::ThreadExecutor;
+    use crate::testing::{Op, SimDisk};
+
+    #[test]
+    fn a_temporary_file_is_not_deleted_by_the_thread_that_drops_it() {
+        let disk = SimDisk::default();
+        disk.create_dir_all("/d".as_ref()).unwrap();
+        let (removed, removed_by) = mpsc::channel();
+        disk.on_call(move |call| {
+            if call.op == Op::Remove {
+                removed.send(thread::current().id()).unwrap();
+            }
+        });
+        drop(
+            TempFile::create(Arc::new(disk), Arc::new(ThreadExecutor), "/d/a.tmp".into()).unwrap(),
+        );
+        let thread = removed_by.recv_timeout(Duration::from_secs(30)).unwrap();
+        assert_ne!(thread, thread::current().id());
     }
 }

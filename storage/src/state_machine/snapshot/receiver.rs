@@ -34,8 +34,9 @@ impl SnapshotReceiver {
         executor: Arc<dyn BlockingExecutor>,
         path: PathBuf,
     ) -> io::Result<Self> {
+        let cleaner = Arc::clone(&executor);
         let temp = offload(&*executor, "snapshot-receive", move || {
-            TempFile::create(disk, path)
+            TempFile::create(disk, cleaner, path)
         })
         .await?;
         Ok(Self {
@@ -88,11 +89,6 @@ impl SnapshotReceiver {
             check(&*file)
         })
         .await?;
-        Ok(SnapshotFile::received(
-            self.temp,
-            self.len,
-            meta,
-            self.executor,
-        ))
+        Ok(SnapshotFile::received(self.temp, self.len, meta))
     }
 }

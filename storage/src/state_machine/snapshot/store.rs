@@ -204,7 +204,8 @@ impl SnapshotStore {
         records: impl Iterator<Item = (RecordKey, Record)>,
         mut throttle: impl FnMut(),
     ) -> io::Result<SnapshotFile> {
-        let temp = TempFile::create(Arc::clone(&self.disk), self.temp_path("building"))?;
+        let (disk, executor) = (Arc::clone(&self.disk), Arc::clone(&self.executor));
+        let temp = TempFile::create(disk, executor, self.temp_path("building"))?;
         let out = FileOutput::new(Arc::clone(&temp.file));
         let mut writer = SnapshotWriter::start(out, SNAPSHOT, &meta)?;
         for (number, (key, record)) in records.enumerate() {
@@ -214,12 +215,7 @@ impl SnapshotStore {
             }
         }
         let len = writer.finish()?.len();
-        Ok(SnapshotFile::received(
-            temp,
-            len,
-            meta,
-            Arc::clone(&self.executor),
-        ))
+        Ok(SnapshotFile::received(temp, len, meta))
     }
 
     /// Makes `file` the snapshot of this node, durably, unless the current one covers as much.
