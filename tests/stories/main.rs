@@ -21,6 +21,7 @@ mod bad_json;
 mod bench_command;
 mod contract;
 mod crash;
+mod damaged_snapshot;
 mod dev;
 #[cfg(target_os = "linux")]
 mod disconnected_clients;

@@ -86,6 +86,13 @@ impl Admission for PeerAdmission {
         }
     }
 
+    fn on_snapshot_failed(&self, node: NodeId, reason: &str) {
+        if self.state.log_throttle.allow(node, "snapshot") {
+            tracing::warn!(node, reason, "failed to send a snapshot");
+        }
+        self.state.snapshot_failed.notify_one();
+    }
+
     fn on_refused(&self, node: NodeId, reason: PeerRejection) {
         match reason {
             PeerRejection::DiskRefused => self.state.shutdown.request(StopReason::WrongDataDir {

@@ -13,7 +13,7 @@ use evermind_storage::data_dir::{ClusterId, DataDir, DirLock, Enrolment};
 use evermind_storage::disk::Disk;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::log::LogStore;
-use evermind_storage::state_machine::{CheckpointTask, Checkpointer};
+use evermind_storage::state_machine::{CheckpointTask, Checkpointer, SnapshotStore};
 use openraft::base::BoxFuture;
 use parking_lot::Mutex;
 
@@ -126,13 +126,8 @@ impl Node {
             bootstrap_key,
             Arc::clone(&is_caught_up),
         ));
-        background.spawn(tasks::compaction::run(
-            Arc::clone(&state),
-            raft.clone(),
-            storage.log.clone(),
-            snapshots,
-            config.log_kept.bytes,
-        ));
+        let log = (storage.log.clone(), config.log_kept.bytes);
+        start_snapshot_tasks(&background, &state, &raft, log, snapshots);
         let checkpoints = start_checkpoints(&state, storage.checkpointer, &environment);
         background.spawn(tasks::checkpoints::run(
             Arc::clone(&state),
@@ -242,6 +237,28 @@ fn start_cluster_tasks(
     ));
     background.spawn(tasks::backoff::run(raft.clone(), peers.clone()));
     background.spawn(leadership::run(state, raft, peers, timing));
+}
+
+/// Starts the tasks that request snapshots.
+fn start_snapshot_tasks(
+    background: &BackgroundTasks,
+    state: &Arc<NodeState>,
+    raft: &Raft,
+    (log, log_bytes_kept): (LogStore, u64),
+    snapshots: Arc<SnapshotStore>,
+) {
+    background.spawn(tasks::compaction::run(
+        Arc::clone(state),
+        raft.clone(),
+        log,
+        Arc::clone(&snapshots),
+        log_bytes_kept,
+    ));
+    background.spawn(tasks::snapshot_repair::run(
+        Arc::clone(state),
+        raft.clone(),
+        snapshots,
+    ));
 }
 
 fn start_checkpoints(

@@ -43,6 +43,8 @@ pub(crate) struct NodeState {
     pub(crate) leader_transfer: Notify,
     /// True while a write to the data directory does not complete: see `tasks::disk_stall`.
     pub(crate) disk_stalled: watch::Sender<bool>,
+    /// Notified when this node's snapshot could not be read, or a peer rejected it.
+    pub(crate) snapshot_failed: Notify,
     /// The index of the newest applied entry.
     pub(crate) applied: watch::Sender<u64>,
     /// How often the members have changed: see [`LockTable::member_changes`].
@@ -76,6 +78,7 @@ impl NodeState {
             leader: watch::Sender::new(LeaderHint::None),
             leader_liveness: LeaderLiveness::default(),
             leader_transfer: Notify::new(),
+            snapshot_failed: Notify::new(),
             disk_stalled: watch::Sender::default(),
             applied: watch::Sender::new(applied_index(&progress)),
             members: watch::Sender::default(),

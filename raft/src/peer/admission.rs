@@ -78,6 +78,9 @@ pub trait Admission: Send + Sync + 'static {
     /// `acknowledged` is the last one.
     fn on_reverted(&self, _node: NodeId, _acknowledged: u64) {}
 
+    /// Called when a snapshot for `node` could not be read, or `node` rejected it.
+    fn on_snapshot_failed(&self, _node: NodeId, _reason: &str) {}
+
     /// Called when a node of a cluster takes this one for a member, and this one belongs to no cluster. The peer has
     /// proved nothing.
     fn on_claimed(&self, _by: NodeId) {}

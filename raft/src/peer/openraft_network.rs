@@ -11,7 +11,7 @@ use futures_util::{Stream, StreamExt, stream};
 use openraft::alias::SnapshotOf;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
-    ErrorSource, NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
+    NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
 use openraft::network::{
     Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
@@ -20,7 +20,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
     StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{EmptyNode, OptionalSend, StorageError};
+use openraft::{EmptyNode, OptionalSend};
 use tokio::time::Instant;
 
 use super::codec::append::append_body;
@@ -158,10 +158,11 @@ impl<S: SnapshotSource> PeerNetwork<S> {
             SendError::Unreachable(error) => Unreachable::from_string(error).into(),
             SendError::Lost => NetworkError::new(&error).into(),
             SendError::Idle(idle) => self.timeout(RPCTypes::InstallSnapshot, idle).into(),
-            // Unreachable, so that openraft waits before it tries again.
-            SendError::Failed(_) => Unreachable::from_string(error).into(),
-            SendError::Read(error) => {
-                StorageError::read_snapshot(None, ErrorSource::from_error(&error)).into()
+            SendError::Failed(_) | SendError::Read(_) => {
+                let admission = &self.client.endpoint().admission;
+                admission.on_snapshot_failed(self.target, &error.to_string());
+                // Unreachable, so that openraft waits before it tries again.
+                Unreachable::from_string(error).into()
             }
         }
     }

@@ -262,3 +262,23 @@ async fn a_snapshot_with_other_metadata_is_not_installed() {
     assert_eq!(other.applied().await, 0);
     assert!(there.snapshots().is_empty());
 }
+
+#[tokio::test]
+async fn a_snapshot_that_fails_verification_is_rebuilt_under_its_name() {
+    let source = Place::without_sled();
+    let mut leader = source.start(0, 0).unwrap();
+    leader.apply(Log::new(19).take(50)).await;
+    let place = Place::without_sled();
+    let mut node = place.start(0, 0).unwrap();
+    install(&mut node, &leader.build_snapshot().await).await;
+    let (installed, names) = (node.build_snapshot().await, place.snapshots());
+    installed.verify().await.unwrap();
+
+    std::fs::write(place.the_snapshot(), b"rot").unwrap();
+    assert!(installed.verify().await.is_err());
+    node.build_snapshot().await.verify().await.unwrap();
+    assert_eq!(place.snapshots(), names);
+    // The log never had the entries.
+    drop(node);
+    assert_eq!(place.start(0, 0).unwrap().state(), model(19, 50).await);
+}

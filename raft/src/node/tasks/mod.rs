@@ -8,4 +8,5 @@ pub(super) mod disk_stall;
 pub(super) mod heartbeats;
 pub(super) mod log_failure;
 pub(super) mod members;
+pub(super) mod snapshot_repair;
 pub(super) mod witness;

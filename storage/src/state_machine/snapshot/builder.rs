@@ -44,7 +44,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         // 1. Freeze the state. The first call uses the one frozen at creation.
         let state = self.state.take().unwrap_or_else(|| self.table.freeze());
         if let Some(current) = self.snapshots.current()
-            && current.meta().last_applied >= state.meta.last_applied
+            && current.supersedes(&state.meta)
         {
             return Ok(current.into());
         }

@@ -30,6 +30,8 @@ pub struct SnapshotFile {
     /// Deletes the file when the last copy is dropped. `None` once the snapshot is committed.
     pub(super) temp: Option<Arc<TempFile>>,
     executor: Arc<dyn BlockingExecutor>,
+    /// Set by [`SnapshotFile::verify`], for all copies.
+    is_damaged: Arc<AtomicBool>,
 }
 
 /// A temporary file. It is deleted when this is dropped, unless [`TempFile::keep`] was called.
@@ -86,6 +88,7 @@ impl SnapshotFile {
             meta,
             executor: Arc::clone(&temp.executor),
             temp: Some(Arc::new(temp)),
+            is_damaged: Arc::default(),
         }
     }
 
@@ -117,6 +120,7 @@ impl SnapshotFile {
             meta,
             temp: None,
             executor: Arc::clone(executor),
+            is_damaged: Arc::default(),
         })
     }
 
@@ -156,6 +160,25 @@ impl SnapshotFile {
             Ok(bytes.into())
         })
         .await
+    }
+
+    /// Reads the whole file again and verifies its checksums, without blocking the thread.
+    ///
+    /// # Errors
+    /// If the file is damaged or unreadable. The next snapshot that is built then replaces this one,
+    /// even if it covers no more entries.
+    pub async fn verify(&self) -> Result<(), SnapshotError> {
+        let file = Arc::clone(&self.file);
+        let checked = offload(&*self.executor, "snapshot-build", move || check(&*file)).await;
+        self.is_damaged
+            .fetch_or(checked.is_err(), Ordering::Relaxed);
+        checked.map(drop)
+    }
+
+    /// Returns whether a snapshot of the state `other` would be of no use beside this one.
+    pub(super) fn supersedes(&self, other: &StateMeta) -> bool {
+        let (own, other) = (self.meta.last_applied, other.last_applied);
+        own > other || (own == other && !self.is_damaged.load(Ordering::Relaxed))
     }
 
     /// Loads the table from the snapshot. Blocks.

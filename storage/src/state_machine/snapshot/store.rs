@@ -229,7 +229,7 @@ impl SnapshotStore {
         let before = self.current();
         // A received snapshot may finish after a newer one was built.
         if let Some(before) = &before
-            && before.meta.last_applied >= file.meta.last_applied
+            && before.supersedes(&file.meta)
         {
             return Ok(before.clone());
         }
@@ -240,7 +240,15 @@ impl SnapshotStore {
                 .unwrap_or(LogIdRecord { term: 0, index: 0 }),
             origin,
         };
-        let path = self.dir.join(name.to_string());
+        // The replacement of a damaged snapshot keeps its name, and so its origin: if that was
+        // installed, the log still lacks the entries.
+        let (damaged, before) = match before {
+            Some(before) if before.meta.last_applied == file.meta.last_applied => {
+                (Some(before.path), None)
+            }
+            before => (None, before),
+        };
+        let path = damaged.unwrap_or_else(|| self.dir.join(name.to_string()));
         // 1. The rename commits the snapshot.
         self.disk.rename(&file.path, &path)?;
         let file = file.renamed(path);

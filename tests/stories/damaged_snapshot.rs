@@ -1,0 +1,53 @@
+//! A snapshot that is damaged on the leader's disk while the leader runs.
+
+use std::fs;
+use std::os::unix::fs::FileExt as _;
+use std::time::Duration;
+
+use crate::harness::{TestCluster, until};
+
+const WITHIN: Duration = Duration::from_secs(30);
+
+#[test]
+fn the_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
+    let cluster =
+        TestCluster::prepare_with(&["--log-bytes-kept", "20000", "--log-entries-kept", "1"]);
+    for id in crate::harness::cluster::NODES {
+        cluster.node(id).start();
+    }
+    cluster.await_ready();
+    let (leader, late) = (cluster.leader(), cluster.followers()[0]);
+    let applied = |id| {
+        cluster.status(id).unwrap()["appliedIndex"]
+            .as_u64()
+            .unwrap()
+    };
+    let missing_from = applied(leader) + 10;
+    cluster.kill(late);
+
+    // The writes stop with the first snapshot that is new enough, so no later one replaces it.
+    let dir = cluster.node(leader).data_dir.join("snapshot");
+    let mut keys = 0..;
+    let snapshot = until("the leader has a snapshot", WITHIN, || {
+        let mut files = fs::read_dir(&dir).unwrap().flatten();
+        let found = files.find(|file| {
+            let name = file.file_name().into_string().unwrap();
+            let index = name.split('-').next().and_then(|index| index.parse().ok());
+            index > Some(missing_from)
+        });
+        if found.is_none() {
+            let key = keys.next().unwrap().to_string();
+            cluster.client(leader).take(&key, "u", 600_000);
+        }
+        found
+    });
+    let file = fs::File::options()
+        .write(true)
+        .open(snapshot.path())
+        .unwrap();
+    let middle = file.metadata().unwrap().len() / 2;
+    file.write_all_at(&[0xff; 8], middle).unwrap();
+
+    cluster.restart(late);
+    assert!(cluster.log_says(leader, "the snapshot is damaged", WITHIN));
+}
