@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
+use evermind_storage::log::LogStore;
 use evermind_storage::state_machine::StateMachine;
 use evermind_storage::types::TypeConfig;
 use openraft::errors::{InitializeError, RaftError};
@@ -52,8 +53,12 @@ fn millis(duration: Duration) -> u64 {
 }
 
 /// Writes the first entry of a new cluster: its members. Only the founder does that. If it did before a
-/// restart, this changes nothing.
-pub(super) async fn initialize(raft: &Raft, founders: BTreeSet<NodeId>) -> Result<(), StartError> {
+/// restart, this changes nothing. Returns once the entry is on disk.
+pub(super) async fn initialize(
+    raft: &Raft,
+    log: &LogStore,
+    founders: BTreeSet<NodeId>,
+) -> Result<(), StartError> {
     #[allow(
         clippy::zero_sized_map_values,
         reason = "openraft's type: members are known by id alone"
@@ -63,8 +68,17 @@ pub(super) async fn initialize(raft: &Raft, founders: BTreeSet<NodeId>) -> Resul
         .map(|node| (node, EmptyNode::default()))
         .collect();
     match raft.initialize(members).await {
-        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-        Err(error) => Err(StartError::Consensus(error.to_string())),
+        Ok(()) => {}
+        Err(RaftError::APIError(InitializeError::NotAllowed(_))) => return Ok(()),
+        Err(error) => return Err(StartError::Consensus(error.to_string())),
+    }
+    // openraft before 0.10.2 responds before the entry is flushed. After a crash, a node that had
+    // recorded its membership by then would never write the entry again.
+    let mut synced = log.watch_synced();
+    tokio::select! {
+        biased;
+        failure = log.failed() => Err(StartError::Consensus(failure.to_string())),
+        _ = synced.wait_for(Option::is_some) => Ok(()),
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_lock::command::{Command, NodeId};
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::state_machine::{
-    SNAPSHOT_BYTES_MAX, SnapshotFile, SnapshotReceiver, SnapshotStore,
+    SNAPSHOT_BYTES_MAX, SnapshotFile, SnapshotReceiver, SnapshotStore, StateMachineHandle,
 };
 use evermind_storage::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 use futures_util::StreamExt;
@@ -18,7 +19,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::consensus::Raft;
 use super::joining::join;
@@ -171,8 +172,12 @@ impl PeerHandler for Handler {
                 return Err(io::Error::other("the disk is stalled"));
             }
             let receiver = self.snapshots.receive().await?;
-            let raft = self.raft.clone();
-            Ok(Box::new(Incoming { receiver, raft }) as Box<dyn SnapshotSink>)
+            let (raft, table) = (self.raft.clone(), self.state.table.clone());
+            Ok(Box::new(Incoming {
+                receiver,
+                raft,
+                table,
+            }) as Box<dyn SnapshotSink>)
         })
     }
 
@@ -287,7 +292,12 @@ impl SnapshotSource for SnapshotFile {
 struct Incoming {
     receiver: SnapshotReceiver,
     raft: Raft,
+    table: StateMachineHandle,
 }
+
+/// The longest wait for the entries of a skipped snapshot to reach the disk. The leader then sends the
+/// snapshot again.
+const FLUSH_MAX: Duration = Duration::from_secs(5);
 
 impl SnapshotSink for Incoming {
     fn write(&mut self, chunk: Bytes) -> BoxFuture<'_, io::Result<()>> {
@@ -309,14 +319,21 @@ impl SnapshotSink for Incoming {
                     "the snapshot is not the announced one".to_owned(),
                 ));
             }
+            let upto = meta.last_log_id;
             let snapshot = openraft::Snapshot {
                 meta,
                 snapshot: file,
             };
-            self.raft
-                .install_full_snapshot(vote, snapshot)
-                .await
-                .map_err(unable)
+            let installed = self.raft.install_full_snapshot(vote, snapshot).await;
+            let response = installed.map_err(unable)?;
+            // openraft skips a snapshot whose entries are committed here. Before 0.10.2 it then responds
+            // before they are flushed, and the leader would take a crash for an older copy of the disk.
+            if response.vote == vote
+                && timeout(FLUSH_MAX, self.table.durable(upto)).await != Ok(true)
+            {
+                return Err(unable("the entries of the snapshot are not on disk yet"));
+            }
+            Ok(response)
         })
     }
 }

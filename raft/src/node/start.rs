@@ -104,7 +104,7 @@ impl Node {
         let server = peer::serve(endpoint, config.peer_listener, handler);
         raft.run();
         let founders = config.initial_cluster.keys().copied().collect();
-        finish_founding(&raft, founders, &mut dir, &*environment.disk).await?;
+        finish_founding(&raft, &storage.log, founders, &mut dir, &*environment.disk).await?;
 
         // 4. Start the background tasks.
         let background = BackgroundTasks::default();
@@ -162,12 +162,13 @@ impl Node {
 /// Writes the first log entry, if this node founds the cluster.
 async fn finish_founding(
     raft: &Raft,
+    log: &LogStore,
     founders: BTreeSet<NodeId>,
     dir: &mut DataDir,
     disk: &dyn Disk,
 ) -> Result<(), StartError> {
     if let Enrolment::Founder(cluster) = dir.enrolment() {
-        initialize(raft, founders).await?;
+        initialize(raft, log, founders).await?;
         dir.enrol(disk, dir.node(), Enrolment::Member(cluster))?;
     }
     Ok(())

@@ -130,13 +130,13 @@ async fn replies_that_were_sent_before_a_read_do_not_confirm_it() {
         1,
         config,
         followers,
-        log,
+        log.clone(),
         testing::state_machine(dir.path()),
     )
     .await
     .unwrap();
     raft.run();
-    initialize(&raft, [1, 2, 3].into()).await.unwrap();
+    initialize(&raft, &log, [1, 2, 3].into()).await.unwrap();
     raft.wait(Some(LONG))
         .applied_index(Some(1), "it leads")
         .await
@@ -193,4 +193,30 @@ async fn replies_that_were_sent_before_a_read_do_not_confirm_it() {
     assert!((&mut read).now_or_never().is_none());
     acks.acknowledge(acks.begin(3, 1));
     assert_eq!(read.await.map(|entry| entry.index), Some(1));
+}
+
+/// Here because it needs the same stand-in for the network.
+#[tokio::test(start_paused = true)]
+async fn a_cluster_is_initialized_only_once_its_first_entry_is_on_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let held = Arc::new(testing::HeldExecutor::default());
+    let (disk, options) = (Arc::new(RealDisk), LogOptions::default());
+    let log = LogStore::open(&dir.path().join("log"), disk, held.clone(), options).unwrap();
+    let followers = Followers {
+        target: 0,
+        is_slow: Arc::default(),
+        replies: mpsc::unbounded_channel().0,
+    };
+    let config = Arc::new(config(Timing::LAN, 100).unwrap());
+    let state_machine = testing::state_machine(dir.path());
+    let raft = Raft::build(1, config, followers, log.clone(), state_machine);
+    let raft = raft.await.unwrap();
+    raft.run();
+
+    let mut initialized = pin!(initialize(&raft, &log, [1, 2, 3].into()));
+    let early = tokio::time::timeout(Duration::from_secs(1), &mut initialized).await;
+    assert!(early.is_err(), "it returned while the disk was stalled");
+    held.run();
+    initialized.await.unwrap();
+    assert!(log.last_synced().is_some());
 }
