@@ -1,10 +1,12 @@
 //! The log, on stderr.
 
 use std::io::IsTerminal as _;
+use std::sync::Arc;
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
+use super::log_writer::LogWriter;
 use super::settings::LogFormat;
 use crate::cli::exit::Failure;
 use crate::cli::stderr::Stderr;
@@ -20,11 +22,13 @@ pub(super) fn start(format: LogFormat, level: &str) -> Result<(), Failure> {
         Failure::usage(format!("invalid --log-level {level:?}: {error}"))
             .hint("example: --log-level debug, or --log-level info,evermind_raft=debug")
     })?;
+    let writer = LogWriter::start(Stderr)
+        .map_err(|error| Failure::new(format!("cannot start logging: {error}")))?;
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         // A failed write must not cause another write.
         .log_internal_errors(false)
-        .with_writer(|| Stderr);
+        .with_writer(Arc::new(writer));
     let started = match format {
         LogFormat::Json => lines.json().flatten_event(true).try_init(),
         LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).try_init(),

@@ -5,6 +5,7 @@ mod config;
 mod disk_space;
 mod layers;
 mod listener;
+mod log_writer;
 mod logging;
 mod older_copy;
 mod open_files;
