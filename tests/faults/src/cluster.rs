@@ -89,6 +89,8 @@ impl Cluster {
                 });
                 // The addresses are not those of loopback, although no other machine reaches them.
                 arguments.extend(["--insecure-http".into(), "--insecure-peers".into()]);
+                // Off loopback the metrics need a token. With this one, `get` can read them too.
+                arguments.extend(["--metrics-token-file".into(), dir.join("api-key").into()]);
                 if let Some(bytes) = setup.log_bytes_kept {
                     arguments.extend(["--log-bytes-kept".into(), bytes.to_string().into()]);
                 }
@@ -265,7 +267,7 @@ impl Cluster {
         })
     }
 
-    fn get(&self, id: u64, path: &str) -> Option<Answer> {
+    pub(crate) fn get(&self, id: u64, path: &str) -> Option<Answer> {
         let mut connection = Connection::open(self.node(id).http).ok()?;
         let request = Request::get(path).bearer(&self.api_key);
         connection.call(&request, STATUS_TIMEOUT).ok()

@@ -95,9 +95,28 @@ impl Images {
         point.join(SYNCED).exists() && !point.join(UNSYNCED).exists()
     }
 
+    /// Makes every write to a disk hang until the result is dropped.
+    pub(crate) fn freeze(&self, id: u64) -> Frozen {
+        let point = text(&self.mount_point(id));
+        cleanup::register("fsfreeze", &["--unfreeze", &point]);
+        tool::run("fsfreeze", &["--freeze", &point]);
+        Frozen(point)
+    }
+
     /// Syncs everything, as the kernel does in time.
     pub(crate) fn sync(&self, id: u64) {
         tool::run("sync", &["-f", &text(&self.mount_point(id))]);
+    }
+}
+
+/// The mount point of a frozen file system. Also thawed when a row panics: a process that waits for it
+/// cannot be killed.
+pub(crate) struct Frozen(String);
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        let _ = tool::attempt("fsfreeze", &["--unfreeze", &self.0]);
+        cleanup::unregister("fsfreeze", &["--unfreeze", &self.0]);
     }
 }
 

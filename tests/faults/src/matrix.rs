@@ -1,7 +1,7 @@
 //! The rows of the fault matrix. Their numbers never change: reports refer to them.
 
 use crate::context::Context;
-use crate::faults::{abuse, clock, damage, disk, kill, machine, network, pause, replay};
+use crate::faults::{abuse, clock, damage, disk, freeze, kill, machine, network, pause, replay};
 use crate::setup::{Clocks, Expect, Setup};
 
 #[derive(Debug, Clone, Copy)]
@@ -21,6 +21,13 @@ pub(crate) struct Elsewhere {
 }
 
 const DEFAULT: Setup = Setup::DEFAULT;
+/// One round of these rows has two freezes, and takes longer than `ci_seconds`.
+const FROZEN: Setup = Setup {
+    network: true,
+    image_mib: Some(256),
+    ci_seconds: Some(5),
+    ..DEFAULT
+};
 /// sled may panic on a damaged file. The node discards the checkpoint at its next start.
 const SLED: &[&str] = &["/sled-"];
 
@@ -326,6 +333,24 @@ pub(crate) const ROWS: &[Row] = &[
             ..DEFAULT
         },
         inject: damage::checkpoint,
+    },
+    Row {
+        number: 50,
+        fault: "frozen file system: leader",
+        setup: FROZEN,
+        inject: freeze::leader,
+    },
+    Row {
+        number: 51,
+        fault: "frozen file system: one follower",
+        setup: FROZEN,
+        inject: freeze::follower,
+    },
+    Row {
+        number: 52,
+        fault: "frozen file system: leader and follower",
+        setup: FROZEN,
+        inject: freeze::leader_and_follower,
     },
     Row {
         number: 36,

@@ -12,6 +12,7 @@ pub(crate) const LOG_DAMAGED: &str = "the log is damaged";
 pub(crate) const NO_CLUSTER: &str = "it belongs to no cluster";
 /// The same node was told to found one, and the others refuse.
 pub(crate) const NOT_FOUNDED: &str = "the cluster was not founded";
+pub(crate) const DISK_STALLED: &str = "the disk is stalled: a write";
 /// ENOSPC.
 pub(crate) const NO_SPACE: &str = "No space left";
 /// EMFILE.
@@ -44,6 +45,7 @@ mod tests {
             LOG_DAMAGED,
             NO_CLUSTER,
             NOT_FOUNDED,
+            DISK_STALLED,
         ] {
             assert!(
                 source.iter().any(|text| text.contains(message)),

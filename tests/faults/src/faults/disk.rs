@@ -30,7 +30,7 @@ const HELD_MS: u64 = 60_000;
 /// interrupted.
 const LOCKS_EACH: u64 = 1_000;
 
-fn images<'a>(context: &'a Context<'_>) -> &'a Images {
+pub(super) fn images<'a>(context: &'a Context<'_>) -> &'a Images {
     context
         .cluster
         .images

@@ -219,19 +219,8 @@ pub(crate) fn delay(context: &Context<'_>) {
 pub(crate) fn resets(context: &Context<'_>) {
     while context.has_time() {
         context.await_progress();
-        let leader = context.cluster.leader();
-        let before = lan(context).peer_connections(leader);
-        for other in others(leader) {
-            for link in lan(context).both(leader, other) {
-                link.reset();
-            }
-        }
         context.record_fault();
-        context.sleep_ms(500);
-        let after = lan(context).peer_connections(leader);
-        let closed = before.difference(&after).count();
-        context.record_effect("connections closed by a reset", closed as u64);
-        lan(context).heal();
+        reset_connections(context, context.cluster.leader());
         context.await_progress();
 
         let victim = context.random_node();
@@ -265,4 +254,24 @@ pub(crate) fn resets(context: &Context<'_>) {
 fn reversed(ends: &str) -> String {
     let (local, remote) = ends.split_once(' ').expect("two ends");
     format!("{remote} {local}")
+}
+
+/// Resets the connections between a node and its peers for 500 ms.
+pub(super) fn reset_connections(context: &Context<'_>, id: u64) {
+    let open = || {
+        let all = NODES
+            .into_iter()
+            .flat_map(|node| lan(context).peer_connections(node));
+        all.collect::<std::collections::HashSet<_>>()
+    };
+    let before = open();
+    for other in others(id) {
+        for link in lan(context).both(id, other) {
+            link.reset();
+        }
+    }
+    context.sleep_ms(500);
+    let closed = before.difference(&open()).count();
+    context.record_effect("connections closed by a reset", closed as u64);
+    lan(context).heal();
 }

@@ -1,0 +1,112 @@
+//! File systems that hang instead of failing, combined with a restart or a reconnect of a healthy node.
+
+use std::time::{Duration, Instant};
+
+use evermind_harness::cluster::NODES;
+use evermind_harness::command::run;
+use evermind_harness::process::evermind;
+use evermind_harness::until;
+
+use super::disk::images;
+use super::network::reset_connections;
+use crate::cluster::others;
+use crate::context::Context;
+use crate::messages::DISK_STALLED;
+
+/// With a healthy majority, grants resume within this time after the freeze.
+const GRANTS_WITHIN: Duration = Duration::from_secs(10);
+const WITHIN: Duration = Duration::from_secs(20);
+
+pub(crate) fn leader(context: &Context<'_>) {
+    repeat(context, |leader| vec![leader]);
+}
+
+pub(crate) fn follower(context: &Context<'_>) {
+    repeat(context, |leader| vec![others(leader)[0]]);
+}
+
+pub(crate) fn leader_and_follower(context: &Context<'_>) {
+    repeat(context, |leader| vec![leader, others(leader)[0]]);
+}
+
+/// Freezes the nodes that `victims` chooses for a leader, in turn with a restart and with a reconnect.
+fn repeat(context: &Context<'_>, victims: fn(u64) -> Vec<u64>) {
+    while context.has_time() {
+        freeze(context, victims, |id| {
+            context.cluster.kill(id);
+            context.cluster.launch(id);
+        });
+        freeze(context, victims, |id| reset_connections(context, id));
+    }
+}
+
+fn freeze(context: &Context<'_>, victims: fn(u64) -> Vec<u64>, disturb: impl Fn(u64)) {
+    let cluster = context.cluster;
+    context.await_progress();
+    let leader = cluster.leader();
+    let victims = victims(leader);
+    let healthy: Vec<u64> = NODES
+        .into_iter()
+        .filter(|id| !victims.contains(id))
+        .collect();
+    let reports = |id: &u64| cluster.reports(*id, DISK_STALLED);
+    let reported: Vec<u64> = victims.iter().map(reports).collect();
+
+    let frozen: Vec<_> = victims
+        .iter()
+        .map(|id| images(context).freeze(*id))
+        .collect();
+    let frozen_at = Instant::now();
+    context.record_fault();
+    disturb(others(leader)[1]);
+    for (id, before) in victims.iter().zip(reported) {
+        until(&format!("node {id} logs its stall"), WITHIN, || {
+            (reports(id) > before).then_some(())
+        });
+        context.record_effect("stalls logged", 1);
+    }
+    if healthy.len() > victims.len() {
+        for id in &healthy {
+            until(&format!("node {id} grants"), WITHIN, || {
+                context.serves(*id).then_some(())
+            });
+        }
+        let took = frozen_at.elapsed();
+        context.require(took <= GRANTS_WITHIN, || {
+            format!("grants resumed {took:?} after the freeze of node {victims:?}")
+        });
+        context.note(format!("grants after {} ms", took.as_millis()));
+    }
+    check_reports(context, &victims);
+
+    drop(frozen);
+    cluster.await_ready();
+}
+
+/// Checks that `/readyz`, the metric of the alert, `cluster` and `doctor` name each stalled node.
+fn check_reports(context: &Context<'_>, stalled: &[u64]) {
+    let cluster = context.cluster;
+    let urls = NODES.map(|id| format!("http://{}", cluster.node(id).http));
+    let commands = ["cluster", "doctor"].map(|name| {
+        let mut command = evermind();
+        command.arg(name).env("EVERMIND_BASE_URL", urls.join(","));
+        command.env("EVERMIND_API_KEY", &cluster.api_key);
+        let ended = run(command, WITHIN);
+        ended.stdout + &ended.stderr
+    });
+    for id in stalled {
+        let named = format!("the disk of node {id} is stalled");
+        let [readyz, metrics] = ["/readyz", "/metrics"].map(|path| {
+            let body = cluster.get(*id, path).map(|answer| answer.body);
+            String::from_utf8_lossy(&body.unwrap_or_default()).into_owned()
+        });
+        for output in commands.iter().chain([&readyz]) {
+            context.require(output.contains(&named), || {
+                format!("no `{named}` in: {output}")
+            });
+        }
+        context.require(metrics.contains("\nevermind_disk_stalled 1\n"), || {
+            format!("node {id} has no metric for its stall")
+        });
+    }
+}
