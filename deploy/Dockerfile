@@ -14,8 +14,8 @@ COPY . .
 RUN --mount=type=cache,id=evermind-registry,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,id=evermind-target,target=/src/target,sharing=locked \
     find . -path ./target -prune -o -type f -exec touch {} + \
-    && cargo build --release --locked --package evermind --bin evermind \
-    && install -D target/release/evermind /out/evermind
+    && cargo build --profile dist --locked --package evermind --bin evermind \
+    && install -D target/dist/evermind /out/evermind
 
 FROM ${RUNTIME_IMAGE}
 # A number, not a name: an orchestrator can check that it is not root. A new volume takes over owner

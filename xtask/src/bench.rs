@@ -40,7 +40,7 @@ pub(crate) struct Bench {
     /// The program of an etcd 3.5 server, which Debian does not have
     #[arg(long = "etcd-3-5", value_name = "FILE", conflicts_with = "own")]
     etcd_3_5: Option<PathBuf>,
-    /// Measure this build of the server, such as that of `cargo xtask pgo` [default: a release build]
+    /// Measure this build of the server, such as that of `cargo xtask pgo` [default: a build of the profile `dist`]
     #[arg(long, value_name = "FILE")]
     evermind: Option<PathBuf>,
     /// Print JSON instead of tables
@@ -51,7 +51,14 @@ pub(crate) struct Bench {
 /// Returns whether the benchmark ran to its end.
 pub(crate) fn run(workspace: &Workspace, bench: &Bench) -> Result<bool> {
     if !bench.redraw && bench.evermind.is_none() {
-        let build = ["build", "--locked", "--release", "--package", "evermind"];
+        let build = [
+            "build",
+            "--locked",
+            "--profile",
+            "dist",
+            "--package",
+            "evermind",
+        ];
         process::run(workspace.cargo(&build))?;
     }
     let target_dir = workspace.target_dir()?;
@@ -79,7 +86,7 @@ pub(crate) fn run(workspace: &Workspace, bench: &Bench) -> Result<bool> {
     }
     let server = match &bench.evermind {
         Some(program) => std::path::absolute(program)?,
-        None => target_dir.join("release/evermind"),
+        None => target_dir.join("dist/evermind"),
     };
     command
         .arg("--evermind")

@@ -48,13 +48,13 @@ fn build_with(workspace: &Workspace, verb: &[&str], dir: &Path, flag: &str) -> R
     let flags: Vec<_> = inherited.split_whitespace().chain([flag]).collect();
     let mut cargo = workspace.cargo(verb);
     cargo
-        .args(["--locked", "--release", "--package", "evermind"])
+        .args(["--locked", "--profile", "dist", "--package", "evermind"])
         .args(["--bin", "evermind", "--target", &host, "--target-dir"])
         .arg(dir)
         // Unlike `RUSTFLAGS`, this allows spaces in a path.
         .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\u{1f}"));
     process::run(cargo)?;
-    Ok(dir.join(host).join("release/evermind"))
+    Ok(dir.join(host).join("dist/evermind"))
 }
 
 /// Prepares the program that merges counts: the toolchain's own, or else the one in the path.
