@@ -12,7 +12,6 @@
 use evermind_harness as harness;
 
 mod accounts;
-mod alerts;
 mod audit;
 mod authentication;
 mod backup;

@@ -24,7 +24,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-use crate::stages::Extent;
+use crate::stages::{Extent, Part};
 use crate::workspace::Workspace;
 
 /// Evermind's development tasks.
@@ -37,14 +37,17 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run every check that this machine has the programs for, and list the others.
+    /// Run the tests that this machine has the programs for, and list the others.
     Test {
-        /// Run every stage, including the release build, and fail if one is skipped. CI does this.
+        /// Run every stage, including the slow lints and tests, and fail if one is skipped. CI does this.
         #[arg(long, conflicts_with = "quick")]
         all: bool,
-        /// Run only the fast stages: formatting, lints, architecture, unit tests.
+        /// Run only the fast stages: formatting, architecture, unit tests.
         #[arg(long)]
         quick: bool,
+        /// Run only the stages of this part of CI.
+        #[arg(long)]
+        part: Option<Part>,
         /// Run only this stage; repeatable.
         #[arg(long, value_name = "NAME")]
         only: Vec<String>,
@@ -94,13 +97,18 @@ fn main() -> ExitCode {
 fn run(cli: &Cli) -> Result<bool> {
     let workspace = Workspace::find()?;
     match &cli.command {
-        Command::Test { all, quick, only } => {
+        Command::Test {
+            all,
+            quick,
+            part,
+            only,
+        } => {
             let extent = match (all, quick) {
                 (true, _) => Extent::All,
                 (_, true) => Extent::Quick,
                 _ => Extent::Usual,
             };
-            stages::run(&workspace, extent, only)
+            stages::run(&workspace, extent, *part, only)
         }
         Command::Tidy => {
             println!("{}", tidy::check(&workspace)?);

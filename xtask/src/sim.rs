@@ -62,16 +62,20 @@ pub(crate) struct Sim {
 
 /// Builds the simulator in a target folder of its own, and returns its path.
 pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
-    let target = workspace.target_dir()?.join("sim");
+    process::run(cargo(workspace, "build")?)?;
+    Ok(workspace.target_dir()?.join("sim/sim/evermind-sim"))
+}
+
+/// Prepares a cargo command for the simulator's package, with its profile, flags and target folder.
+pub(crate) fn cargo(workspace: &Workspace, verb: &str) -> Result<Command> {
     let mut flags = std::env::var("RUSTFLAGS").unwrap_or_default();
     flags.push(' ');
     flags.push_str(FLAGS);
-    let mut cargo = workspace.cargo(&["build", "--profile", "sim", "-p", "evermind-sim"]);
+    let mut cargo = workspace.cargo(&[verb, "--locked", "--profile", "sim", "-p", "evermind-sim"]);
     cargo
         .env("RUSTFLAGS", flags.trim())
-        .env("CARGO_TARGET_DIR", &target);
-    process::run(cargo)?;
-    Ok(target.join("sim/evermind-sim"))
+        .env("CARGO_TARGET_DIR", workspace.target_dir()?.join("sim"));
+    Ok(cargo)
 }
 
 /// A first seed that differs from run to run: a new one each minute.

@@ -17,12 +17,22 @@ pub(crate) struct Need {
 pub(crate) enum Extent {
     /// Stages that take seconds once everything is built.
     Quick,
-    /// Stages that a change must pass before a pull request.
+    /// The tests, and the lints that compile nothing. Passes with only Rust and a C linker installed.
     Usual,
     /// Everything, as in CI. A skipped stage is a failure.
     All,
     /// Only with `--only`: it takes minutes, and hardly any change can break it. CI runs it each night.
     Nightly,
+}
+
+/// The part of `.ci/run` that runs a stage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Part {
+    Lint,
+    Test,
+    Clients,
+    Upgrade,
+    Sim,
 }
 
 /// The outcome of a stage that did not fail.
@@ -37,6 +47,8 @@ pub(crate) enum Found {
 pub(crate) struct Stage {
     /// The name for `--only`.
     pub(crate) name: &'static str,
+    /// The part of CI that it belongs to.
+    pub(crate) part: Part,
     /// The smallest extent that includes it.
     pub(crate) from: Extent,
     /// The stage is skipped if one of these is not installed.
@@ -49,12 +61,14 @@ impl Stage {
     /// Creates a stage.
     pub(crate) const fn new(
         name: &'static str,
+        part: Part,
         from: Extent,
         needs: &'static [Need],
         run: fn(&Workspace, Extent) -> Result<Found>,
     ) -> Self {
         Self {
             name,
+            part,
             from,
             needs,
             run,

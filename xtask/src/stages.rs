@@ -8,10 +8,10 @@ mod text;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use crate::report::{Report, Verdict};
-pub(crate) use crate::stage::Extent;
+pub(crate) use crate::stage::{Extent, Part};
 use crate::stage::{Found, Need, Stage};
 use crate::workspace::Workspace;
 use crate::{claims, dist, previous, tidy};
@@ -44,6 +44,10 @@ const NPM: Need = Need {
     program: "npm",
     install: "apt-get install npm",
 };
+const PROMETHEUS: Need = Need {
+    program: "prometheus",
+    install: "apt-get install prometheus",
+};
 const PROMTOOL: Need = Need {
     program: "promtool",
     install: "apt-get install prometheus",
@@ -75,43 +79,43 @@ const TYPOS: Need = Need {
 };
 
 /// The fastest come first, so that small mistakes show early.
+#[rustfmt::skip]
 const STAGES: &[Stage] = &[
-    Stage::new("fmt", Extent::Quick, &[RUSTFMT], lint::fmt),
-    Stage::new("tidy", Extent::Quick, &[], architecture),
-    Stage::new("references", Extent::Usual, &[GIT], text::references),
-    Stage::new("spelling", Extent::Usual, &[TYPOS], text::spelling),
-    Stage::new("shell", Extent::Usual, &[GIT, SHELLCHECK], lint::shell),
-    Stage::new("compose", Extent::Usual, &[DOCKER_COMPOSE], lint::compose),
-    Stage::new("systemd", Extent::Usual, &[SYSTEMD], lint::systemd),
-    Stage::new("alerts", Extent::Usual, &[PROMTOOL], lint::alerts),
-    Stage::new("deny", Extent::Usual, &[CARGO_DENY], supply::deny),
-    Stage::new(
-        "advisories",
-        Extent::Usual,
-        &[CARGO_DENY],
-        supply::advisories,
-    ),
-    Stage::new("clippy", Extent::Quick, &[CLIPPY], lint::clippy),
-    Stage::new("docs", Extent::Usual, &[], lint::docs),
-    Stage::new("tests", Extent::Quick, &[], testing::all),
-    Stage::new("doctests", Extent::Usual, &[], testing::doc),
-    Stage::new("loom", Extent::Usual, &[], testing::interleavings),
-    Stage::new(
-        "sdk",
-        Extent::Usual,
-        &[NODE, NPM, CHROMIUM, POSTGRESQL],
-        sdk::all,
-    ),
-    Stage::new("upgrade", Extent::All, &[GIT, TAR], previous::stage),
-    Stage::new("claims", Extent::All, &[GIT], claims::stage),
-    Stage::new("apart", Extent::All, &[], lint::apart),
-    Stage::new("dist", Extent::Nightly, &[TAR], tarball),
+    Stage::new("fmt", Part::Lint, Extent::Quick, &[RUSTFMT], lint::fmt),
+    Stage::new("tidy", Part::Lint, Extent::Quick, &[], architecture),
+    Stage::new("references", Part::Lint, Extent::Usual, &[GIT], text::references),
+    Stage::new("spelling", Part::Lint, Extent::Usual, &[TYPOS], text::spelling),
+    Stage::new("shell", Part::Lint, Extent::Usual, &[GIT, SHELLCHECK], lint::shell),
+    Stage::new("compose", Part::Lint, Extent::Usual, &[DOCKER_COMPOSE], lint::compose),
+    Stage::new("systemd", Part::Lint, Extent::Usual, &[SYSTEMD], lint::systemd),
+    Stage::new("alerts", Part::Lint, Extent::Usual, &[PROMTOOL], lint::alerts),
+    Stage::new("deny", Part::Lint, Extent::All, &[CARGO_DENY], supply::deny),
+    Stage::new("advisories", Part::Lint, Extent::All, &[CARGO_DENY], supply::advisories),
+    Stage::new("clippy", Part::Lint, Extent::All, &[CLIPPY], lint::clippy),
+    Stage::new("docs", Part::Lint, Extent::All, &[], lint::docs),
+    Stage::new("tests", Part::Test, Extent::Quick, &[], testing::all),
+    Stage::new("doctests", Part::Test, Extent::Usual, &[], testing::doc),
+    Stage::new("prometheus", Part::Test, Extent::Usual, &[PROMETHEUS], testing::prometheus),
+    Stage::new("sdk", Part::Clients, Extent::Usual, &[NODE, NPM, CHROMIUM, POSTGRESQL], sdk::all),
+    Stage::new("upgrade", Part::Upgrade, Extent::All, &[GIT, TAR], previous::stage),
+    Stage::new("loom", Part::Sim, Extent::All, &[], testing::interleavings),
+    Stage::new("advice", Part::Sim, Extent::All, &[], testing::advice),
+    Stage::new("claims", Part::Lint, Extent::All, &[GIT], claims::stage),
+    Stage::new("apart", Part::Lint, Extent::All, &[], lint::apart),
+    Stage::new("dist", Part::Test, Extent::Nightly, &[TAR], tarball),
 ];
 
-/// Runs the stages of this extent, or those named. Continues after a failure, so that one run shows all
+/// Runs the stages of this extent, or those named, within `part` if there is one. Continues after a failure, so that one run shows all
 /// problems. Returns whether everything passed.
-pub(crate) fn run(workspace: &Workspace, extent: Extent, only: &[String]) -> Result<bool> {
-    let stages = chosen(extent, only)?;
+pub(crate) fn run(
+    workspace: &Workspace,
+    extent: Extent,
+    part: Option<Part>,
+    only: &[String],
+) -> Result<bool> {
+    let mut stages = chosen(extent, only)?;
+    stages.retain(|stage| part.is_none_or(|part| stage.part == part));
+    ensure!(!stages.is_empty(), "no stage is selected\nhint: add --all");
     let mut report = Report::default();
     for stage in stages {
         if let Some(need) = stage.missing(workspace) {
@@ -142,6 +146,17 @@ pub(crate) fn run(workspace: &Workspace, extent: Extent, only: &[String]) -> Res
         report.add(stage.name, verdict, took, &note);
     }
     println!("{}", report.text());
+    if extent < Extent::All && only.is_empty() {
+        let left = STAGES
+            .iter()
+            .filter(|stage| stage.from > extent && stage.from <= Extent::All);
+        let left: Vec<_> = left.map(|stage| stage.name).collect();
+        println!(
+            "not run: {}; run one with --only NAME\n\
+             .ci/run also runs the simulator, the seeded bugs, real faults and instruction counts",
+            left.join(", ")
+        );
+    }
     Ok(report.is_good(extent == Extent::All))
 }
 
@@ -206,7 +221,7 @@ mod tests {
         assert!(usual.iter().all(|name| all.contains(name)));
         assert!(!all.contains(&"dist"));
         assert_eq!(all.len() + 1, STAGES.len(), "only dist waits for the night");
-        assert_eq!(quick, ["fmt", "tidy", "clippy", "tests"]);
+        assert_eq!(quick, ["fmt", "tidy", "tests"]);
     }
 
     #[test]

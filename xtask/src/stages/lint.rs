@@ -14,16 +14,13 @@ pub(super) fn fmt(workspace: &Workspace, _: Extent) -> Result<Found> {
 }
 
 pub(super) fn clippy(workspace: &Workspace, _: Extent) -> Result<Found> {
-    let args = [
-        "clippy",
-        "--workspace",
-        "--all-targets",
-        "--locked",
-        "--",
-        "-D",
-        "warnings",
-    ];
-    well(process::run(workspace.cargo(&args)))
+    // `--all-targets` leaves out the tests with `test = false`, and cargo ignores names beside it.
+    for targets in [&["--all-targets"][..], &["--test=alerts", "--test=advice"]] {
+        let mut command = workspace.cargo(&["clippy", "--workspace", "--locked"]);
+        command.args(targets).args(["--", "-D", "warnings"]);
+        process::run(command)?;
+    }
+    Ok(Found::Well(String::new()))
 }
 
 /// Builds the workspaces that no other stage builds: the fuzz targets and the peers' bench. They share the target

@@ -6,9 +6,12 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use super::well;
-use crate::process;
 use crate::stage::{Extent, Found};
 use crate::workspace::Workspace;
+use crate::{process, sim};
+
+/// Clusters that run at once without nextest. `.config/nextest.toml` has the reason.
+const CLUSTERS_AT_ONCE: &str = "--test-threads=2";
 
 /// Runs unit and integration tests, with nextest if it is installed: it runs each test in its own process,
 /// and stops one that hangs.
@@ -27,8 +30,42 @@ pub(super) fn all(workspace: &Workspace, extent: Extent) -> Result<Found> {
         }
         return counted(command);
     }
-    let mut command = workspace.cargo(&["test", "--workspace", "--locked", "--no-fail-fast"]);
-    command.args(kinds);
+    let test = || {
+        let mut command = workspace.cargo(&["test", "--workspace", "--locked", "--no-fail-fast"]);
+        command.args(kinds).args(["--", "--quiet"]);
+        command
+    };
+    let (mut shared, mut alone) = (test(), test());
+    shared.arg(CLUSTERS_AT_ONCE);
+    alone.arg("--test-threads=1");
+    for name in timed_tests() {
+        shared.args(["--skip", name]);
+        alone.arg(name);
+    }
+    // Both run, so that one call shows all failures.
+    let results = [shared, alone].map(process::run);
+    well(results.into_iter().collect())
+}
+
+/// The names of the tests that measure time, and to which nextest's configuration gives the whole machine.
+fn timed_tests() -> impl Iterator<Item = &'static str> {
+    let overrides = include_str!("../../../.config/nextest.toml").split("[[");
+    overrides
+        .filter(|table| table.contains("threads-required"))
+        .flat_map(|table| table.split("test(").skip(1))
+        .filter_map(|rest| Some(rest.split_once(')')?.0))
+}
+
+/// Runs the alerts in a real Prometheus.
+pub(super) fn prometheus(workspace: &Workspace, _: Extent) -> Result<Found> {
+    let args = ["test", "--workspace", "--locked", "--test", "alerts"];
+    well(process::run(workspace.cargo(&args)))
+}
+
+/// Runs the statistical tests of the advice. They share the simulator's optimised build.
+pub(super) fn advice(workspace: &Workspace, _: Extent) -> Result<Found> {
+    let mut command = sim::cargo(workspace, "test")?;
+    command.args(["--test", "advice", "--", "--nocapture", "--test-threads=1"]);
     well(process::run(command))
 }
 
@@ -88,6 +125,13 @@ fn failures(text: &str) -> Vec<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_timed_tests_come_from_the_configuration_of_nextest() {
+        let names: Vec<_> = timed_tests().collect();
+        assert!(names.contains(&"masses::"), "{names:?}");
+        assert!(!names.contains(&"disconnected_clients::"), "{names:?}");
+    }
 
     #[test]
     fn the_failed_tests_are_those_after_the_totals() {

@@ -1,4 +1,8 @@
 //! The alerts in `deploy/observe`, in a real Prometheus that scrapes a real cluster.
+//!
+//! Run by `cargo xtask test --only prometheus`.
+
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::fs;
 use std::net::SocketAddr;
@@ -8,11 +12,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::cluster::NODES;
-use crate::harness::http::{Connection, Request};
-use crate::harness::{TestCluster, until};
+use evermind_harness::cluster::NODES;
+use evermind_harness::http::{Connection, Request};
+use evermind_harness::{TestCluster, until};
 
-const RULES: &str = include_str!("../../deploy/observe/alerts.yaml");
+const RULES: &str = include_str!("../deploy/observe/alerts.yaml");
 
 /// Dropping it ends Prometheus.
 struct Prometheus {
