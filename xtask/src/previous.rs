@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::process;
 use crate::stage::{Extent, Found};
@@ -14,11 +14,10 @@ const COMMIT: &str = "5a010706af71a8c5ba49cef205cb602223dc79ba";
 /// Runs a mixed cluster of both versions.
 pub(crate) fn stage(workspace: &Workspace, _: Extent) -> Result<Found> {
     let known = workspace.program("git", &["cat-file", "-e", &format!("{COMMIT}^{{commit}}")]);
-    if process::output(known).is_err() {
-        return Ok(Found::NotChecked(format!(
-            "this checkout does not reach back to {COMMIT}; hint: git fetch --unshallow"
-        )));
-    }
+    ensure!(
+        process::output(known).is_ok(),
+        "this checkout does not reach back to {COMMIT}\nhint: git fetch --unshallow"
+    );
     let previous = build(workspace)?;
     let programs = workspace.build_programs()?;
     let upgrade = programs.join("evermind-upgrade");

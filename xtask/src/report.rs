@@ -12,7 +12,7 @@ pub(crate) enum Verdict {
     Failed,
     /// A program that it needs is not installed.
     Skipped,
-    /// This machine lacks something other than a program: a server, or the history.
+    /// This machine lacks something other than a program: the connection to a server.
     NotChecked,
 }
 
