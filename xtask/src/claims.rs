@@ -1,6 +1,7 @@
 //! `cargo xtask claims`: how much code has changed since the published figures were measured.
 //!
-//! Figures are rows of a table whose last column names a commit, on the pages in [`PAGES`].
+//! Figures are rows of a table whose last column names a commit, on the pages in [`pages`]. A release needs
+//! recent figures: `cargo xtask dist` runs this first.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,10 +9,16 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 
 use crate::process;
-use crate::stage::{Extent, Found};
 use crate::workspace::Workspace;
 
-const PAGES: [&str; 2] = ["docs/verification.md", "docs/performance.md"];
+/// Pages that publish results of measurements, and must name their commits.
+const PAGES_WITH_FIGURES: [&str; 5] = [
+    "docs/operations.md",
+    "docs/optimization.md",
+    "docs/performance.md",
+    "docs/security.md",
+    "docs/verification.md",
+];
 
 /// What the figures are about.
 const PRODUCT: [&str; 8] = [
@@ -29,17 +36,11 @@ const PRODUCT: [&str; 8] = [
 const CHANGED_MAX: usize = 10_000;
 
 /// One row: the page, what was measured, and the commit.
-type Claim = (&'static str, String, String);
+type Claim<'a> = (&'a str, String, String);
 
 /// Prints the table. Returns whether every figure is recent enough.
 pub(crate) fn run(workspace: &Workspace) -> Result<bool> {
-    let (text, old) = match check(workspace)? {
-        Ok(checked) => checked,
-        Err(why) => {
-            println!("NOT CHECKED: {why}");
-            return Ok(true);
-        }
-    };
+    let (text, old) = check(workspace)?;
     println!("{text}");
     if old > 0 {
         println!(
@@ -50,32 +51,25 @@ pub(crate) fn run(workspace: &Workspace) -> Result<bool> {
     Ok(old == 0)
 }
 
-/// The same as a stage of `cargo xtask test`.
-pub(crate) fn stage(workspace: &Workspace, _: Extent) -> Result<Found> {
-    let (text, old) = match check(workspace)? {
-        Ok(checked) => checked,
-        Err(why) => return Ok(Found::NotChecked(why)),
-    };
-    ensure!(
-        old == 0,
-        "{old} figures are older than {CHANGED_MAX} changed lines:\n{text}"
-    );
-    Ok(Found::Well(format!("{} figures", text.lines().count())))
+/// Every published page. Lab notes and decision records are dated, and describe the code of their day.
+fn pages(workspace: &Workspace) -> Result<String> {
+    let args = ["ls-files", "*.md", ":!docs/lab", ":!docs/adr"];
+    process::output(workspace.program("git", &args))
 }
 
-/// The table, and how many figures are too old. The inner error says why this cannot be known here.
-fn check(workspace: &Workspace) -> Result<Result<(String, usize), String>> {
+/// The table, and how many figures are too old.
+fn check(workspace: &Workspace) -> Result<(String, usize)> {
     let git = |args: &[&str]| process::output(workspace.program("git", args));
-    match git(&["rev-parse", "--is-shallow-repository"]) {
-        Ok(is_shallow) if is_shallow.trim() == "false" => {}
-        Ok(_) => return Ok(Err("a shallow clone has no history".into())),
-        Err(_) => return Ok(Err("this is not a git repository".into())),
-    }
-    let mut claims = Vec::new();
-    for page in PAGES {
-        let text = fs::read_to_string(workspace.root().join(page)).context(page)?;
+    ensure!(
+        git(&["rev-parse", "--is-shallow-repository"])?.trim() == "false",
+        "a shallow clone has no history\nhint: git fetch --unshallow"
+    );
+    let (pages, mut claims) = (pages(workspace)?, Vec::new());
+    for page in pages.lines() {
+        let text = fs::read_to_string(workspace.root().join(page)).context(page.to_owned())?;
         let rows = rows(&text);
-        ensure!(!rows.is_empty(), "{page} has no table with commits");
+        let is_missing = rows.is_empty() && PAGES_WITH_FIGURES.contains(&page);
+        ensure!(!is_missing, "{page} has no table with commits");
         claims.extend(rows.into_iter().map(|(what, commit)| (page, what, commit)));
     }
     let mut changed = BTreeMap::new();
@@ -89,10 +83,10 @@ fn check(workspace: &Workspace) -> Result<Result<(String, usize), String>> {
         let diff = git(&[&diff[..], &PRODUCT].concat())?;
         changed.insert(commit.clone(), lines_changed(&diff));
     }
-    Ok(Ok(table(&claims, &changed)))
+    Ok(table(&claims, &changed))
 }
 
-fn table(claims: &[Claim], changed: &BTreeMap<String, usize>) -> (String, usize) {
+fn table(claims: &[Claim<'_>], changed: &BTreeMap<String, usize>) -> (String, usize) {
     let (mut lines, mut old) = (Vec::new(), 0);
     for (page, what, commit) in claims {
         let changed = changed[commit];
@@ -154,7 +148,7 @@ mod tests {
     #[test]
     fn the_pages_name_their_commits() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        for page in PAGES {
+        for page in PAGES_WITH_FIGURES {
             let text = fs::read_to_string(root.join(page)).expect(page);
             assert!(!rows(&text).is_empty(), "{page}");
         }

@@ -78,7 +78,7 @@ enum Command {
     Previous,
     /// Build the server with profile-guided optimisation, and print the path of its program.
     Pgo,
-    /// Build the release tarball, target/dist/evermind-VERSION-TARGET.tar.gz, and its sha256.
+    /// Build the release tarball, target/dist/evermind-VERSION-TARGET.tar.gz, and its sha256. Fails if `claims` does.
     Dist,
 }
 
@@ -130,6 +130,9 @@ fn run(cli: &Cli) -> Result<bool> {
             Ok(true)
         }
         Command::Dist => {
+            if !claims::run(&workspace)? {
+                return Ok(false);
+            }
             println!("{}", dist::build(&workspace)?.display());
             Ok(true)
         }

@@ -14,7 +14,7 @@ use crate::report::{Report, Verdict};
 pub(crate) use crate::stage::{Extent, Part};
 use crate::stage::{Found, Need, Stage};
 use crate::workspace::Workspace;
-use crate::{claims, dist, previous, tidy};
+use crate::{dist, previous, tidy};
 
 const CARGO_DENY: Need = Need {
     program: "cargo-deny",
@@ -100,7 +100,6 @@ const STAGES: &[Stage] = &[
     Stage::new("upgrade", Part::Upgrade, Extent::All, &[GIT, TAR], previous::stage),
     Stage::new("loom", Part::Sim, Extent::All, &[], testing::interleavings),
     Stage::new("advice", Part::Sim, Extent::All, &[], testing::advice),
-    Stage::new("claims", Part::Lint, Extent::All, &[GIT], claims::stage),
     Stage::new("apart", Part::Lint, Extent::All, &[], lint::apart),
     Stage::new("dist", Part::Test, Extent::Nightly, &[TAR], tarball),
 ];
