@@ -16,17 +16,33 @@ concurrency:
 
 jobs:
   ci:
+    name: ${{ matrix.part }}
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ github.event_name == 'schedule' && 240 || 90 }}
+    timeout-minutes: ${{ matrix.part == 'nightly' && 240 || 45 }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # The parts of .ci/run.
+        part: [lint, test, clients, upgrade, faults, counts, sim, nightly]
+        exclude:
+          - part: ${{ github.event_name == 'schedule' && 'none' || 'nightly' }}
     container:
       image: rust:1.95-bookworm
       # Faults need network namespaces, TUN and loop devices.
       options: --privileged
+    env:
+      EVERMIND_CI_CACHE: /var/cache/evermind-ci
     steps:
       - uses: actions/checkout@v5
+        with:
+          # The upgrade test builds the last release from the history.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/cache@v4
         with:
-          path: ~/.cache/evermind-ci
-          key: tools-${{ hashFiles('.ci/run') }}
-      - run: .ci/run ${{ github.event_name == 'schedule' && '--nightly' || '' }}
+          path: |
+            /var/cache/evermind-ci
+            /usr/local/cargo/registry
+          key: ${{ matrix.part }}-${{ hashFiles('.ci/run', 'rust-toolchain.toml', '**/Cargo.lock', 'Cargo.toml') }}
+          restore-keys: ${{ matrix.part }}-
+      - run: .ci/run ${{ matrix.part }}

@@ -25,6 +25,7 @@ const FILE: &str = "tests/sim/mutants.toml";
 
 /// Seeded bugs to try.
 #[derive(Debug, Args)]
+#[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Mutants {
     /// The most seeds for each bug.
     #[arg(long, default_value_t = 400)]
@@ -38,6 +39,9 @@ pub(crate) struct Mutants {
     /// Only the bugs in the two clients, which need no simulation.
     #[arg(long)]
     clients: bool,
+    /// Only the bugs that the simulator must find.
+    #[arg(long, conflicts_with = "clients")]
+    server: bool,
     /// Only these bugs; all by default.
     name: Vec<String>,
 }
@@ -89,7 +93,7 @@ impl Mutants {
             .unwrap_or_default();
         self.check_names(&all, &patches)?;
         let is_chosen = |name: &String| self.name.is_empty() || self.name.contains(name);
-        patches.retain(|patch| is_chosen(&patch.name));
+        patches.retain(|patch| !self.server && is_chosen(&patch.name));
         all.retain(|mutant| is_chosen(&mutant.name));
 
         // The clients first, because they take the least time.
