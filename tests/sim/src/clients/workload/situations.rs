@@ -99,9 +99,12 @@ impl Client<'_> {
                 idempotency: None,
                 ..self.same(&first, Op::Read)
             };
+            // Readers without a pause stay in step, and none arrives late in another's confirmation.
+            let pause = Duration::from_millis(self.rng.between(1, 40));
             reads.spawn(async move {
                 let mut exchange = Exchange::new(&clients, client);
                 for _ in 0..20 {
+                    sleep(pause).await;
                     exchange.ask(elsewhere, &mut read, SHORT).await;
                 }
             });
