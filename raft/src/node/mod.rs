@@ -313,8 +313,12 @@ impl Node {
     ) -> Result<T, NodeError> {
         let permit = self.inner.listings.acquire(identity).await?;
         let (done, page) = oneshot::channel();
+        let executor = Arc::clone(&self.inner.executor);
         let list = move || {
+            // Listings that follow each other without a break take at most 33 % of a CPU core.
+            let mut pause = executor.throttle(3);
             let _ = done.send(list());
+            pause();
             drop(permit);
         };
         self.inner.executor.spawn("listing", Box::new(list));

@@ -57,20 +57,26 @@ impl Signal {
 pub(super) struct Subscribers {
     next: u64,
     /// Those of every identity, as an operator watches.
-    all: HashMap<u64, Arc<Signal>>,
+    all: Signals,
     pub(super) of_identity: HashMap<IdentityId, ByPrefix>,
 }
 
+/// Signals by the number of their subscriber.
+type Signals = HashMap<u64, Arc<Signal>>;
+
+/// The subscribers of one identity, by the length of their prefix in bytes and then by the prefix.
+/// An event costs one lookup for each length. Hashing a long key for each of 256 lengths would
+/// delay the entries that are applied.
 #[derive(Debug, Default)]
-pub(super) struct ByPrefix {
-    signals: HashMap<Box<str>, HashMap<u64, Arc<Signal>>>,
-    /// How many different prefixes have each length in bytes.
-    lengths: BTreeMap<usize, usize>,
-}
+pub(super) struct ByPrefix(BTreeMap<usize, BTreeMap<Box<str>, Signals>>);
 
 impl ByPrefix {
+    fn signals(&self) -> impl Iterator<Item = &Signals> {
+        self.0.values().flat_map(BTreeMap::values)
+    }
+
     fn len(&self) -> usize {
-        self.signals.values().map(HashMap::len).sum()
+        self.signals().map(HashMap::len).sum()
     }
 }
 
@@ -104,10 +110,8 @@ impl Subscribers {
             None => &mut self.all,
             Some(identity) => {
                 let by_prefix = self.of_identity.entry(identity.clone()).or_default();
-                if !by_prefix.signals.contains_key(prefix) {
-                    *by_prefix.lengths.entry(prefix.len()).or_default() += 1;
-                }
-                by_prefix.signals.entry(prefix.into()).or_default()
+                let prefixes = by_prefix.0.entry(prefix.len()).or_default();
+                prefixes.entry(prefix.into()).or_default()
             }
         };
         signals.insert(number, Arc::clone(&signal));
@@ -122,20 +126,20 @@ impl Subscribers {
         let Some(by_prefix) = self.of_identity.get_mut(identity) else {
             return;
         };
-        let Some(signals) = by_prefix.signals.get_mut(prefix) else {
+        let Some(prefixes) = by_prefix.0.get_mut(&prefix.len()) else {
+            return;
+        };
+        let Some(signals) = prefixes.get_mut(prefix) else {
             return;
         };
         signals.remove(&number);
         if signals.is_empty() {
-            by_prefix.signals.remove(prefix);
-            if let Some(count) = by_prefix.lengths.get_mut(&prefix.len()) {
-                *count -= 1;
-                if *count == 0 {
-                    by_prefix.lengths.remove(&prefix.len());
-                }
-            }
+            prefixes.remove(prefix);
         }
-        if by_prefix.signals.is_empty() {
+        if prefixes.is_empty() {
+            by_prefix.0.remove(&prefix.len());
+        }
+        if by_prefix.0.is_empty() {
             self.of_identity.remove(identity);
         }
     }
@@ -150,13 +154,12 @@ impl Subscribers {
             return;
         };
         let key = resource.key.as_str();
-        for length in by_prefix.lengths.keys() {
+        for (length, prefixes) in &by_prefix.0 {
             // Not a prefix if it is longer, or ends within a character.
             let Some(prefix) = key.get(..*length) else {
                 continue;
             };
-            for signal in by_prefix
-                .signals
+            for signal in prefixes
                 .get(prefix)
                 .into_iter()
                 .flat_map(HashMap::values)
@@ -170,7 +173,7 @@ impl Subscribers {
     /// Wakes all. They find that the events behind `place` are gone.
     pub(super) fn wake_all(&self, place: EventPosition) {
         let of_identity = self.of_identity.values();
-        let of_identity = of_identity.flat_map(|by_prefix| by_prefix.signals.values());
+        let of_identity = of_identity.flat_map(ByPrefix::signals);
         for signal in of_identity
             .flat_map(HashMap::values)
             .chain(self.all.values())
