@@ -3,6 +3,7 @@
 //! Both have ids and never a secret. The event is written before the change, so that there is no change without one.
 //! Requests that are refused before anything is proposed, as with a wrong admin token, change nothing and write nothing.
 
+use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use evermind_raft::api::NodeError;
 use http::request::Parts;
 use http::{HeaderValue, Response};
 use serde_json::json;
+use tokio::sync::oneshot;
 
 use super::extract::{Operator, Query, connection};
 use super::respond;
@@ -30,6 +32,9 @@ use crate::contract::ids::{key_id, licence_id};
 use crate::contract::lock_replies::{json as json_reply, role_text};
 use crate::contract::problem::Problem;
 use crate::contract::query::AuditQuery;
+
+/// A value in the details of an event is never shortened below this many bytes.
+const VALUE_BYTES_MIN: usize = 96;
 
 /// An extension of every request for the router.
 #[derive(Clone)]
@@ -75,8 +80,7 @@ impl Actor {
     }
 }
 
-/// An administrative change. It is a line in the node's log when this is dropped: also if the client disconnects before
-/// the outcome is known.
+/// An administrative change. It is a line in the node's log when this is dropped.
 pub(crate) struct Record {
     sender: Sender,
     by: Actor,
@@ -84,7 +88,7 @@ pub(crate) struct Record {
     /// What the change is about, and its values.
     details: Vec<(&'static str, String)>,
     /// The id of what was created.
-    pub(super) created: Option<String>,
+    created: Option<String>,
     outcome: &'static str,
 }
 
@@ -169,38 +173,53 @@ impl Record {
         self,
         state: &Arc<AppState<B>>,
         action: Action,
-        reply: impl FnOnce(Outcome) -> Result<Response<Body>, Outcome>,
+        reply: impl FnOnce(Outcome) -> Result<Response<Body>, Outcome> + Send + 'static,
     ) -> Result<Response<Body>, Problem> {
-        let change = async |record: &mut Self| {
-            let deciding = state.backend.decide(action);
+        let change = |state: Arc<AppState<B>>| async move {
+            let mut created = None;
             let reply = |outcome| {
-                record.created = match outcome {
+                created = match outcome {
                     Outcome::LicenceCreated(licence) => Some(licence_id(licence)),
                     Outcome::ApiKeyCreated(key) => Some(key_id(key)),
                     _ => None,
                 };
                 reply(outcome)
             };
-            respond::write(state, deciding, reply).await
+            let response = respond::write(&state, state.backend.decide(action), reply).await?;
+            Ok((response, created))
         };
         self.around(state, change).await
     }
 
-    /// Makes a change between its event and the outcome of the event.
-    pub(crate) async fn around<B: Backend, T>(
+    /// Makes a change between its event and the outcome of the event. `change` returns its result,
+    /// and the id of what it created.
+    ///
+    /// All of this runs in its own task, so a client cannot suppress the outcome by disconnecting.
+    pub(crate) async fn around<B: Backend, T: Send + 'static, F>(
         mut self,
         state: &Arc<AppState<B>>,
-        change: impl AsyncFnOnce(&mut Self) -> Result<T, Problem>,
-    ) -> Result<T, Problem> {
-        let event = self.begin(state).await?;
-        let changed = change(&mut self).await;
-        self.outcome = match &changed {
-            Ok(_) => "done",
-            Err(problem) => problem.code().row().code,
-        };
-        // The response may have the only copy of a new key, so it does not wait.
-        tokio::spawn(self.end(Arc::clone(state), event));
-        changed
+        change: impl FnOnce(Arc<AppState<B>>) -> F + Send + 'static,
+    ) -> Result<T, Problem>
+    where
+        F: Future<Output = Result<(T, Option<String>), Problem>> + Send,
+    {
+        let state = Arc::clone(state);
+        let (respond, response) = oneshot::channel();
+        tokio::spawn(async move {
+            let (event, changed) = match self.begin(&state).await {
+                Ok(event) => (event, change(Arc::clone(&state)).await),
+                Err(problem) => (None, Err(problem)),
+            };
+            (self.outcome, self.created) = match &changed {
+                Ok((_, created)) => ("done", created.clone()),
+                Err(problem) => (problem.code().row().code, None),
+            };
+            // The response may have the only copy of a new key, so it does not wait.
+            let _ = respond.send(changed.map(|(result, _)| result));
+            self.end(state, event).await;
+        });
+        // The task is only dropped when the process exits.
+        response.await.map_err(|_| NodeError::Unknown)?
     }
 
     /// Without its event, nothing is changed.
@@ -220,7 +239,7 @@ impl Record {
             address: text(&self.sender.address.to_string()),
             request: text(self.request_id()),
             action: text(self.action),
-            details: text(&self.details()),
+            details: text(&fitted(self.details.clone())),
         };
         let mut is_current = false;
         loop {
@@ -266,18 +285,12 @@ impl Record {
         }
     }
 
-    fn details(&self) -> String {
-        let details = self.details.iter();
-        let details = details.map(|(name, value)| format!("{name}={value}"));
-        details.collect::<Vec<_>>().join(" ")
-    }
-
     /// A line for the file. `outcome`: `None` before the change.
     fn line<B: Backend>(&self, state: &AppState<B>, outcome: Option<&str>) -> String {
         let line = json!({
             "time": dates::format(state.backend.wall_ms()),
             "by": self.by.name(), "address": self.sender.address, "requestId": self.request_id(),
-            "action": self.action, "details": self.details(), "outcome": outcome,
+            "action": self.action, "details": joined(&self.details), "outcome": outcome,
         });
         line.to_string()
     }
@@ -285,6 +298,33 @@ impl Record {
     fn request_id(&self) -> &str {
         self.sender.request.0.to_str().unwrap_or_default()
     }
+}
+
+fn joined(details: &[(&str, String)]) -> String {
+    let details = details.iter();
+    let details = details.map(|(name, value)| format!("{name}={value}"));
+    details.collect::<Vec<_>>().join(" ")
+}
+
+/// Joins the details and shortens values until all of them fit into an event: first the name of a
+/// lock or a prefix, then the longest of the others.
+fn fitted(mut details: Vec<(&str, String)>) -> String {
+    let mut order: Vec<usize> = (0..details.len()).collect();
+    order.sort_by_key(|at| {
+        let (name, value) = &details[*at];
+        (!matches!(*name, "lock" | "prefix"), Reverse(value.len()))
+    });
+    for at in order {
+        let excess = joined(&details).len().saturating_sub(AUDIT_TEXT_BYTES_MAX);
+        let value = &mut details[at].1;
+        let bytes_max = value.len().saturating_sub(excess).max(VALUE_BYTES_MIN);
+        if value.len() > bytes_max {
+            let end = if value.ends_with('"') { "…\"" } else { "…" };
+            value.truncate(value.floor_char_boundary(bytes_max - end.len()));
+            value.push_str(end);
+        }
+    }
+    joined(&details)
 }
 
 /// Shortens a text to what an event holds.
@@ -356,7 +396,7 @@ impl Drop for Record {
             outcome = self.outcome,
             created = self.created,
             by = self.by.name(),
-            details = self.details(),
+            details = joined(&self.details),
             client = %self.sender.address,
             request_id = self.request_id(),
             "administrative change"

@@ -31,10 +31,11 @@ pub(crate) async fn download<B: Backend>(
         )
     })?;
     let record = Record::of(sender, Actor::AdminToken(operator.0), "download-backup");
-    let begin = async |_: &mut Record| {
-        respond::read(state.limits.answer_margin, state.backend.backup()).await
+    let begin = |state: Arc<AppState<B>>| async move {
+        let backup = respond::read(state.limits.answer_margin, state.backend.backup()).await?;
+        Ok(((backup, permit), None))
     };
-    let backup = record.around(&state, begin).await?;
+    let (backup, permit) = record.around(&state, begin).await?;
     let bytes = backup.map(move |bytes| {
         // Held until the body is dropped.
         let _ = &permit;

@@ -51,7 +51,7 @@ pub(crate) async fn create<B: Backend>(
                 terms,
             })
         };
-        let reply = |outcome| match outcome {
+        let reply = move |outcome| match outcome {
             Outcome::ApiKeyCreated(id) => Ok(json(&ApiKeyReply {
                 api_key: secret.text(),
                 id: key_id(id),

@@ -56,7 +56,7 @@ async fn create_licence<B: Backend>(
         period: wanted.period,
         expires_ms: wanted.expires_ms,
     });
-    let reply = |outcome| match outcome {
+    let reply = move |outcome| match outcome {
         Outcome::LicenceCreated(id) => {
             let mut response = json(&NewLicenceReply {
                 id: licence_id(id),

@@ -43,7 +43,7 @@ pub(crate) async fn token<B: Backend>(
         .with("ttl_ms", &wanted.ttl_ms)
         .with_any("replaces", wanted.replaces)
         .with_any("no_replace", wanted.no_replace.then_some(true));
-    let create = async |record: &mut Record| {
+    let create = move |state: Arc<AppState<B>>| async move {
         let is_member = |node| {
             state
                 .backend
@@ -60,8 +60,8 @@ pub(crate) async fn token<B: Backend>(
         };
         let created = state.backend.join_token(wanted.uses, ttl, replaces).await;
         let created = created.map_err(Problem::from)?;
-        record.created = created.node.map(|node| format!("node {node}"));
-        Ok(created)
+        let node = created.node.map(|node| format!("node {node}"));
+        Ok((created, node))
     };
     let created = record.around(&state, create).await;
     let created = created.map_err(|problem| problem.soften(wanted.soft_fail))?;
@@ -119,9 +119,8 @@ pub(crate) async fn lead<B: Backend>(
     let bytes = body::take(request, state.limits.body_timeout).await?;
     let wanted = LeaderBody::read(&bytes)?;
     let record = Record::of(sender, Actor::AdminToken(operator.0), "transfer-leadership");
-    let hand_over = async |_: &mut Record| {
-        let handed_over = state.backend.hand_over(wanted.node).await;
-        handed_over.map_err(Problem::from)
+    let hand_over = move |state: Arc<AppState<B>>| async move {
+        Ok((state.backend.hand_over(wanted.node).await?, None))
     };
     let handed_over = record
         .with_any("member", wanted.node)

@@ -130,7 +130,7 @@ pub(crate) async fn release<B: Backend>(
         fencing_token,
         reason,
     });
-    let reply = |outcome| match outcome {
+    let reply = move |outcome| match outcome {
         Outcome::ForceReleased(owner) => Ok(json(&ForceReleasedReply {
             released: true,
             fencing_token,
@@ -157,7 +157,7 @@ pub(crate) async fn set_limit<B: Backend>(
         resource,
         limit,
     });
-    let reply = |outcome| match outcome {
+    let reply = move |outcome| match outcome {
         Outcome::LimitSet { permits } => Ok(json(&LimitReply {
             key: key.as_str(),
             limit,

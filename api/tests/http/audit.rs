@@ -1,17 +1,20 @@
 //! The lines that tell an operator what happened: changes of licences, and refused requests.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
-use evermind_api::AuditFile;
+use evermind_api::{AuditFile, Limits};
 use evermind_lock::outcome::{Outcome, Refusal};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt as _;
+use tracing::Dispatch;
 use tracing::subscriber::DefaultGuard;
 
 use crate::fake::{Answer, LICENCE_KEY};
-use crate::server::{ADMIN_TOKEN, BODY, Server};
+use crate::server::{ADMIN_TOKEN, BODY, Server, read_to_close, within};
 
 /// The log of this thread, which runs the server too.
 #[derive(Clone, Default)]
@@ -30,6 +33,10 @@ impl io::Write for Log {
 
 impl Log {
     fn start() -> (Self, DefaultGuard) {
+        // With a single subscriber, tracing caches for each call site whether the first thread that
+        // reaches it has one. Under `cargo test` that may be the thread of another test.
+        static SECOND: OnceLock<Dispatch> = OnceLock::new();
+        SECOND.get_or_init(|| Dispatch::new(tracing_subscriber::registry()));
         let log = Self::default();
         let writer = log.clone();
         let lines = tracing_subscriber::fmt()
@@ -63,10 +70,17 @@ impl Log {
 
     /// Waits until there are so many changes. The response to one does not wait for its line.
     async fn until(&self, changes: usize) {
-        while self.changes().len() < changes {
+        until(|| self.changes().len() >= changes).await;
+    }
+}
+
+async fn until(is_reached: impl Fn() -> bool) {
+    within(async {
+        while !is_reached() {
             tokio::task::yield_now().await;
         }
-    }
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -154,13 +168,21 @@ async fn every_change_is_one_line_without_secrets() {
 #[tokio::test]
 async fn a_change_without_a_known_outcome_is_a_line_too() {
     let (log, _guard) = Log::start();
-    let server = Server::start(Answer::Outcome(Outcome::Refused(Refusal::LicenceNotFound))).await;
+    let limits = Limits {
+        answer_margin: Duration::from_millis(500),
+        ..Limits::default()
+    };
+    let server = Server::with(
+        Answer::Outcome(Outcome::Refused(Refusal::LicenceNotFound)),
+        limits,
+    )
+    .await;
     let path = "/admin/licences/lic_99";
     server.call("DELETE", path, ADMIN_TOKEN, None).await;
     log.until(1).await;
     assert_eq!(log.changes()[0]["outcome"], "licence_not_found");
 
-    // The client disconnects before the cluster has decided.
+    // The client disconnects, and the cluster never decides.
     server.fake.answer(Answer::Wait);
     let call = server.call("DELETE", path, ADMIN_TOKEN, None);
     tokio::select! {
@@ -177,6 +199,66 @@ async fn a_change_without_a_known_outcome_is_a_line_too() {
     // A wrong token changes nothing, and must not fill the log.
     server.call("DELETE", path, "wrong", None).await;
     assert_eq!(log.changes().len(), 2);
+}
+
+#[tokio::test]
+async fn the_outcome_is_recorded_after_the_client_disconnected() {
+    let server = Server::start(Answer::Wait).await;
+    let mut stream = server.connect().await;
+    let request = format!(
+        "DELETE /admin/locks/acme/k?fencingToken=1 HTTP/1.1\r\nhost: t\r\nauthorization: Bearer {ADMIN_TOKEN}\r\n\r\n"
+    );
+    stream.write_all(request.as_bytes()).await.unwrap();
+    until(|| !server.fake.commands().is_empty()).await;
+    stream.shutdown().await.unwrap();
+    assert_eq!(read_to_close(&mut stream).await, b"");
+    server.fake.answer(Answer::Grant);
+    let outcome = || server.fake.audited().remove(0).outcome;
+    until(|| outcome().is_some()).await;
+    assert_eq!(outcome().unwrap().as_str(), "done");
+}
+
+#[tokio::test]
+async fn long_names_do_not_displace_other_details() {
+    let server = Server::start(Answer::Grant).await;
+    let lock = format!("/admin/locks/{}/{}", "i".repeat(64), "%22".repeat(512));
+    let reason = "r".repeat(256);
+    // Each is written as an escape sequence of 8 bytes.
+    let name = "\u{200b}".repeat(42);
+    for (method, path, body, end) in [
+        (
+            "DELETE",
+            format!("{lock}?fencingToken=7&reason={reason}"),
+            None,
+            format!("…\" token=7 reason=\"{reason}\""),
+        ),
+        (
+            "DELETE",
+            format!("{lock}/waiters/8"),
+            None,
+            "…\" ticket=8".into(),
+        ),
+        (
+            "PATCH",
+            lock.clone(),
+            Some(json!({ "limit": 9 })),
+            "…\" limit=9".into(),
+        ),
+        (
+            "POST",
+            "/api-key".into(),
+            Some(json!({ "licenceKey": LICENCE_KEY, "name": name, "prefix": "p".repeat(512) })),
+            "ppp…\"".into(),
+        ),
+    ] {
+        let body = body.map(|body| body.to_string());
+        let reply = server
+            .call(method, &path, ADMIN_TOKEN, body.as_deref())
+            .await;
+        assert!(reply.status < 300, "{reply:?}");
+        let details = server.fake.audited().pop().unwrap().entry.details;
+        assert!(details.as_str().ends_with(&end), "{}", details.as_str());
+    }
 }
 
 #[tokio::test]
