@@ -1,4 +1,4 @@
-//! Limits on what one client may use at the same time: connections, requests, and pages of locks.
+//! Limits on what one client may use at the same time: connections, requests, pages of locks, and CPU time.
 
 pub(crate) mod browsers;
 pub(crate) mod pages;
@@ -7,6 +7,7 @@ pub(crate) mod refusal_log;
 pub(crate) mod retry_costs;
 pub(crate) mod shares;
 pub(crate) mod slots;
+pub(crate) mod time_shares;
 
 /// The purpose of a request. A licence has separate limits for each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

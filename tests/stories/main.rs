@@ -30,6 +30,7 @@ mod failover;
 mod fifo_order;
 mod followers;
 mod frozen_nodes;
+mod hostile_streams;
 mod idempotency;
 mod idle;
 mod isolated_nodes;

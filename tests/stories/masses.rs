@@ -19,12 +19,17 @@ use crate::harness::{Caller, TestCluster, until};
 const SOON: Duration = Duration::from_secs(30);
 const FILLERS: usize = 64;
 
-fn sized<T>(small: T, full: T) -> T {
+pub(crate) fn sized<T>(small: T, full: T) -> T {
     std::env::var_os("EVERMIND_FULL_SIZE").map_or(small, |_| full)
 }
 
 /// Three other clients, one at each node, work during `burst` and for at least 100 cycles.
-fn leaves_others_alone(cluster: &TestCluster, burst: impl FnOnce()) {
+/// `p99_max_ms` applies at full size. Returns the longest response time.
+pub(crate) fn leaves_others_alone(
+    cluster: &TestCluster,
+    p99_max_ms: u64,
+    burst: impl FnOnce(),
+) -> Duration {
     let term = || cluster.status(cluster.leader()).unwrap()["term"].clone();
     let term_before = term();
     let (is_over, history) = (AtomicBool::new(false), History::default());
@@ -61,8 +66,9 @@ fn leaves_others_alone(cluster: &TestCluster, burst: impl FnOnce()) {
         "{} other requests: p99 {p99:?}, longest {longest:?}",
         took.len()
     );
-    assert!(p99 < Duration::from_millis(sized(1_000, 50)));
+    assert!(p99 < Duration::from_millis(sized(1_000, p99_max_ms)));
     assert_eq!(term(), term_before, "an election");
+    longest
 }
 
 #[test]
@@ -94,8 +100,8 @@ fn a_session_with_many_locks_ends() {
         count.unwrap().parse::<u64>().unwrap() > 3
     };
     assert!(is_stored());
-    leaves_others_alone(&cluster, || {
-        let close = Request::new("DELETE", format!("/v1/sessions/{id}"));
+    leaves_others_alone(&cluster, 50, || {
+        let close = Request::json("/v1/sessions/close", &json!({ "session": id }));
         assert_eq!(client.send(&close.bearer(&cluster.api_key)).status, 204);
         until("its locks are removed", SOON, || {
             (!is_stored()).then_some(())
@@ -123,7 +129,7 @@ fn a_lock_with_many_waiters_is_released_by_force() {
             });
         }
     }
-    leaves_others_alone(&cluster, || {
+    leaves_others_alone(&cluster, 50, || {
         let force = Request::new(
             "DELETE",
             format!("/admin/locks/default/hot?fencingToken={token}&reason=hung"),

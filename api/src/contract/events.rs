@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 use utoipa::openapi::schema::Object;
 
 use super::description::{metadata, owner};
+use super::fields::echo;
 use super::problem::Problem;
 use super::query::{KEY, Parameters, parameters};
 use super::schema::one_of;
@@ -112,6 +113,7 @@ impl<'a> EventReply<'a> {
         let described = event.description();
         let resource = &event.resource;
         let mut reply = Self {
+            kind: kind(event.change),
             cursor: Some(cursor),
             identity: is_for_operator.then(|| resource.identity.as_str()),
             key: Some(resource.key.as_str()),
@@ -122,24 +124,23 @@ impl<'a> EventReply<'a> {
             share: event.share().into(),
             ..Self::default()
         };
-        (reply.kind, reply.fencing_token, reply.ticket) = match event.change {
-            LockChange::Granted(token, ticket) => ("granted", Some(token), ticket),
-            LockChange::Released(token) => ("released", Some(token), None),
-            LockChange::Expired(token) => ("expired", Some(token), None),
-            LockChange::ForceReleased(token) => ("force_released", Some(token), None),
-            LockChange::Queued(ticket) => ("queued", None, Some(ticket)),
+        (reply.fencing_token, reply.ticket) = match event.change {
+            LockChange::Granted(token, ticket) => (Some(token), ticket),
+            LockChange::Released(token)
+            | LockChange::Expired(token)
+            | LockChange::ForceReleased(token)
+            | LockChange::Extended(token) => (Some(token), None),
+            LockChange::Queued(ticket) => (None, Some(ticket)),
             LockChange::WaitEnded(ticket, why) => {
                 reply.reason = Some(wait_end(why));
-                ("wait_ended", None, Some(ticket))
+                (None, Some(ticket))
             }
-            LockChange::Extended(token) => ("extended", Some(token), None),
             LockChange::SessionEnded { is_closed } => {
                 reply.key = None;
                 reply.reason = Some(SESSION_ENDS[usize::from(is_closed)]);
-                ("session_ended", None, None)
+                (None, None)
             }
-            // The log of events does not keep these.
-            LockChange::Used(_) => ("used", None, None),
+            LockChange::Used(_) => (None, None),
         };
         reply
     }
@@ -179,6 +180,22 @@ impl<'a> EventReply<'a> {
             kind: "lagged",
             ..Self::default()
         }
+    }
+}
+
+/// The `type` of the event for a change.
+pub(crate) fn kind(change: LockChange) -> &'static str {
+    match change {
+        LockChange::Granted(..) => "granted",
+        LockChange::Released(_) => "released",
+        LockChange::Expired(_) => "expired",
+        LockChange::ForceReleased(_) => "force_released",
+        LockChange::Queued(_) => "queued",
+        LockChange::WaitEnded(..) => "wait_ended",
+        LockChange::Extended(_) => "extended",
+        LockChange::SessionEnded { .. } => "session_ended",
+        // The log of events does not keep these.
+        LockChange::Used(_) => "used",
     }
 }
 
@@ -285,8 +302,8 @@ pub(crate) struct EventsQuery {
     pub(crate) prefix: String,
     /// Whether `prefix` is the whole key.
     pub(crate) is_exact: bool,
-    /// Only these; all but the optional ones if it is empty.
-    pub(crate) types: Vec<String>,
+    /// The requested types, each once. Without the parameter: all but the optional ones.
+    types: Vec<&'static str>,
     pub(crate) after: Option<EventCursor>,
     pub(crate) snapshot: bool,
     /// `None`: a stream without an end.
@@ -298,10 +315,7 @@ impl EventsQuery {
 
     /// Whether the client asked for events of this type. Marks are always sent.
     pub(crate) fn has(&self, kind: &str) -> bool {
-        if self.types.is_empty() {
-            return !OPTIONAL_TYPES.contains(&kind);
-        }
-        self.types.iter().any(|wanted| wanted == kind)
+        self.types.contains(&kind)
     }
 }
 
@@ -316,16 +330,7 @@ impl Parameters for EventsQuery {
         if let Some(key) = &key {
             Key::new(key).map_err(|error| Problem::invalid_name(KEY, &error))?;
         }
-        let types: Vec<_> = (types.iter())
-            .flat_map(|types| types.split(','))
-            .map(str::to_owned)
-            .collect();
-        if let Some(unknown) = types.iter().find(|kind| !TYPES.contains(&kind.as_str())) {
-            let known = TYPES.join(", ");
-            return Err(Problem::invalid(format!(
-                "unknown type {unknown:?}; types are {known}"
-            )));
-        }
+        let types = parse_types(types.as_deref())?;
         let snapshot = match snapshot.as_deref() {
             None | Some("false") => false,
             Some("true") => true,
@@ -353,10 +358,37 @@ impl Parameters for EventsQuery {
     }
 }
 
+/// Parses the parameter `types`. Every event is compared with the result, so it has no duplicates.
+fn parse_types(text: Option<&str>) -> Result<Vec<&'static str>, Problem> {
+    let Some(text) = text else {
+        let is_default = |kind: &&str| !OPTIONAL_TYPES.contains(kind);
+        return Ok(TYPES.into_iter().filter(is_default).collect());
+    };
+    let mut types = Vec::new();
+    for name in text.split(',') {
+        let Some(kind) = TYPES.into_iter().find(|kind| *kind == name) else {
+            let (name, known) = (echo(name), TYPES.join(", "));
+            let detail = format!("unknown type {name:?}; types are {known}");
+            return Err(Problem::invalid(detail));
+        };
+        if !types.contains(&kind) {
+            types.push(kind);
+        }
+    }
+    Ok(types)
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_repeated_type_is_stored_once() {
+        let query = format!("types={}granted", "expired,".repeat(4_000));
+        let query = EventsQuery::read(Some(&query)).unwrap();
+        assert_eq!(query.types, ["expired", "granted"]);
+    }
 
     #[test]
     fn a_cursor_is_read_as_it_was_written() {

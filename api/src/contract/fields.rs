@@ -265,7 +265,7 @@ fn number(name: &str, raw: &RawValue, range: &RangeInclusive<u64>) -> Result<u64
 }
 
 /// Shortens a client's text for a message.
-fn echo(text: &str) -> Cow<'_, str> {
+pub(super) fn echo(text: &str) -> Cow<'_, str> {
     match text.char_indices().nth(ECHO_CHARS_MAX) {
         None => Cow::Borrowed(text),
         Some((end, _)) => Cow::Owned(format!("{}…", &text[..end])),

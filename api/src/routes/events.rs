@@ -11,10 +11,11 @@ use axum::extract::State;
 use bytes::Bytes;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockEvent;
-use evermind_lock::view::{LockView, PageSize};
+use evermind_lock::names::{IdentityId, Key};
+use evermind_lock::view::{GrantView, LockView, PageSize};
 use evermind_raft::node::{
-    EventFilter, EventPosition, EventsLost, SUBSCRIBERS_MAX, SUBSCRIBERS_PER_IDENTITY_MAX,
-    Subscription,
+    EventBatch, EventFilter, EventPosition, EventsLost, SUBSCRIBERS_MAX,
+    SUBSCRIBERS_PER_IDENTITY_MAX, Subscription,
 };
 use futures_util::{StreamExt as _, stream};
 use http::header::{ACCEPT, CONTENT_TYPE};
@@ -26,9 +27,12 @@ use super::read::check_terms;
 use super::respond;
 use super::state::AppState;
 use crate::admission::browsers::Browser;
+use crate::admission::pages::Page;
 use crate::backend::Backend;
 use crate::contract::code::Code;
-use crate::contract::events::{EventCursor, EventReply, EventsQuery, EventsReply, OPTIONAL_TYPES};
+use crate::contract::events::{
+    EventCursor, EventReply, EventsQuery, EventsReply, OPTIONAL_TYPES, kind,
+};
 use crate::contract::lock_replies::{json, json_bytes};
 use crate::contract::problem::{Facts, Problem};
 
@@ -38,6 +42,8 @@ const MARK_EVERY: Duration = Duration::from_secs(15);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A stream ends when its node has had no leader for this long. An election takes less.
 const ALONE_MAX: Duration = Duration::from_secs(5);
+/// Holders of a snapshot that are encoded in one step.
+const HOLDERS_PER_STEP: usize = 256;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Makes nginx send each part of a response at once.
@@ -89,6 +95,35 @@ impl Format {
     }
 }
 
+/// The holders that a stream begins with, and that are not sent yet.
+struct Snapshot {
+    holders: Box<dyn Iterator<Item = (Key, GrantView)> + Send + Sync>,
+    _room: Page,
+}
+
+impl Snapshot {
+    fn new(locks: Vec<LockView>, room: Page) -> Self {
+        // The grant behind a lock delay has had its `expired`.
+        let held = locks.into_iter().filter(|lock| lock.holders > 0);
+        let holders = held.flat_map(|LockView { key, grants, .. }| {
+            grants.into_iter().map(move |grant| (key.clone(), grant))
+        });
+        Self {
+            holders: Box::new(holders),
+            _room: room,
+        }
+    }
+
+    /// Encodes the next holders. The result is empty after the last one.
+    fn next_part(&mut self, format: Format) -> Vec<u8> {
+        let mut text = Vec::new();
+        for (key, grant) in self.holders.by_ref().take(HOLDERS_PER_STEP) {
+            format.write(&EventReply::held(&key, &grant), &mut text);
+        }
+        text
+    }
+}
+
 /// Events on their way to one client.
 struct Feed<B> {
     state: Arc<AppState<B>>,
@@ -97,8 +132,9 @@ struct Feed<B> {
     browser: Option<Browser>,
     query: EventsQuery,
     format: Format,
-    /// The locks as the stream begins, until they are sent.
-    locks: Option<Bytes>,
+    /// The identity whose time share is charged; `None` for the operator.
+    identity: Option<IdentityId>,
+    snapshot: Option<Snapshot>,
     subscription: Subscription,
     /// The newest place that the client knows.
     known: EventPosition,
@@ -167,23 +203,16 @@ async fn answer<B: Backend>(
         // The lock with the whole key comes before those whose keys begin with it.
         let size = PageSize::snapshot(if query.is_exact { 1 } else { usize::MAX });
         let snapshot = (state.backend).lock_snapshot(identity, &query.prefix, None, size);
-        let (page, position) = respond::read(state.limits.answer_margin, snapshot).await?;
+        let (mut page, position) = respond::read(state.limits.answer_margin, snapshot).await?;
         if page.next_after.is_some() && !query.is_exact {
             let detail = "the held locks take more than 4 MiB: choose a longer prefix, or read them page by page after a first request with wait=0, whose cursor is for after";
             return Err(Problem::new(Code::LimitReached, detail));
         }
-        let is_wanted = |lock: &&LockView| !query.is_exact || lock.key.as_str() == query.prefix;
-        let mut text = Vec::new();
-        for lock in page.locks.iter().filter(is_wanted) {
-            // The grant behind a lock delay has had its `expired`.
-            for grant in lock.grants.iter().filter(|_| lock.holders > 0) {
-                format.write(&EventReply::held(&lock.key, grant), &mut text);
-            }
-        }
-        (locks, after) = (Some(room.hold(text.into())), Some(position));
+        (page.locks).retain(|lock| !query.is_exact || lock.key.as_str() == query.prefix);
+        (locks, after) = (Some(Snapshot::new(page.locks, room)), Some(position));
     }
     let filter = EventFilter {
-        identity,
+        identity: identity.clone(),
         prefix: query.prefix.clone(),
         is_exact: query.is_exact,
         has_optional: OPTIONAL_TYPES.iter().any(|kind| query.has(kind)),
@@ -198,7 +227,8 @@ async fn answer<B: Backend>(
         who,
         browser: browser.map(|Extension(browser)| browser),
         query,
-        locks,
+        identity,
+        snapshot: locks,
         marked: None,
         led: Instant::now(),
         check_at: Instant::now() + CHECK_EVERY,
@@ -270,27 +300,41 @@ impl<B: Backend> Feed<B> {
     /// Responds with the next events, or with none at this time. If the log fills up meanwhile, the client gets a newer
     /// cursor early.
     async fn poll(&mut self, until: Instant) -> Result<Response<Body>, Problem> {
+        let (state, identity) = (Arc::clone(&self.state), self.identity.clone());
         loop {
             let is_last = tokio::select! {
                 biased;
-                () = self.subscription.changed() => false,
-                () = self.state.streams_end.wait() => true,
+                () = state.streams_end.wait() => true,
+                // Stored events are searched even with `wait=0`, but not for long.
+                () = self.subscription.changed() => Instant::now() >= until + CHECK_EVERY,
                 () = sleep_until(until.min(self.check_at)) => {
                     self.check_at = Instant::now() + CHECK_EVERY;
                     Instant::now() >= until || self.subscription.is_outrun(self.known) || self.is_alone()
                 }
             };
-            let batch = self.subscription.read();
-            let batch = batch.map_err(|lost| problem(lost, &self.state.backend.cluster_id()))?;
-            self.check()?;
-            let events = batch.events.iter();
-            let events = events.map(|(at, event)| self.reply(*at, event));
-            let events: Vec<_> = events.filter(|event| self.query.has(event.kind)).collect();
-            if is_last || !events.is_empty() {
-                let cursor = self.cursor(batch.upto);
-                return Ok(json(&EventsReply { events, cursor }));
+            let step = || self.respond(is_last);
+            if let Some(response) = state.time_shares.run(identity.as_ref(), step).await? {
+                return Ok(response);
             }
         }
+    }
+
+    /// Returns a response with the next events, or `None` if the request should keep waiting.
+    fn respond(&mut self, is_last: bool) -> Result<Option<Response<Body>>, Problem> {
+        let batch = self.read();
+        let batch = batch.map_err(|lost| problem(lost, &self.state.backend.cluster_id()))?;
+        self.check()?;
+        Ok((is_last || !batch.events.is_empty()).then(|| {
+            let events = batch.events.iter();
+            json(&EventsReply {
+                events: events.map(|(at, event)| self.reply(*at, event)).collect(),
+                cursor: self.cursor(batch.upto),
+            })
+        }))
+    }
+
+    fn read(&mut self) -> Result<EventBatch, EventsLost> {
+        (self.subscription).read(|change| self.query.has(kind(change)))
     }
 
     /// Whether the node has been without a leader for so long that the client should go on at another one.
@@ -307,49 +351,62 @@ impl<B: Backend> Feed<B> {
         if self.has_ended {
             return None;
         }
-        if let Some(locks) = self.locks.take().filter(|locks| !locks.is_empty()) {
-            return Some(locks);
+        let (state, identity) = (Arc::clone(&self.state), self.identity.clone());
+        if let Some(snapshot) = &mut self.snapshot {
+            let step = || snapshot.next_part(self.format);
+            let text = state.time_shares.run(identity.as_ref(), step).await;
+            if !text.is_empty() {
+                return Some(text.into());
+            }
+            self.snapshot = None;
         }
-        let mut text = Vec::new();
-        while text.is_empty() {
+        loop {
             let mut is_mark_due = self.marked.is_none();
+            // New events come last: a stream with a backlog must still end, and report its progress.
             tokio::select! {
                 biased;
-                () = self.subscription.changed() => {}
                 // With a last mark, so that the client goes on from here at another node.
-                () = self.state.streams_end.wait() => (self.has_ended, is_mark_due) = (true, true),
-                () = sleep_until(self.check_at), if !is_mark_due => {
+                () = state.streams_end.wait() => (self.has_ended, is_mark_due) = (true, true),
+                () = ready(()), if is_mark_due => {}
+                () = sleep_until(self.check_at) => {
                     self.check_at = Instant::now() + CHECK_EVERY;
                     self.has_ended = self.is_alone();
                     let is_quiet = self.marked.is_none_or(|marked| marked.elapsed() >= MARK_EVERY);
                     is_mark_due = is_quiet || self.has_ended || self.subscription.is_outrun(self.known);
                 }
-                () = ready(()), if is_mark_due => {}
+                () = self.subscription.changed() => {}
             }
-            let Ok(batch) = self.subscription.read() else {
-                self.has_ended = true;
-                self.format.write(&EventReply::lagged(), &mut text);
-                break;
-            };
-            if let Err(problem) = self.check() {
-                self.has_ended = true;
-                self.format.write(&EventReply::error(&problem), &mut text);
-                break;
-            }
-            for (at, event) in &batch.events {
-                let event = self.reply(*at, event);
-                if self.query.has(event.kind) {
-                    self.format.write(&event, &mut text);
-                    self.known = *at;
-                }
-            }
-            if is_mark_due {
-                self.marked = Some(Instant::now());
-                self.known = batch.upto;
-                let mark = EventReply::progress(self.cursor(batch.upto));
-                self.format.write(&mark, &mut text);
+            let step = || self.next_part(is_mark_due);
+            let text = state.time_shares.run(identity.as_ref(), step).await;
+            if !text.is_empty() {
+                return Some(text.into());
             }
         }
-        Some(text.into())
+    }
+
+    /// Encodes the next events, which may be none.
+    fn next_part(&mut self, is_mark_due: bool) -> Vec<u8> {
+        let mut text = Vec::new();
+        let Ok(batch) = self.read() else {
+            self.has_ended = true;
+            self.format.write(&EventReply::lagged(), &mut text);
+            return text;
+        };
+        if let Err(problem) = self.check() {
+            self.has_ended = true;
+            self.format.write(&EventReply::error(&problem), &mut text);
+            return text;
+        }
+        for (at, event) in &batch.events {
+            self.format.write(&self.reply(*at, event), &mut text);
+            self.known = *at;
+        }
+        if is_mark_due {
+            self.marked = Some(Instant::now());
+            self.known = batch.upto;
+            let mark = EventReply::progress(self.cursor(batch.upto));
+            self.format.write(&mark, &mut text);
+        }
+        text
     }
 }

@@ -86,7 +86,8 @@ pub(crate) async fn locks<B: Backend>(
         (state.backend).lock_snapshot(&identity, &prefix, after.as_ref(), PageSize::listing(limit));
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     let cursor = page.next_after.as_ref().map(cursor);
-    let bytes = json_bytes(&LocksReply::new(&page, cursor));
+    let encode = || json_bytes(&LocksReply::new(&page, cursor));
+    let bytes = state.time_shares.run(None, encode).await;
     Ok(ok(Body::from(room.hold(bytes))))
 }
 
@@ -106,7 +107,9 @@ pub(crate) async fn waiters<B: Backend>(
     } = query;
     let read = (state.backend).waiters(who.key(), &resource, after, limit, consistency);
     let page = respond::read(state.limits.answer_margin, read).await?;
-    let bytes = json_bytes(&WaitersReply::from(&page));
+    let encode = || json_bytes(&WaitersReply::from(&page));
+    let payer = who.key().map(|_| &resource.identity);
+    let bytes = state.time_shares.run(payer, encode).await;
     Ok(ok(Body::from(room.hold(bytes))))
 }
 

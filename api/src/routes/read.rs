@@ -22,6 +22,9 @@ use crate::contract::lock_replies::{
 use crate::contract::problem::Problem;
 use crate::contract::query::{LockQuery, LocksQuery, cursor};
 
+/// A lock with at most this many holders is as cheap to encode as any other response.
+const FEW_HOLDERS: usize = 8;
+
 pub(crate) async fn lock<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,
@@ -41,7 +44,11 @@ async fn one<B: Backend>(
     mutant!(LocalRead: let consistency = Consistency::Stale);
     let read = state.backend.lock(caller, key, consistency);
     match respond::read(state.limits.answer_margin, read).await? {
-        Some(view) => Ok(json(&LockReply::from(&view))),
+        Some(view) if view.grants.len() <= FEW_HOLDERS => Ok(json(&LockReply::from(&view))),
+        Some(view) => {
+            let encode = || json(&LockReply::from(&view));
+            Ok(state.time_shares.run(Some(&caller.identity), encode).await)
+        }
         None => Err(Problem::new(Code::LockNotFound, "the lock is free")),
     }
 }
@@ -79,7 +86,8 @@ pub(crate) async fn locks<B: Backend>(
     let read = (state.backend).locks(caller, &prefix, after.as_ref(), limit, consistency);
     let page = respond::read(state.limits.answer_margin, read).await?;
     let cursor = page.next_after.as_ref().map(cursor);
-    let bytes = json_bytes(&LocksReply::new(&page, cursor));
+    let encode = || json_bytes(&LocksReply::new(&page, cursor));
+    let bytes = state.time_shares.run(Some(&caller.identity), encode).await;
     Ok(ok(Body::from(room.hold(bytes))))
 }
 

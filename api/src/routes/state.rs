@@ -12,6 +12,7 @@ use crate::admission::rate_limit::{AddressRate, LicenceRate};
 use crate::admission::refusal_log::RefusalLog;
 use crate::admission::retry_costs::RetryCosts;
 use crate::admission::shares::Shares;
+use crate::admission::time_shares::TimeShares;
 use crate::audit_file::AuditFile;
 use crate::contract::admin_tokens::AdminTokens;
 use crate::limits::Limits;
@@ -29,6 +30,7 @@ pub(crate) struct AppState<B> {
     pub(crate) refusal_log: RefusalLog,
     pub(crate) shares: Arc<Shares>,
     pub(crate) pages: Arc<Pages>,
+    pub(crate) time_shares: TimeShares,
     pub(crate) waits_end: StopSignal,
     pub(crate) streams_end: StopSignal,
     /// One backup at a time: each may copy the whole table.
@@ -81,6 +83,7 @@ impl<B> AppState<B> {
             refusal_log: RefusalLog::default(),
             shares: Arc::new(Shares::new(limits.connections_max)),
             pages: Arc::default(),
+            time_shares: TimeShares::new(),
             waits_end: StopSignal::default(),
             streams_end: StopSignal::default(),
             backups: Arc::new(Semaphore::new(1)),

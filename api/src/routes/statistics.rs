@@ -9,7 +9,6 @@ use evermind_lock::names::{IdentityId, Resource};
 use evermind_raft::statistics::LockSummary;
 use evermind_raft::statistics::advice::Goal;
 use http::Response;
-use tokio::task::yield_now;
 
 use super::extract::{Query, Reader};
 use super::read::check_terms;
@@ -22,7 +21,7 @@ use crate::contract::lock_statistics::{
 use crate::contract::problem::Problem;
 use crate::contract::retry_advice::{OptimizeQuery, RetryCostsReply};
 
-/// A summary takes some microseconds. Other requests have their turn after this many.
+/// A summary takes some microseconds. This many are one step of a time share.
 const SUMMARIES_AT_ONCE: usize = 32;
 
 pub(crate) async fn keys<B: Backend>(
@@ -33,8 +32,9 @@ pub(crate) async fn keys<B: Backend>(
     let identity = &admitted.caller.identity;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
     let room = state.pages.reserve(identity)?;
-    let (since_ms, mut locks) = summaries(&state.backend, identity, &query.prefix).await;
-    let bytes = json_bytes(&StatisticsReply::new(since_ms, &mut locks, &query));
+    let (since_ms, mut locks) = summaries(&state, identity, &query.prefix).await;
+    let encode = || json_bytes(&StatisticsReply::new(since_ms, &mut locks, &query));
+    let bytes = state.time_shares.run(Some(identity), encode).await;
     Ok(ok(Body::from(room.hold(bytes))))
 }
 
@@ -46,31 +46,36 @@ pub(crate) async fn optimize<B: Backend>(
     let identity = &admitted.caller.identity;
     check_terms(&admitted.caller, Permission::Read, &prefix)?;
     let room = state.pages.reserve(identity)?;
-    let (since_ms, locks) = summaries(&state.backend, identity, &prefix).await;
-    let locks = StatisticsReply::advised(since_ms, &locks, goal);
-    let (since, mut costs) = state.retry_costs.of(identity, &prefix);
-    if goal.is_some_and(|goal| goal != Goal::Cost) {
-        costs.clear();
-    }
-    let bytes = json_bytes(&RetryCostsReply::new(since, &costs, locks));
+    let (since_ms, locks) = summaries(&state, identity, &prefix).await;
+    let encode = || {
+        let locks = StatisticsReply::advised(since_ms, &locks, goal);
+        let (since, mut costs) = state.retry_costs.of(identity, &prefix);
+        if goal.is_some_and(|goal| goal != Goal::Cost) {
+            costs.clear();
+        }
+        json_bytes(&RetryCostsReply::new(since, &costs, locks))
+    };
+    let bytes = state.time_shares.run(Some(identity), encode).await;
     Ok(ok(Body::from(room.hold(bytes))))
 }
 
 /// How far the statistics go back, in ms, and those of the locks that start with `prefix`.
-async fn summaries(
-    backend: &impl Backend,
+async fn summaries<B: Backend>(
+    state: &AppState<B>,
     identity: &IdentityId,
     prefix: &str,
 ) -> (u64, Vec<LockSummary>) {
-    let statistics = backend.statistics();
-    let now_ms = backend.cluster_ms();
+    let statistics = state.backend.statistics();
+    let now_ms = state.backend.cluster_ms();
     let (since_ms, count) = statistics.reach(now_ms);
     let mut locks = Vec::new();
-    for place in 0..count {
-        if place % SUMMARIES_AT_ONCE == SUMMARIES_AT_ONCE - 1 {
-            yield_now().await;
-        }
-        locks.extend(statistics.summary(place, identity, prefix, now_ms));
+    for first in (0..count).step_by(SUMMARIES_AT_ONCE) {
+        let places = first..count.min(first + SUMMARIES_AT_ONCE);
+        let found = places.filter_map(|place| statistics.summary(place, identity, prefix, now_ms));
+        (state
+            .time_shares
+            .run(Some(identity), || locks.extend(found)))
+        .await;
     }
     (since_ms, locks)
 }
@@ -83,7 +88,15 @@ pub(crate) async fn arrivals<B: Backend>(
     check_terms(&admitted.caller, Permission::Read, key.as_str())?;
     let identity = admitted.caller.identity.clone();
     let room = state.pages.reserve(&identity)?;
-    let arrivals = (state.backend.statistics()).arrivals(&Resource { identity, key });
-    let bytes = json_bytes(&ArrivalsReply::new(&arrivals));
+    let resource = Resource { identity, key };
+    let encode = || {
+        json_bytes(&ArrivalsReply::new(
+            &state.backend.statistics().arrivals(&resource),
+        ))
+    };
+    let bytes = state
+        .time_shares
+        .run(Some(&resource.identity), encode)
+        .await;
     Ok(ok(Body::from(room.hold(bytes))))
 }

@@ -3,7 +3,7 @@
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
-use evermind_lock::lock_event::LockEvent;
+use evermind_lock::lock_event::{LockChange, LockEvent};
 use evermind_lock::names::IdentityId;
 
 use super::ring::{EventPosition, LOCK_EVENTS_MAX, Ring, bytes};
@@ -108,11 +108,14 @@ impl Subscription {
         })
     }
 
-    /// Returns the next events, without waiting; there may be none.
+    /// Returns the next events whose change `is_wanted`, without waiting; there may be none.
     ///
     /// # Errors
     /// [`EventsLost::Gone`] if they were dropped before they were read.
-    pub fn read(&mut self) -> Result<EventBatch, EventsLost> {
+    pub fn read(
+        &mut self,
+        is_wanted: impl Fn(LockChange) -> bool,
+    ) -> Result<EventBatch, EventsLost> {
         let state = self.log.0.lock();
         let newest = EventPosition::behind(state.upto);
         let mut batch = EventBatch {
@@ -131,7 +134,7 @@ impl Subscription {
                     break;
                 }
                 batch.upto = *at;
-                if self.filter.has(event) {
+                if self.filter.has(event) && is_wanted(event.change) {
                     size += bytes(event);
                     batch.events.push((*at, event.clone()));
                 }

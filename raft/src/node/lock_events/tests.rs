@@ -33,7 +33,7 @@ fn of(identity: &str, prefix: &str) -> EventFilter {
 }
 
 fn tokens(subscription: &mut Subscription) -> Vec<u64> {
-    let batch = subscription.read().unwrap();
+    let batch = subscription.read(|_| true).unwrap();
     let token = |event: &LockEvent| match event.change {
         LockChange::Granted(token, _) | LockChange::Extended(token) => token,
         other => panic!("{other:?}"),
@@ -104,12 +104,12 @@ fn a_client_learns_that_events_were_dropped() {
     for index in 1..=LOCK_EVENTS_MAX as u64 + 1 {
         log.append(&mut vec![(index, event("a", "k", index))], index);
     }
-    assert!(matches!(slow.read(), Err(EventsLost::Gone { .. })));
+    assert!(matches!(slow.read(|_| true), Err(EventsLost::Gone { .. })));
 
     // A snapshot hides what happened before it.
     let mut other = Subscription::new(&log, of("a", ""), None).unwrap();
     log.restart(1 << 20);
-    assert!(matches!(other.read(), Err(EventsLost::Gone { .. })));
+    assert!(matches!(other.read(|_| true), Err(EventsLost::Gone { .. })));
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn a_refusal_is_no_event_and_has_no_place() {
         ..event("a", "k", 1)
     };
     log.append(&mut vec![(1, refused), (1, event("a", "k", 2))], 1);
-    let batch = subscription.read().unwrap();
+    let batch = subscription.read(|_| true).unwrap();
     let [(position, event)] = &batch.events[..] else {
         panic!("{batch:?}");
     };
@@ -216,7 +216,7 @@ fn extensions_come_in_order_on_request_and_displace_nothing_else() {
     }
     assert!(plain.changed().now_or_never().is_none());
     assert_eq!(tokens(&mut from_start(of("a", "")).unwrap()), [1, 3]);
-    assert!(asking.read().is_err() && from_start(all).is_err());
+    assert!(asking.read(|_| true).is_err() && from_start(all).is_err());
 }
 
 #[test]

@@ -1,0 +1,142 @@
+//! The most hostile event streams that the limits allow must not hold up other tenants.
+//!
+//! A debug build has few streams and a generous bound. The full size has 4 identities with 256
+//! streams each on every node, and a bound of 100 ms. It needs a release build:
+//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo nextest run -p evermind hostile_streams:: --no-capture`.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::Mutex;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use serde_json::json;
+
+use crate::harness::TestCluster;
+use crate::harness::client::Client;
+use crate::harness::cluster::NODES;
+use crate::harness::http::Request;
+use crate::masses::{leaves_others_alone, sized};
+
+/// One connection, which is replaced when its time is up.
+struct Stream {
+    socket: TcpStream,
+    replace_at: Instant,
+    has_response: bool,
+}
+
+/// The query of one stream of an identity, and the time after which it reconnects.
+fn query(number: usize, cursor: &str) -> (String, Duration) {
+    let query = match number % 8 {
+        // As many as an identity may have in progress.
+        0 if number < 128 => "snapshot=true".to_owned(),
+        0 | 1 => format!("after={cursor}"),
+        2 => format!("after={cursor}&types={}held", "error,".repeat(5_000)),
+        3 => format!("after={cursor}&types=extended&wait=60000"),
+        4 => format!("after={cursor}&prefix={}", "k".repeat(number)),
+        5 => format!("after={cursor}&key={}", "x".repeat(number)),
+        _ => String::new(),
+    };
+    let lifetime_ms = if number < 6 { 100 } else { 2_000 + 4 * number };
+    (query, Duration::from_millis(lifetime_ms as u64))
+}
+
+/// Keeps the streams of one identity open at one node, and reads them. Returns how many were accepted.
+fn watch(client: &Client, cursor: &Mutex<String>, end: Instant) -> usize {
+    let open = |number| {
+        let (query, lifetime) = query(number, &cursor.lock().unwrap());
+        let request = Request::get(format!("/v1/events?{query}")).bearer(&client.api_key);
+        let mut socket = TcpStream::connect(client.address).unwrap();
+        socket.write_all(&request.bytes()).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        Stream {
+            socket,
+            replace_at: Instant::now() + lifetime,
+            has_response: false,
+        }
+    };
+    let mut streams: Vec<_> = (0..sized(24, 256)).map(open).collect();
+    let (mut bytes, mut accepted) = (vec![0; 1 << 20], 0);
+    while Instant::now() < end {
+        for (number, stream) in streams.iter_mut().enumerate() {
+            if let Ok(1..) = stream.socket.read(&mut bytes) {
+                accepted += usize::from(!stream.has_response && bytes.starts_with(b"HTTP/1.1 200"));
+                stream.has_response = true;
+            }
+            if Instant::now() >= stream.replace_at {
+                *stream = open(number);
+            }
+        }
+        thread::sleep(Duration::from_millis(25));
+    }
+    accepted
+}
+
+/// Acquires 64 locks with the longest names that one request allows.
+fn acquire_many(client: &Client, number: usize, lease_ms: u64) {
+    let keys: Vec<_> = (0..64).map(|key| format!("{number:k>61}.{key}")).collect();
+    let granted = client.acquire(&json!({ "keys": keys, "lease": lease_ms }));
+    assert_eq!(granted.status, 200, "{granted}");
+}
+
+/// A cursor shortly after the oldest event of a node.
+fn old_cursor(client: &Client) -> String {
+    let newest = client.get("/v1/events?wait=0").text("cursor");
+    let cluster = newest.split('-').next().unwrap();
+    let index = |cursor: &str| -> u64 { cursor.split('-').nth(1).unwrap().parse().unwrap() };
+    let first = client.get(&format!("/v1/events?wait=0&after={cluster}-0"));
+    let oldest = first.json()["oldest"].as_str().map_or(0, index);
+    let margin = index(&newest).saturating_sub(oldest) / 20;
+    format!("{cluster}-{}", oldest + margin)
+}
+
+#[test]
+fn other_tenants_are_served_and_the_leader_stays() {
+    let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
+    let cluster = &TestCluster::start();
+    let leader = cluster.leader();
+    let key =
+        |number| cluster.make_key(leader, &cluster.licence(&format!("t{number}"), &json!({})));
+    let keys: Vec<_> = (0..sized(1, 4)).map(key).collect();
+    let writers: Vec<_> = keys
+        .iter()
+        .map(|key| cluster.client_with(leader, key))
+        .collect();
+    // At full size a snapshot has almost 4 MiB, and the node has as many events as it keeps.
+    let held = sized(60, 380);
+    for number in 0..held {
+        for writer in &writers {
+            acquire_many(writer, number, 600_000);
+        }
+    }
+    let cursor = &Mutex::new(old_cursor(&cluster.client(leader)));
+    let longest = leaves_others_alone(cluster, 100, || {
+        let end = Instant::now() + Duration::from_secs(sized(2, 20));
+        thread::scope(|scope| {
+            let clients = keys
+                .iter()
+                .flat_map(|key| NODES.map(|node| cluster.client_with(node, key)));
+            let watchers: Vec<_> = clients
+                .map(|client| scope.spawn(move || watch(&client, cursor, end)))
+                .collect();
+            // New events for the streams that have caught up.
+            for number in (held..).take_while(|_| Instant::now() < end) {
+                for writer in &writers {
+                    acquire_many(writer, number, 100);
+                }
+                let older = old_cursor(&cluster.client(leader));
+                *cursor.lock().unwrap() = older;
+                thread::sleep(Duration::from_millis(200));
+            }
+            for watcher in watchers {
+                let accepted = watcher.join().unwrap();
+                println!("{accepted} streams of one identity accepted by one node");
+                assert!(accepted >= sized(12, 256));
+            }
+        });
+    });
+    // The clients wait for each response, so a single stall would hardly show in their p99.
+    assert!(longest < Duration::from_millis(sized(2_000, 500)));
+}
