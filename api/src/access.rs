@@ -30,7 +30,7 @@ pub enum MetricsAccess {
     /// They are not served.
     #[default]
     Off,
-    /// Everybody who can connect.
+    /// Programs that send their request directly to `localhost` or a loopback address.
     Open,
     /// Everybody who has one of these tokens, which open nothing else.
     Tokens(AdminTokens),

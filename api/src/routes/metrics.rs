@@ -1,11 +1,13 @@
 //! `GET /metrics`, for Prometheus.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, HOST};
+use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response};
 
 use super::auth::bearer;
@@ -20,13 +22,22 @@ use crate::metrics::node::page;
 const OPEN_METRICS: HeaderValue =
     HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
 
+/// Headers that a browser adds to a cross-origin request, or a reverse proxy to one that it forwards.
+const INDIRECT: [&str; 5] = ["origin", "forwarded", "via", "x-forwarded-for", "x-real-ip"];
+
 pub(crate) async fn show<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
     match &state.metrics_access {
-        MetricsAccess::Open => {}
+        MetricsAccess::Open if is_local(&headers) => {}
+        MetricsAccess::Open => {
+            return Err(Problem::new(
+                Code::Forbidden,
+                "without a token, the metrics are only served to direct requests for localhost or a loopback address: start this node with --metrics-token-file",
+            ));
+        }
         MetricsAccess::Off => {
             return Err(Problem::new(
                 Code::NotFound,
@@ -44,4 +55,17 @@ pub(crate) async fn show<B: Backend>(
     let mut response = Response::new(Body::from(page(&state).text()));
     response.headers_mut().insert(CONTENT_TYPE, OPEN_METRICS);
     Ok(response)
+}
+
+/// Returns whether a program on this machine addressed the request to loopback. The peer address
+/// does not prove that: a web page can reach loopback by DNS rebinding, and so can a proxy's clients.
+fn is_local(headers: &HeaderMap) -> bool {
+    let authority = headers.get(HOST).map(HeaderValue::as_bytes);
+    let Ok(authority) = Authority::try_from(authority.unwrap_or_default()) else {
+        return false;
+    };
+    let host = authority.host().trim_matches(['[', ']']);
+    let is_loopback = host.eq_ignore_ascii_case("localhost")
+        || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    is_loopback && !INDIRECT.iter().any(|name| headers.contains_key(*name))
 }

@@ -23,6 +23,34 @@ async fn scrape(server: &Server, token: &str) -> Reply {
     server.call("GET", "/metrics", token, None).await
 }
 
+async fn scrape_with(server: &Server, headers: &str) -> Reply {
+    let request = format!("GET /metrics HTTP/1.1\r\n{headers}\r\nconnection: close\r\n\r\n");
+    Reply::parse(&server.raw(request).await)
+}
+
+#[tokio::test]
+async fn open_metrics_need_a_direct_request_for_loopback() {
+    let server = serve(MetricsAccess::Open, Arc::default()).await;
+    for (headers, status) in [
+        ("host: 127.0.0.1:7601", 200),
+        ("host: LocalHost:7601", 200),
+        ("host: [::1]:7601", 200),
+        ("host: evil.example:7601", 403),
+        ("host: localhost.evil.example", 403),
+        ("host: 127.0.0.1.evil.example", 403),
+        ("host: 192.0.2.1", 403),
+        ("host: ", 403),
+        ("host: localhost\r\nx-forwarded-for: 192.0.2.1", 403),
+        ("host: localhost\r\norigin: https://evil.example", 403),
+    ] {
+        assert_eq!(
+            scrape_with(&server, headers).await.status,
+            status,
+            "{headers}"
+        );
+    }
+}
+
 #[tokio::test]
 async fn only_the_metrics_token_opens_the_metrics() {
     let off = serve(MetricsAccess::Off, Arc::default()).await;
@@ -52,7 +80,7 @@ async fn requests_are_counted_by_what_they_were_for_and_how_they_ended() {
     gauges.set_disk_free(5);
     gauges.set_certificate_expiry(at(6));
     gauges.set_backup(at(7), Duration::from_secs(8));
-    let page = scrape(&server, "").await;
+    let page = scrape_with(&server, "host: localhost").await;
     assert_eq!(
         page.header("content-type"),
         Some("application/openmetrics-text; version=1.0.0; charset=utf-8")
