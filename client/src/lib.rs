@@ -42,6 +42,7 @@ mod node_pool;
 mod operations;
 mod oversight;
 mod queued_acquire;
+mod reserved_names;
 mod retry_costs;
 mod route;
 mod share;

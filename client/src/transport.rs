@@ -19,6 +19,7 @@ use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::operations::Operation;
+use crate::reserved_names;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest reply is a page of 1000 locks with escaped keys of 512 bytes.
@@ -260,12 +261,14 @@ async fn read(
     let (head, body) = response.into_parts();
     let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
     let body = body.map_err(|error| TransportError::Broken(root_cause(error.as_ref())))?;
+    let body = body.to_bytes();
+    reserved_names::check(&body).map_err(TransportError::Broken)?;
     Ok(Reply {
         status: head.status.as_u16(),
         retry_after: retry_after(&head.headers),
         date: date(&head.headers),
         location: location(&head.headers),
-        body: body.to_bytes(),
+        body,
         endpoint: endpoint.to_string(),
         sent,
         received: Moment::now(),

@@ -12,10 +12,14 @@ use crate::backoff::Backoff;
 use crate::clock::Moment;
 use crate::error::{Code, Error, Problem};
 use crate::events::{LockEvent, Watch};
+use crate::reserved_names;
 use crate::transport::{Call, Download};
 
 /// A node says how far it is every 15 s. One that misses two of these is not there any more.
 const SILENCE_MAX: Duration = Duration::from_secs(32);
+
+/// The longest event has less than 8 KiB.
+const LINE_BYTES_MAX: usize = 64 << 10;
 
 const LAGGED: &[u8] = br#"{"type":"lagged"}"#;
 
@@ -81,6 +85,13 @@ impl LockEvents<'_> {
                     _ => return Ok(event),
                 }
             }
+            if self.unread.len() > LINE_BYTES_MAX {
+                let error =
+                    self.unexpected(format!("an event has more than {LINE_BYTES_MAX} bytes"));
+                self.download = None;
+                self.unread.clear();
+                return Err(error);
+            }
             let Some(download) = &mut self.download else {
                 if let Some(lagged) = self.connect().await? {
                     return Ok(lagged);
@@ -105,16 +116,21 @@ impl LockEvents<'_> {
     }
 
     fn read(&self, line: &[u8]) -> Result<LockEvent, Error> {
+        reserved_names::check(line).map_err(|why| self.unexpected(why))?;
         let event = serde_json::from_slice(line).map(|event| LockEvent {
             body: String::from_utf8_lossy(line).trim_end().to_owned(),
             ..event
         });
-        event.map_err(|error| Error::UnexpectedResponse {
+        event.map_err(|error| self.unexpected(error.to_string()))
+    }
+
+    fn unexpected(&self, why: String) -> Error {
+        Error::UnexpectedResponse {
             endpoint: (self.download.as_ref())
                 .map_or_else(String::new, |download| download.endpoint.to_string()),
             status: 200,
-            why: error.to_string(),
-        })
+            why,
+        }
     }
 
     /// Connects to a node. Returns an event if no node has what came after the last one.

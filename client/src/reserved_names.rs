@@ -1,0 +1,51 @@
+//! Protects `serde_json::Value` from responses that would overflow the stack.
+//!
+//! That type parses the string under a reserved name as JSON again, with a new recursion limit.
+//! Nodes never send such a name, but a proxy or another server at the same address can.
+
+const PREFIX: &str = "$serde_json::private::";
+
+/// Fails if an object in this JSON text has a reserved name. Takes linear time and no stack.
+pub(crate) fn check(json: &[u8]) -> Result<(), String> {
+    let mut rest = json;
+    while let Some(start) = rest.iter().position(|byte| *byte == b'"') {
+        let mut end = start + 1;
+        while let Some(byte) = rest.get(end).filter(|byte| **byte != b'"') {
+            end += if *byte == b'\\' { 2 } else { 1 };
+        }
+        let Some(string) = rest.get(start..=end) else {
+            break;
+        };
+        rest = rest[end + 1..].trim_ascii_start();
+        // Any character of the name may be escaped.
+        if rest.starts_with(b":")
+            && matches!(string[1], b'$' | b'\\')
+            && serde_json::from_slice(string).is_ok_and(|name: String| name.starts_with(PREFIX))
+        {
+            return Err(format!("the response has a name that starts with {PREFIX}"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check;
+
+    #[test]
+    fn only_reserved_names_are_refused() {
+        for refused in [
+            r#"{"$serde_json::private::RawValue":"1"}"#,
+            r#"{"a\"":"\\","b":[{"\u0024serde_json::private::RawValue" :"1"}]}"#,
+        ] {
+            assert!(check(refused.as_bytes()).is_err(), "{refused}");
+        }
+        for accepted in [
+            r#"{"key":"$serde_json::private::RawValue","$ref":1,"":2}"#,
+            r#"{"key":"\"$serde_json::private::RawValue\":"}"#,
+            r#"<a href="\"#,
+        ] {
+            assert_eq!(check(accepted.as_bytes()), Ok(()), "{accepted}");
+        }
+    }
+}
