@@ -34,6 +34,7 @@ mod endpoint;
 mod error;
 mod events;
 mod hedged_call;
+mod holder;
 mod licences;
 mod lock_statistics;
 mod majority;
@@ -54,6 +55,7 @@ pub use clock::{DRIFT_DIVISOR, Moment, deadline};
 pub use endpoint::Endpoint;
 pub use error::{Code, Error, Problem};
 pub use events::{LockEvent, Watch};
+pub use holder::new_uuid;
 pub use licences::{
     ApiKeyInfo, ApiKeyTerms, LicenceInfo, LicenceUpdate, LicencesPage, NewApiKey, NewLicence,
     NewLicenceKey, PastUsage, UsageInfo,

@@ -6,7 +6,6 @@ use std::time::Duration;
 use evermind_client::{Acquire, Code, Error, Grant, Moment, Response, Share};
 use evermind_lock::limits::HOLDER_BYTES_MAX;
 use nix::sys::signal::Signal;
-use uuid::Uuid;
 
 use super::AcquireArgs;
 use super::guard::{Exit, Guard, RunOutcome};
@@ -111,7 +110,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     let uuid = match request.uuid.take() {
         Some(uuid) if args.adopt => uuid,
         Some(uuid) => unique(&uuid)?,
-        None => Uuid::now_v7().to_string(),
+        None => evermind_client::new_uuid(),
     };
     request.uuid = Some(uuid.clone());
     if args.describe {
@@ -202,7 +201,7 @@ fn shortened(mut line: String) -> String {
 /// Adds a unique suffix to a uuid. The same uuid is the same holder: without the suffix a second
 /// command would be granted the lock that the first one holds, and run beside it.
 fn unique(uuid: &str) -> Result<String, Failure> {
-    let unique = format!("{uuid}.{}", Uuid::now_v7());
+    let unique = format!("{uuid}.{}", evermind_client::new_uuid());
     if unique.len() <= HOLDER_BYTES_MAX {
         return Ok(unique);
     }

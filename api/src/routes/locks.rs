@@ -21,7 +21,7 @@ use evermind_lock::outcome::{Decision, HeldReason, Outcome, Refusal};
 use evermind_lock::view::Standing;
 use evermind_raft::api::Caller;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
-use uuid::Uuid;
+use uuid::{NoContext, Timestamp, Uuid};
 
 use super::auth::{Admitted, Authentication, authenticate};
 use super::connection::ClientConnection;
@@ -120,7 +120,7 @@ pub(crate) async fn acquire<B: Backend>(
         retry_attempts: wanted.retry_attempts,
         retry_delay: wanted.retry_delay_ms,
         retry_jitter: wanted.retry_jitter_ms,
-        uuid: (wanted.uuid.clone()).unwrap_or_else(|| Holder::uuid(Uuid::now_v7().into_bytes())),
+        uuid: (wanted.uuid.clone()).unwrap_or_else(new_holder),
         fifo: wanted.fifo,
         owner: wanted.owner.clone(),
         share: wanted.terms().share.into(),
@@ -129,6 +129,12 @@ pub(crate) async fn acquire<B: Backend>(
     };
     let granted = wait_for_grant(&state, caller, wanted, idempotency, &mut config).await;
     granted.map_err(|problem| problem.soften(soft_fail).config(config))
+}
+
+/// Generates a `UUIDv7` with 74 random bits. `Uuid::now_v7` would take 42 of them from a counter that
+/// request ids share, and those are public.
+fn new_holder() -> Holder {
+    Holder::uuid(Uuid::new_v7(Timestamp::now(NoContext)).into_bytes())
 }
 
 /// Acquires the lock, and sets `config.uuid` to the uuid that holds it.

@@ -358,3 +358,17 @@ async fn an_ended_wait_reports_its_cost() {
     assert_eq!(reply.status, 401);
     assert_eq!(reply.json()["lockAcquisitionAttempts"], 3);
 }
+
+#[tokio::test]
+async fn the_default_uuid_cannot_be_derived_from_the_request_id() {
+    let server = Server::start(Answer::Grant).await;
+    for _ in 0..50 {
+        let reply = server.post("/lock/acquire", r#"{"key":"k"}"#).await;
+        let (body, request_id) = (reply.json(), reply.header("x-request-id").unwrap());
+        // A shared counter would make the first 80 bits equal within one millisecond.
+        assert_ne!(
+            body["config"]["uuid"].as_str().unwrap()[..23],
+            request_id[..23]
+        );
+    }
+}

@@ -14,13 +14,13 @@ use http::{HeaderValue, Method};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use uuid::Uuid;
 
 use crate::attempt::{Attempt, classify};
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
 use crate::hedged_call::HedgedCall;
+use crate::holder::new_uuid;
 use crate::lock_statistics::{Arrivals, LockStatistics};
 use crate::majority;
 use crate::messages::{Acquire, ClusterInfo, Extended, Grant, LockInfo, LocksPage, Response};
@@ -166,9 +166,7 @@ impl Client {
     /// [`Code::LockHeld`](crate::Code::LockHeld) if the lock is still held after the wait.
     pub async fn acquire(&self, request: &Acquire) -> Result<Response<Grant>, Error> {
         let mut request = request.clone();
-        request
-            .uuid
-            .get_or_insert_with(|| Uuid::now_v7().to_string());
+        request.uuid.get_or_insert_with(new_uuid);
         let (queued, call) = QueuedAcquire::new(request, Moment::now())?;
         parse(self.send(call, Some(queued)).await?)
     }
