@@ -10,6 +10,7 @@ pub mod handshakes;
 pub mod lock_table;
 pub mod log_records;
 mod memory;
+mod nested_json;
 pub mod peer_frames;
 pub mod request_bodies;
 mod runtime;

@@ -19,7 +19,7 @@ use serde_json::Value;
 use self::backend::{API_KEY, Backend, LICENCE_KEY, Seen};
 use self::contract::{Expected, key_text};
 use crate::memory::Memory;
-use crate::runtime;
+use crate::{nested_json, runtime};
 
 const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
 /// Values next to which a field becomes invalid.
@@ -54,6 +54,9 @@ enum Route<'a> {
     /// Any path.
     Path(&'a [u8]),
     UpdateLicence,
+    /// Only for [`run_nested`]: another variant would change the meaning of the corpus.
+    #[arbitrary(skip)]
+    OpenSession,
 }
 
 #[derive(Debug, Clone, Copy, Arbitrary)]
@@ -207,6 +210,7 @@ impl Route<'_> {
             Route::Acquire
             | Route::Extend
             | Route::Release
+            | Route::OpenSession
             | Route::CreateKey
             | Route::CreateLicence => Method::POST,
             _ => Method::GET,
@@ -220,6 +224,7 @@ impl Route<'_> {
             Route::Extend => b"/lock/extend".to_vec(),
             Route::Release => b"/lock/release".to_vec(),
             Route::CreateKey | Route::DeleteKey => b"/api-key".to_vec(),
+            Route::OpenSession => b"/v1/sessions".to_vec(),
             Route::CreateLicence => b"/admin/licences".to_vec(),
             Route::UpdateLicence => b"/admin/licences/lic_3".to_vec(),
             Route::Lock(key) => {
@@ -259,11 +264,53 @@ pub fn run(input: &[u8]) {
     let Ok(input) = Input::arbitrary_take_rest(Unstructured::new(input)) else {
         return;
     };
-    let body = input.body.bytes();
-    let Some(request) = request(&input, &body) else {
+    check(&input, length);
+}
+
+/// Runs one input of the target `nested_bodies`: a valid request with generated JSON in one field.
+/// The first byte selects the field; see [`nested_json::generate`] for the others.
+pub fn run_nested(input: &[u8]) {
+    // `@` is the place of the generated JSON.
+    const BODIES: [(Route<'_>, &str); 9] = [
+        (Route::Acquire, r#"{"key":"k","metadata":{"a":@}}"#),
+        (Route::OpenSession, r#"{"ttl":1000,"metadata":{"a":@}}"#),
+        (Route::Acquire, r#"{"key":"k","metadata":@}"#),
+        (Route::Acquire, r#"{"keys":@}"#),
+        (Route::Acquire, r#"{"key":"k","unknown":@}"#),
+        (Route::Extend, r#"{"key":"k","uuid":"u","extendBy":@}"#),
+        (Route::Release, "@"),
+        (
+            Route::CreateKey,
+            r#"{"licenceKey":"evl_the-right-one","permissions":@}"#,
+        ),
+        (Route::CreateLicence, r#"{"name":"n","expires":@}"#),
+    ];
+    let [field, leaf, rounds, layers @ ..] = input else {
         return;
     };
-    let is_right = is_authorised(&input, request.headers());
+    let (route, body) = BODIES[usize::from(*field) % BODIES.len()];
+    let body = body.replace('@', &nested_json::generate(*leaf, *rounds, layers));
+    let input = Input {
+        route,
+        auth: Auth::Right,
+        content_type: ContentType::Json,
+        idempotency: None,
+        body: Json::Raw(body.as_bytes()),
+    };
+    // The stack size of a node's worker threads. The main thread has four times as much.
+    let worker = std::thread::Builder::new().stack_size(2 << 20);
+    std::thread::scope(|scope| {
+        (worker.spawn_scoped(scope, || check(&input, body.len()))).expect("a thread");
+    });
+}
+
+/// Sends the request and checks the response. `length` is the size of the fuzzer's input.
+fn check(input: &Input<'_>, length: usize) {
+    let body = input.body.bytes();
+    let Some(request) = request(input, &body) else {
+        return;
+    };
+    let is_right = is_authorised(input, request.headers());
     let is_json = matches!(
         input.content_type,
         ContentType::Json | ContentType::JsonUtf8
@@ -373,12 +420,22 @@ async fn ask(backend: &Backend, request: Request<Body>) -> (StatusCode, HeaderMa
         ..Access::default()
     };
     let app = App::new(backend.clone(), Limits::default(), access);
-    let (head, body) = app
+    let (head, mut body) = app
         .call(request, IpAddr::from([127, 0, 0, 1]))
         .await
         .into_parts();
-    let body = body.collect().await.expect("an answer has its body");
-    (head.status, head.headers, body.to_bytes().to_vec())
+    // Only the first frame: an event stream has no end, and other responses have no second frame.
+    let frame = body
+        .frame()
+        .await
+        .transpose()
+        .expect("a body has no errors");
+    let bytes = frame.and_then(|frame| frame.into_data().ok());
+    (
+        head.status,
+        head.headers,
+        bytes.unwrap_or_default().to_vec(),
+    )
 }
 
 /// Checks the form of a response. Failures report their status and their code consistently.

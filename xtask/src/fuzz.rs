@@ -13,11 +13,12 @@ use crate::process;
 use crate::workspace::Workspace;
 
 /// The targets, as `fuzz/Cargo.toml` names them.
-const TARGETS: [&str; 7] = [
+const TARGETS: [&str; 8] = [
     "peer_frames",
     "log_records",
     "snapshots",
     "request_bodies",
+    "nested_bodies",
     "lock_table",
     "handshakes",
     "certificates",
@@ -107,6 +108,12 @@ fn fuzz(
     let mut command = cargo_fuzz(workspace, "run", build_dir);
     command.arg(target).arg(&found).arg(&committed).arg("--");
     command.args([RSS_LIMIT_MB, TIMEOUT_SECONDS]).args(LENGTH);
+    let dictionary = workspace
+        .root()
+        .join(format!("fuzz/dictionaries/{target}.dict"));
+    if dictionary.is_file() {
+        command.arg(format!("-dict={}", dictionary.display()));
+    }
     command.args(["-print_final_stats=1", "-verbosity=0"]);
     command.arg(match minutes {
         0 => "-runs=0".to_owned(),

@@ -16,6 +16,8 @@ mod examples;
 mod fake;
 mod keys;
 mod metrics;
+#[path = "../../../fuzz/src/nested_json.rs"]
+mod nested_json;
 mod outcomes;
 mod oversight;
 mod patience;

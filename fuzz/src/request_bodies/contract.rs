@@ -166,6 +166,7 @@ fn value(kind: &Kind, raw: &str) -> Option<Value> {
             let text: String = serde_json::from_str(raw).ok()?;
             (key_text(&text) && text.len() <= 128).then_some(Value::Text(text))
         }
+        Kind::Metadata if raw.len() > 8 * 1024 || !is_shallow(raw, 32) => None,
         Kind::Metadata => {
             let object: serde_json::Map<_, _> = serde_json::from_str(raw).ok()?;
             let text = serde_json::Value::from(object).to_string();
@@ -175,6 +176,22 @@ fn value(kind: &Kind, raw: &str) -> Option<Value> {
             let text: String = serde_json::from_str(raw).ok()?;
             name_text(text.as_bytes()).then_some(Value::Text(text))
         }
+    }
+}
+
+/// Returns whether the value has at most `levels` of nesting, and no reserved name.
+fn is_shallow(raw: &str, levels: usize) -> bool {
+    let is_allowed = |value: &RawValue| is_shallow(value.get(), levels - 1);
+    if let Some(pairs) = pairs(raw.as_bytes()) {
+        let is_reserved = |name: &str| name.starts_with("$serde_json::private::");
+        return levels > 0
+            && pairs
+                .iter()
+                .all(|(name, value)| !is_reserved(name) && is_allowed(value));
+    }
+    match serde_json::from_str::<Vec<&RawValue>>(raw) {
+        Ok(items) => levels > 0 && items.into_iter().all(is_allowed),
+        Err(_) => true,
     }
 }
 
