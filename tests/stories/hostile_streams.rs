@@ -80,15 +80,17 @@ fn acquire_many(client: &Client, number: usize, lease_ms: u64) {
     assert_eq!(granted.status, 200, "{granted}");
 }
 
-/// A cursor shortly after the oldest event of a node.
-fn old_cursor(client: &Client) -> String {
-    let newest = client.get("/v1/events?wait=0").text("cursor");
-    let cluster = newest.split('-').next().unwrap();
+/// A cursor shortly after the oldest event of a node. Read as the operator, because the tenants
+/// have used up the node's subscribers.
+fn old_cursor(cluster: &TestCluster, node: u64) -> String {
+    let get = |path: &str| cluster.admin(node, "GET", path, &json!(null));
+    let newest = get("/admin/events?wait=0").text("cursor");
+    let id = newest.split('-').next().unwrap();
     let index = |cursor: &str| -> u64 { cursor.split('-').nth(1).unwrap().parse().unwrap() };
-    let first = client.get(&format!("/v1/events?wait=0&after={cluster}-0"));
+    let first = get(&format!("/admin/events?wait=0&after={id}-0"));
     let oldest = first.json()["oldest"].as_str().map_or(0, index);
     let margin = index(&newest).saturating_sub(oldest) / 20;
-    format!("{cluster}-{}", oldest + margin)
+    format!("{id}-{}", oldest + margin)
 }
 
 #[test]
@@ -111,7 +113,7 @@ fn other_tenants_are_served_and_the_leader_stays() {
             acquire_many(writer, number, 600_000);
         }
     }
-    let cursor = &Mutex::new(old_cursor(&cluster.client(leader)));
+    let cursor = &Mutex::new(old_cursor(cluster, leader));
     let longest = leaves_others_alone(cluster, 100, || {
         let end = Instant::now() + Duration::from_secs(sized(2, 20));
         thread::scope(|scope| {
@@ -126,7 +128,7 @@ fn other_tenants_are_served_and_the_leader_stays() {
                 for writer in &writers {
                     acquire_many(writer, number, 100);
                 }
-                let older = old_cursor(&cluster.client(leader));
+                let older = old_cursor(cluster, leader);
                 *cursor.lock().unwrap() = older;
                 thread::sleep(Duration::from_millis(200));
             }
