@@ -24,7 +24,7 @@ use utoipa::openapi::tag::{Tag, TagBuilder};
 use utoipa::openapi::{InfoBuilder, LicenseBuilder, OpenApi, OpenApiBuilder};
 
 const ABOUT: &str = "A distributed lock server with leases, queues and fencing tokens. Any node of the cluster accepts \
-    any request. Times are whole milliseconds.\n\nRequests are read strictly: an unknown or duplicate field, a wrong \
+    any request. Times are whole milliseconds. Whole numbers are written in digits only: `1.0` is refused.\n\nRequests are read strictly: an unknown or duplicate field, a wrong \
     type, or a value out of range is 400 `invalid_request`, and the message names it. A body is at most 64 KiB of JSON. \
     Failures are `application/problem+json` with a `code` for programs; with `softFail: true` in the request most are \
     HTTP 200 with the same body. Responses may get new fields, and never lose one.\n\nIn addition to the responses listed \

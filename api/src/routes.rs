@@ -70,10 +70,12 @@ pub(crate) fn routes<B: Backend>() -> Routes<Arc<AppState<B>>> {
             delete(oversee::evict::<B>),
         )
         .at("/v1/sessions", post(sessions::open::<B>))
-        .at("/v1/sessions/{id}", delete(sessions::close::<B>))
+        .at("/v1/sessions/keepalive", post(sessions::keep_alive::<B>))
+        .at("/v1/sessions/close", post(sessions::close::<B>))
+        .at("/v1/sessions/{id}", delete(sessions::close_by_path::<B>))
         .at(
             "/v1/sessions/{id}/keepalive",
-            post(sessions::keep_alive::<B>),
+            post(sessions::keep_alive_by_path::<B>),
         )
         .at("/v1/events", get(events::watch::<B>))
         .at("/v1/cluster", get(read::cluster::<B>))

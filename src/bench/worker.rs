@@ -61,7 +61,7 @@ pub(super) struct Worker {
     sent: u64,
     /// The cluster knows the client since its first answer.
     is_known: bool,
-    /// The path that keeps its session alive.
+    /// The body of a keep-alive for its session.
     keep_alive: String,
 }
 
@@ -114,7 +114,7 @@ impl Worker {
             && let Ok(response) = connection.post("/v1/sessions", "", body.as_bytes()).await
             && let Some(session) = Session::read(response.body)
         {
-            self.keep_alive = format!("/v1/sessions/{}/keepalive", session.id);
+            self.keep_alive = format!(r#"{{"session":"{}"}}"#, session.id);
         } else {
             self.results.borrow_mut().failed("no session was opened");
         }
@@ -214,7 +214,7 @@ impl Worker {
             Op::Acquire => "/lock/acquire",
             Op::Extend => "/lock/extend",
             Op::Release => "/lock/release",
-            Op::KeepAlive => &self.keep_alive,
+            Op::KeepAlive => "/v1/sessions/keepalive",
         };
         let start = Instant::now();
         let post = connection.post(path, &self.headers, &self.body);
@@ -313,6 +313,7 @@ impl Worker {
     fn write_body(&mut self, op: Op) {
         self.body.clear();
         if op == Op::KeepAlive {
+            self.body.extend_from_slice(self.keep_alive.as_bytes());
             return;
         }
         let run = self.benchmark.run;

@@ -236,7 +236,9 @@ fn a_session_is_opened_once_and_watchers_can_ask_for_its_end() {
     client.extend("plain", "u", 1);
     client
         .acquire(&json!({ "key": "k", "mode": "shared", "session": id, "metadata": { "job": 7 } }));
-    client.send(&Request::new("DELETE", format!("/v1/sessions/{id}")).bearer(&cluster.api_key));
+    client.send(
+        &Request::json("/v1/sessions/close", &json!({ "session": id })).bearer(&cluster.api_key),
+    );
     assert_eq!(open(3).text("code"), "session_not_found");
 
     let events = |query: &str| {

@@ -26,9 +26,14 @@ fn a_session_keeps_its_locks_through_the_restart_of_every_node_until_it_ends() {
 
     cluster.kill(cluster.leader());
     let any = cluster.running()[0];
-    let alive = format!("/v1/sessions/{id}/keepalive");
+    let alive = json!({ "session": id });
     until("the next leader keeps the session alive", SOON, || {
-        (cluster.client(any).post(&alive, &json!({})).status == 200).then_some(())
+        (cluster
+            .client(any)
+            .post("/v1/sessions/keepalive", &alive)
+            .status
+            == 200)
+            .then_some(())
     });
     for id in cluster.running() {
         cluster.kill(id);
@@ -45,7 +50,8 @@ fn a_session_keeps_its_locks_through_the_restart_of_every_node_until_it_ends() {
         assert_eq!(lock.text("owner"), "ann", "{lock}");
     }
 
-    let close = Request::new("DELETE", format!("/v1/sessions/{id}")).bearer(&cluster.api_key);
+    let close =
+        Request::json("/v1/sessions/close", &json!({ "session": id })).bearer(&cluster.api_key);
     let closed = cluster.client(4).send(&close);
     assert_eq!(closed.status, 204, "{closed}");
     for key in ["a", "b"] {
@@ -104,13 +110,14 @@ fn keep_alives_share_entries_and_each_gets_its_own_answer() {
         let is_closed = number.is_multiple_of(8);
         if is_closed {
             client.send(
-                &Request::new("DELETE", format!("/v1/sessions/{id}")).bearer(&cluster.api_key),
+                &Request::json("/v1/sessions/close", &json!({ "session": id }))
+                    .bearer(&cluster.api_key),
             );
         }
         let mut is_sent_away = false;
         for _ in 0..TIMES {
             let kept = client
-                .post(&format!("/v1/sessions/{id}/keepalive"), &json!({}))
+                .post("/v1/sessions/keepalive", &json!({ "session": id }))
                 .json();
             assert_eq!(
                 kept["expiresIn"].as_u64(),

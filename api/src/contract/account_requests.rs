@@ -52,7 +52,7 @@ pub(crate) struct ApiKeyBody {
     pub(crate) prefix: Option<Key>,
     /// `acquire` (also extend and release), `read`, and `force`, which ends the locks and waits of others. The default is
     /// the first two.
-    #[schema(value_type = Option<Vec<String>>)]
+    #[schema(value_type = Option<Vec<String>>, min_items = 1)]
     pub(crate) permissions: Permissions,
     /// Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
     /// and 504.

@@ -1,15 +1,18 @@
-//! The body that opens a session, and the responses.
+//! The bodies of requests about sessions, and the responses.
 
-use evermind_lock::command::{Description, KeyId};
+use evermind_lock::command::{Description, KeyId, SessionId};
 use evermind_lock::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
 use evermind_lock::names::{Metadata, Owner};
+use evermind_lock::outcome::Refusal;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::claim::SESSION;
 use super::fields::{SOFT_FAIL, read_body};
 use super::idempotency::Fingerprint;
 use super::lock_requests::{METADATA, OWNER, metadata, owner};
 use super::problem::Problem;
+use super::session_id::parse_session;
 
 const TTL: &str = "ttl";
 
@@ -64,6 +67,35 @@ impl SessionBody {
             owner: self.owner,
             metadata: self.metadata,
         }
+    }
+}
+
+/// Names the session to keep alive or to close.
+#[derive(ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = SessionIdRequest, examples(json!({ "session": "evs_000102030405060708090a0b0c0d0e0f" })))]
+pub(crate) struct SessionIdBody {
+    /// The id of the session.
+    #[schema(value_type = String)]
+    pub(crate) session: SessionId,
+    /// Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
+    /// and 504.
+    #[schema(rename = "softFail", value_type = Option<bool>, default = false)]
+    pub(crate) soft_fail: bool,
+}
+
+impl SessionIdBody {
+    pub(crate) const FIELDS: [&str; 2] = [SESSION, SOFT_FAIL];
+
+    pub(crate) fn read(body: &[u8]) -> Result<Self, Problem> {
+        read_body(body, &Self::FIELDS, |fields| {
+            fields.only_known_once()?;
+            let id = fields.required_secret(SESSION, &"the id of a session")?;
+            Ok(Self {
+                soft_fail: fields.flag(SOFT_FAIL)?,
+                session: parse_session(&id).ok_or(Refusal::SessionNotFound { attempts: 0 })?,
+            })
+        })
     }
 }
 

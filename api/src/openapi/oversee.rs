@@ -4,7 +4,9 @@ use utoipa::openapi::RefOr;
 use utoipa::openapi::path::{HttpMethod, Parameter};
 
 use super::operation::{ADMIN, Access, BODY, Endpoint, KEY, WRITE};
-use super::parameters::{consistency, count, cursor, key, limit, path, query, text};
+use super::parameters::{
+    consistency, count, cursor, identity, key, limit, path, query, reason, required_query, text,
+};
 use crate::contract::code::Code;
 
 pub(super) fn endpoints() -> Vec<Endpoint> {
@@ -36,7 +38,6 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
         logged: false,
         failures: vec![ADMIN, &[Code::InvalidRequest, Code::LockNotFound]],
     });
-    let identity = text("The identity whose locks they are.");
     all.push(Endpoint {
         path: "/admin/locks/{identity}",
         method: HttpMethod::Get,
@@ -46,7 +47,7 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
         about: "The same as `/v1/locks`, with the admin token.",
         access: Access::AdminToken,
         parameters: vec![
-            path("identity", identity),
+            identity("The identity whose locks they are."),
             query("prefix", text("Return only keys that start with this.")),
             cursor(),
             limit(),
@@ -68,8 +69,8 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
 }
 
 fn lock_of(access: Access) -> Vec<RefOr<Parameter>> {
-    let identity = text("The identity whose lock it is.");
-    let identity = (access == Access::AdminToken).then(|| path("identity", identity));
+    let identity =
+        (access == Access::AdminToken).then(|| identity("The identity whose lock it is."));
     identity.into_iter().chain([path("key", key())]).collect()
 }
 
@@ -104,12 +105,9 @@ fn of(access: Access, paths: [&'static str; 3], ids: [&'static str; 4]) -> Vec<E
          reason. So a resource that the lock protects should check fencing tokens. Needs an API key with the permission \
          `force`, or the admin token. Repeating the request is safe.",
         vec![
-            query("fencingToken", token),
-            query(
-                "reason",
-                text(
-                    "Why, for the former holder: up to 256 bytes. It can be the field `reason` of a JSON body instead.",
-                ),
+            required_query("fencingToken", token),
+            reason(
+                "Why, for the former holder: up to 256 bytes. It can be the field `reason` of a JSON body instead.",
             ),
         ],
         (200, "The lock is released", Some("ForceReleaseResponse")),

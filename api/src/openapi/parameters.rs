@@ -1,6 +1,6 @@
 //! Parameters of paths, queries and headers.
 
-use evermind_lock::limits::KEY_BYTES_MAX;
+use evermind_lock::limits::{IDENTITY_BYTES_MAX, KEY_BYTES_MAX, REASON_BYTES_MAX};
 use serde_json::Value;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::openapi::schema::{KnownFormat, Object, SchemaFormat, Type};
@@ -15,6 +15,7 @@ pub(super) const OPERATION: &str = "Operation";
 pub(super) const REQUEST_ID: &str = "RequestId";
 /// Two numbers and 16 ranges of up to 16 digits each, and both words.
 const OPERATION_BYTES_MAX: usize = 588;
+const PRINTABLE: &str = r"^[^\u0000-\u001f\u007f-\u009f]+$";
 
 pub(super) fn text(about: &str) -> Object {
     let mut object = Object::with_type(Type::String);
@@ -40,11 +41,12 @@ fn name(about: &str, max: usize, pattern: &str) -> Object {
     object
 }
 
-fn parameter(name: &str, place: ParameterIn, mut schema: Object) -> RefOr<Parameter> {
-    let required = match place {
-        ParameterIn::Path => Required::True,
-        _ => Required::False,
-    };
+fn parameter(
+    name: &str,
+    place: ParameterIn,
+    required: Required,
+    mut schema: Object,
+) -> RefOr<Parameter> {
     let about = schema.description.take();
     let parameter = ParameterBuilder::new()
         .name(name)
@@ -61,11 +63,15 @@ pub(super) fn header(name: &str) -> RefOr<Parameter> {
 }
 
 pub(super) fn query(name: &str, schema: Object) -> RefOr<Parameter> {
-    parameter(name, ParameterIn::Query, schema)
+    parameter(name, ParameterIn::Query, Required::False, schema)
+}
+
+pub(super) fn required_query(name: &str, schema: Object) -> RefOr<Parameter> {
+    parameter(name, ParameterIn::Query, Required::True, schema)
 }
 
 pub(super) fn path(name: &str, schema: Object) -> RefOr<Parameter> {
-    parameter(name, ParameterIn::Path, schema)
+    parameter(name, ParameterIn::Path, Required::True, schema)
 }
 
 /// The name of a lock.
@@ -73,12 +79,23 @@ pub(super) fn key() -> Object {
     name(
         "The name of the lock: 1 to 512 bytes of UTF-8 without control characters.",
         KEY_BYTES_MAX,
-        r"^[^\u0000-\u001f\u007f-\u009f]+$",
+        PRINTABLE,
     )
 }
 
+pub(super) fn identity(about: &str) -> RefOr<Parameter> {
+    let schema = name(about, IDENTITY_BYTES_MAX, "^[A-Za-z0-9_-]+$");
+    path("identity", schema)
+}
+
+pub(super) fn reason(about: &str) -> RefOr<Parameter> {
+    query("reason", name(about, REASON_BYTES_MAX, PRINTABLE))
+}
+
 pub(super) fn cursor() -> RefOr<Parameter> {
-    query("cursor", text("The `cursor` of the previous page."))
+    let mut schema = text("The `cursor` of the previous page.");
+    schema.min_length = Some(1);
+    query("cursor", schema)
 }
 
 pub(super) fn limit() -> RefOr<Parameter> {
@@ -121,12 +138,23 @@ pub(super) fn headers() -> Vec<(&'static str, RefOr<Parameter>)> {
             OPERATION_BYTES_MAX,
             VISIBLE,
         ),
-        (REQUEST_ID, "X-Request-Id", id, max, VISIBLE),
     ];
+    // Any value is accepted, so the schema has no constraints.
+    let request_id = parameter(
+        "X-Request-Id",
+        ParameterIn::Header,
+        Required::False,
+        text(id),
+    );
     headers
+        .into_iter()
         .map(|(key, header, about, max, pattern)| {
             let schema = name(about, max, pattern);
-            (key, parameter(header, ParameterIn::Header, schema))
+            (
+                key,
+                parameter(header, ParameterIn::Header, Required::False, schema),
+            )
         })
-        .into()
+        .chain([(REQUEST_ID, request_id)])
+        .collect()
 }

@@ -6,7 +6,7 @@ use utoipa::openapi::path::{HttpMethod, Parameter};
 use utoipa::openapi::schema::Object;
 
 use super::operation::{Access, Endpoint, KEY};
-use super::parameters::{consistency, cursor, key, limit, path, query, text};
+use super::parameters::{consistency, cursor, key, limit, path, query, required_query, text};
 use crate::contract::code::Code;
 use crate::contract::lock_statistics::Sort;
 
@@ -85,7 +85,7 @@ fn advice() -> Vec<Endpoint> {
             "getArrivals",
             "Read the newest acquires of a lock",
             "For a replay with other settings. Kept for the 64 locks that clients wait for most.",
-            vec![query("key", key())],
+            vec![required_query("key", key())],
             (200, "The acquires", Some("Arrivals")),
             vec![KEY, &[Code::InvalidRequest]],
         ),

@@ -30,7 +30,7 @@ use crate::contract::lock_statistics::{
 use crate::contract::problem::{Holder, ProblemBody};
 use crate::contract::retry_advice::{AdvisedReply, RetryCostsReply, SettingsReply};
 use crate::contract::semaphore::{LimitBody, LimitReply};
-use crate::contract::session::{SessionBody, SessionReply};
+use crate::contract::session::{SessionBody, SessionIdBody, SessionReply};
 use crate::contract::share::ShareReply;
 
 fn of<T: ToSchema>() -> (String, RefOr<Schema>) {
@@ -70,6 +70,7 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<LockReply>(),
         of::<HolderReply>(),
         of::<SessionBody>(),
+        of::<SessionIdBody>(),
         of::<SessionReply>(),
         of::<LocksReply>(),
         of::<WaiterReply>(),

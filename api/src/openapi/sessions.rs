@@ -39,25 +39,48 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
             )
         },
         Endpoint {
-            parameters: id(),
+            body: Some("SessionIdRequest"),
+            failures: vec![KEY, WRITE, BODY, STATE],
             ..endpoint(
-                "/v1/sessions/{id}/keepalive",
+                "/v1/sessions/keepalive",
                 HttpMethod::Post,
                 "keepSession",
                 "Keep a session alive",
-                "It lasts for its `ttl` from now on. Send this every third of that time. Has no body.",
+                "The session lasts for its `ttl` from now on. Send this every third of that time.",
+            )
+        },
+        Endpoint {
+            body: Some("SessionIdRequest"),
+            failures: vec![KEY, WRITE, BODY, STATE],
+            success: (204, "The session is closed", None),
+            ..endpoint(
+                "/v1/sessions/close",
+                HttpMethod::Post,
+                "closeSession",
+                "Close a session",
+                "From this response on, all its locks are free for everybody who asks. Its waiting acquires get 404 \
+                 `session_not_found`.",
             )
         },
         Endpoint {
             parameters: id(),
-            success: (204, "The session is over", None),
+            ..endpoint(
+                "/v1/sessions/{id}/keepalive",
+                HttpMethod::Post,
+                "keepSessionByPath",
+                "Keep a session alive (discouraged)",
+                "Use `POST /v1/sessions/keepalive` instead: the id is a secret, and proxies log paths.",
+            )
+        },
+        Endpoint {
+            parameters: id(),
+            success: (204, "The session is closed", None),
             ..endpoint(
                 "/v1/sessions/{id}",
                 HttpMethod::Delete,
-                "closeSession",
-                "End a session",
-                "From this response on, all its locks are free for everybody who asks. Its waiting acquires get 404 \
-                 `session_not_found`.",
+                "closeSessionByPath",
+                "Close a session (discouraged)",
+                "Use `POST /v1/sessions/close` instead: the id is a secret, and proxies log paths.",
             )
         },
     ]

@@ -18,7 +18,7 @@ use crate::contract::lock_statistics::{ArrivalsQuery, StatisticsQuery};
 use crate::contract::query::{AuditQuery, LicencesQuery, LockQuery, LocksQuery};
 use crate::contract::retry_advice::OptimizeQuery;
 use crate::contract::semaphore::LimitBody;
-use crate::contract::session::SessionBody;
+use crate::contract::session::{SessionBody, SessionIdBody};
 
 fn text() -> String {
     let mut text = document().to_pretty_json().unwrap();
@@ -55,11 +55,12 @@ fn golden() {
 #[test]
 fn requests_have_the_fields_that_are_read() {
     let document = value();
-    let read: [(&str, &[&str]); 12] = [
+    let read: [(&str, &[&str]); 13] = [
         ("AcquireRequest", &AcquireBody::FIELDS),
         ("ExtendRequest", &ExtendBody::FIELDS),
         ("ReleaseRequest", &ReleaseBody::FIELDS),
         ("SessionRequest", &SessionBody::FIELDS),
+        ("SessionIdRequest", &SessionIdBody::FIELDS),
         ("ApiKeyRequest", &ApiKeyBody::FIELDS),
         ("DeleteApiKeyRequest", &DeleteApiKeyBody::FIELDS),
         ("CreateLicenceRequest", &CreateLicenceBody::FIELDS),

@@ -15,7 +15,7 @@ use crate::backend::Backend;
 use crate::contract::idempotency::idempotency;
 use crate::contract::lock_replies::json;
 use crate::contract::problem::Problem;
-use crate::contract::session::{SessionBody, SessionReply};
+use crate::contract::session::{SessionBody, SessionIdBody, SessionReply};
 use crate::contract::session_id::session_text;
 
 pub(crate) async fn open<B: Backend>(
@@ -42,12 +42,40 @@ pub(crate) async fn open<B: Backend>(
 pub(crate) async fn keep_alive<B: Backend>(
     keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    by_body(&state, &keeper, request, SessionStep::KeepAlive).await
+}
+
+pub(crate) async fn close<B: Backend>(
+    keeper: Keeper,
+    State(state): State<Arc<AppState<B>>>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    by_body(&state, &keeper, request, SessionStep::Close).await
+}
+
+async fn by_body<B: Backend>(
+    state: &AppState<B>,
+    keeper: &Keeper,
+    request: Request<Body>,
+    step: SessionStep,
+) -> Result<Response<Body>, Problem> {
+    let bytes = body::take(request, state.limits.body_timeout).await?;
+    let SessionIdBody { session, soft_fail } = SessionIdBody::read(&bytes)?;
+    let decided = decide(state, keeper, session, step).await;
+    decided.map_err(|problem| problem.soften(soft_fail))
+}
+
+pub(crate) async fn keep_alive_by_path<B: Backend>(
+    keeper: Keeper,
+    State(state): State<Arc<AppState<B>>>,
     SessionPath(id): SessionPath,
 ) -> Result<Response<Body>, Problem> {
     decide(&state, &keeper, id, SessionStep::KeepAlive).await
 }
 
-pub(crate) async fn close<B: Backend>(
+pub(crate) async fn close_by_path<B: Backend>(
     keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,
     SessionPath(id): SessionPath,

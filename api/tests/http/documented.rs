@@ -232,6 +232,43 @@ async fn exactly_the_documented_operations_exist() {
     }
 }
 
+/// Sends each request with only its required parameters, and then without each of them.
+#[tokio::test]
+async fn exactly_the_required_parameters_are_marked_required() {
+    let server = Server::start(Answer::Grant).await;
+    for (template, item) in VALUE["paths"].as_object().unwrap() {
+        for (method, operation) in item.as_object().unwrap() {
+            let parameters = operation["parameters"].as_array().unwrap().iter();
+            let required: Vec<_> = parameters
+                .filter(|parameter| parameter["in"] == "query" && parameter["required"] == true)
+                .map(|parameter| parameter["name"].as_str().unwrap())
+                .collect();
+            let path = template.replace(['{', '}'], "");
+            let bearer = if path.starts_with("/admin/") {
+                ADMIN_TOKEN
+            } else {
+                API_KEY
+            };
+            for omitted in required.iter().map(Some).chain([None]) {
+                let sent = required.iter().filter(|name| Some(*name) != omitted);
+                let mut query: Vec<_> = sent.map(|name| format!("{name}=1")).collect();
+                // Otherwise the response has no end.
+                query.extend(path.ends_with("/events").then(|| "wait=0".to_owned()));
+                let path = format!("{path}?{}", query.join("&"));
+                // The query is checked before the body, whose absence is 415.
+                let reply = server
+                    .call(&method.to_uppercase(), &path, bearer, None)
+                    .await;
+                assert_eq!(
+                    reply.status == 400,
+                    omitted.is_some(),
+                    "{method} {path}: {reply:?}"
+                );
+            }
+        }
+    }
+}
+
 /// Also the optional ones, whose absence [`check`] accepts.
 #[tokio::test]
 #[allow(clippy::too_many_lines, reason = "a table of requests")]

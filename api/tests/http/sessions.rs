@@ -18,6 +18,11 @@ async fn a_session_is_opened_kept_and_closed_under_one_id() {
     let id = body["id"].as_str().unwrap();
     assert_eq!(body["expiresIn"], 5000);
 
+    let named = format!(r#"{{"session":"{id}"}}"#);
+    let kept = server.post("/v1/sessions/keepalive", &named).await;
+    assert_eq!((kept.status, kept.json()), (200, body.clone()));
+    let closed = server.post("/v1/sessions/close", &named).await;
+    assert_eq!((closed.status, closed.body.as_str()), (204, ""));
     let path = format!("/v1/sessions/{id}");
     let kept = server
         .call("POST", &format!("{path}/keepalive"), API_KEY, None)
@@ -27,7 +32,7 @@ async fn a_session_is_opened_kept_and_closed_under_one_id() {
     assert_eq!((closed.status, closed.body.as_str()), (204, ""));
     let steps = server.fake.commands();
     assert!(steps[0].contains("ttl_ms: 5000") && steps[0].contains("ann"));
-    assert_eq!(steps[1..], ["session KeepAlive", "session Close"]);
+    assert_eq!(steps[1..], ["session KeepAlive", "session Close"].repeat(2));
 
     let lock = format!(r#"{{"key":"k","session":"{id}"}}"#);
     let granted = server.post("/lock/acquire", &lock).await;
@@ -59,6 +64,27 @@ async fn invalid_requests_about_sessions_are_refused() {
             Some(r#"{"ttl":999}"#),
             400,
             "invalid_request",
+        ),
+        (
+            "POST",
+            "/v1/sessions/close",
+            Some("{}"),
+            400,
+            "invalid_request",
+        ),
+        (
+            "POST",
+            "/v1/sessions/keepalive",
+            Some(r#"{"session":"7"}"#),
+            404,
+            "session_not_found",
+        ),
+        (
+            "POST",
+            "/v1/sessions/close",
+            Some(r#"{"session":"7","softFail":true}"#),
+            200,
+            "session_not_found",
         ),
         ("DELETE", "/v1/sessions/7", None, 404, "session_not_found"),
         (

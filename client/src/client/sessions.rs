@@ -6,7 +6,7 @@ use http::Method;
 use serde_json::json;
 
 use super::accounts::expect_no_content;
-use super::{Call, Client, encode, parse};
+use super::{Call, Client, parse};
 use crate::error::{Code, Error};
 use crate::messages::{Response, Session};
 
@@ -61,8 +61,8 @@ impl Client {
     ///
     /// [`Code::SessionNotFound`] if it is over, and all its locks with it.
     pub async fn keep_session(&self, id: &str) -> Result<Response<Session>, Error> {
-        let path = format!("/v1/sessions/{}/keepalive", encode(id));
-        let kept: Response<Session> = parse(self.send(Call::new(Method::POST, path), None).await?)?;
+        let call = session_call("/v1/sessions/keepalive", id);
+        let kept: Response<Session> = parse(self.send(call, None).await?)?;
         if kept.value.prefer_other_node {
             self.nodes.move_on();
         }
@@ -71,11 +71,16 @@ impl Client {
 
     /// Ends a session. Its locks are free from then on. Returns `false` if it was over already, or never existed.
     pub async fn close_session(&self, id: &str) -> Result<bool, Error> {
-        let path = format!("/v1/sessions/{}", encode(id));
-        let reply = self.send(Call::new(Method::DELETE, path), None).await?;
+        let call = session_call("/v1/sessions/close", id);
+        let reply = self.send(call, None).await?;
         match expect_no_content(&reply) {
             Err(error) if error.code() == Some(&Code::SessionNotFound) => Ok(false),
             outcome => outcome.map(|()| true),
         }
     }
+}
+
+/// The id is a secret, so it goes into the body: proxies log paths.
+fn session_call(path: &str, id: &str) -> Call {
+    Call::new(Method::POST, path).body(json!({ "session": id }).to_string())
 }

@@ -43,11 +43,12 @@ describe.concurrent('a session', () => {
   test('tells its user when the cluster has ended it', async ({ expect }) => {
     const session = await evermind.session({ ttl: 60_000 });
     const { apiKey, endpoints } = shared();
-    const headers = { Authorization: `Bearer ${apiKey}` };
+    const headers = { Authorization: `Bearer ${apiKey}`, 'Content-Type': 'application/json' };
     // Too long until the next sign of life: the deadline has to show it as well.
     const short = await evermind.session({ ttl: 1_000 });
     for (const { id } of [session, short]) {
-      await fetch(`${endpoints[0] ?? ''}/v1/sessions/${id}`, { method: 'DELETE', headers });
+      const body = JSON.stringify({ session: id });
+      await fetch(`${endpoints[0] ?? ''}/v1/sessions/close`, { method: 'POST', headers, body });
     }
     await until('its signal is aborted', () => short.signal.aborted);
     expect(short.remaining()).toBe(0);

@@ -150,7 +150,10 @@ pub(crate) fn through(context: &Context<'_>, events: Events, faults: impl FnOnce
             });
         }
     });
-    let closed = client.insist(&Request::new("DELETE", format!("/v1/sessions/{session}")));
+    let closed = client.insist(&Request::json(
+        "/v1/sessions/close",
+        &json!({ "session": session }),
+    ));
     context.require(matches!(closed.status, 204 | 404), || {
         format!("the end of the session was answered with {closed:?}")
     });
@@ -176,7 +179,7 @@ fn use_still(client: &mut Client<'_>, holder: &Value, token: u64) {
         format!("{holder} had token {token}, and then {again:?}")
     });
     let prolongs = if let Some(session) = holder["session"].as_str() {
-        Request::post(format!("/v1/sessions/{session}/keepalive"), "")
+        Request::json("/v1/sessions/keepalive", &json!({ "session": session }))
     } else {
         let mut extend = named(holder);
         extend["extendBy"] = json!(1_000);

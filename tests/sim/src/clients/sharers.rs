@@ -127,12 +127,13 @@ impl Sharer<'_> {
         let Some(id) = self.sessions.last().cloned() else {
             return;
         };
+        let body = json!({ "session": id });
         if self.rng.chance(700) {
-            let path = format!("/v1/sessions/{id}/keepalive");
-            self.call(Method::POST, &path, None).await;
+            self.call(Method::POST, "/v1/sessions/keepalive", Some(&body))
+                .await;
         } else {
-            let path = format!("/v1/sessions/{id}");
-            self.call(Method::DELETE, &path, None).await;
+            self.call(Method::POST, "/v1/sessions/close", Some(&body))
+                .await;
             self.sessions.pop();
         }
     }

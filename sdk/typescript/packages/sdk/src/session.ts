@@ -45,7 +45,11 @@ export class Session implements Reliance {
   /** Releases all locks of the session. If no node responds, they expire after the `ttl`. */
   async close(): Promise<void> {
     this.#lose('it was closed');
-    const reply = await this.#transport.call({ method: 'DELETE', path: `/v1/sessions/${this.id}` });
+    const reply = await this.#transport.call({
+      method: 'POST',
+      path: '/v1/sessions/close',
+      body: { session: this.id },
+    });
     if (reply.error && reply.error.code !== 'session_not_found') throw reply.error;
   }
 
@@ -73,7 +77,8 @@ export class Session implements Reliance {
     try {
       const reply = await this.#transport.call({
         method: 'POST',
-        path: `/v1/sessions/${this.id}/keepalive`,
+        path: '/v1/sessions/keepalive',
+        body: { session: this.id },
         // A node that hangs must leave time for the others.
         hedge: Math.min(this.#ttl / 10, 1_000),
         signal: this.signal,

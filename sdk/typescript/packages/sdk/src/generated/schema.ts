@@ -642,7 +642,7 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/v1/sessions/{id}/keepalive": {
+    "/v1/sessions/keepalive": {
         parameters: {
             query?: never;
             header?: never;
@@ -653,9 +653,49 @@ export interface paths {
         put?: never;
         /**
          * Keep a session alive
-         * @description It lasts for its `ttl` from now on. Send this every third of that time. Has no body.
+         * @description The session lasts for its `ttl` from now on. Send this every third of that time.
          */
         post: operations["keepSession"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/sessions/close": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Close a session
+         * @description From this response on, all its locks are free for everybody who asks. Its waiting acquires get 404 `session_not_found`.
+         */
+        post: operations["closeSession"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/sessions/{id}/keepalive": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Keep a session alive (discouraged)
+         * @description Use `POST /v1/sessions/keepalive` instead: the id is a secret, and proxies log paths.
+         */
+        post: operations["keepSessionByPath"];
         delete?: never;
         options?: never;
         head?: never;
@@ -673,10 +713,10 @@ export interface paths {
         put?: never;
         post?: never;
         /**
-         * End a session
-         * @description From this response on, all its locks are free for everybody who asks. Its waiting acquires get 404 `session_not_found`.
+         * Close a session (discouraged)
+         * @description Use `POST /v1/sessions/close` instead: the id is a secret, and proxies log paths.
          */
-        delete: operations["closeSession"];
+        delete: operations["closeSessionByPath"];
         options?: never;
         head?: never;
         patch?: never;
@@ -1970,6 +2010,22 @@ export interface components {
             locks: components["schemas"]["LockStatistics"];
         };
         /**
+         * @description Names the session to keep alive or to close.
+         * @example {
+         *       "session": "evs_000102030405060708090a0b0c0d0e0f"
+         *     }
+         */
+        SessionIdRequest: {
+            /** @description The id of the session. */
+            session: string;
+            /**
+             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
+             *     and 504.
+             * @default false
+             */
+            softFail?: boolean | null;
+        };
+        /**
          * @description Opens a session.
          * @example {
          *       "owner": "worker-7",
@@ -3022,9 +3078,9 @@ export interface operations {
     };
     forceReleaseLock: {
         parameters: {
-            query?: {
+            query: {
                 /** @description The fencing token of the grant to end. */
-                fencingToken?: number;
+                fencingToken: number;
                 /** @description Why, for the former holder: up to 256 bytes. It can be the field `reason` of a JSON body instead. */
                 reason?: string;
             };
@@ -3572,9 +3628,9 @@ export interface operations {
     };
     getArrivals: {
         parameters: {
-            query?: {
+            query: {
                 /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
-                key?: string;
+                key: string;
             };
             header?: {
                 /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
@@ -5996,9 +6052,9 @@ export interface operations {
     };
     forceReleaseLockAsOperator: {
         parameters: {
-            query?: {
+            query: {
                 /** @description The fencing token of the grant to end. */
-                fencingToken?: number;
+                fencingToken: number;
                 /** @description Why, for the former holder: up to 256 bytes. It can be the field `reason` of a JSON body instead. */
                 reason?: string;
             };
@@ -6787,6 +6843,352 @@ export interface operations {
                 /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SessionIdRequest"];
+            };
+        };
+        responses: {
+            /** @description The session is open; with `softFail` also a failure */
+            200: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SessionResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
+            400: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthorized`: The key or token is missing or invalid */
+            401: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key does not allow it (200 with `softFail`) */
+            403: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `session_not_found`: The session is over, or does not exist (200 with `softFail`) */
+            404: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `request_timeout`: The body did not arrive in time */
+            408: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done (200 with `softFail`) */
+            409: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `body_too_large`: The body is too large */
+            413: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported_media_type`: The body is not plain JSON */
+            415: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
+            429: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    RateLimit: components["headers"]["RateLimit"];
+                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`); `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`) */
+            503: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `outcome_unknown`: The outcome of the request is unknown */
+            504: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    closeSession: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SessionIdRequest"];
+            };
+        };
+        responses: {
+            /** @description With `softFail`: a failure */
+            200: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The session is closed */
+            204: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
+            400: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthorized`: The key or token is missing or invalid */
+            401: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key does not allow it (200 with `softFail`) */
+            403: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `session_not_found`: The session is over, or does not exist (200 with `softFail`) */
+            404: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `request_timeout`: The body did not arrive in time */
+            408: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done (200 with `softFail`) */
+            409: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `body_too_large`: The body is too large */
+            413: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported_media_type`: The body is not plain JSON */
+            415: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
+            429: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    RateLimit: components["headers"]["RateLimit"];
+                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`); `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`) */
+            503: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `outcome_unknown`: The outcome of the request is unknown */
+            504: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    keepSessionByPath: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
             path: {
                 /** @description The id of the session. */
                 id: string;
@@ -6898,7 +7300,7 @@ export interface operations {
             };
         };
     };
-    closeSession: {
+    closeSessionByPath: {
         parameters: {
             query?: never;
             header?: {
@@ -6913,7 +7315,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The session is over */
+            /** @description The session is closed */
             204: {
                 headers: {
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
