@@ -21,8 +21,8 @@ use evermind_raft::peer::Replaces;
 use evermind_raft::statistics::SharedStatistics;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
-/// A token with which nodes can join.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A token with which nodes can join. Not `Debug`, so that it cannot get into a log by accident.
+#[derive(Clone, PartialEq, Eq)]
 pub struct NewJoinToken {
     /// The token.
     pub token: String,

@@ -7,7 +7,7 @@ use evermind_lock::command::{Command, Stamp};
 use serde::{Deserialize, Serialize};
 
 /// The content of a normal log entry: a command and the leader's time.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
     /// The time of the proposal, set by the leader.
     pub stamp: Stamp,
@@ -20,6 +20,13 @@ pub struct Proposal {
 /// Decodes without the intermediate box of serde's own implementation.
 fn shared<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Arc<Command>, D::Error> {
     Command::deserialize(from).map(Arc::new)
+}
+
+/// Omits the fields of the command, which can be secrets: openraft writes `Debug` output to the log.
+impl fmt::Debug for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl fmt::Display for Proposal {

@@ -51,6 +51,7 @@ mod reattachment;
 mod regions;
 mod rolling_restart;
 mod scripted_node;
+mod secrets_in_logs;
 mod sessions;
 mod sharing;
 mod single_node;

@@ -111,8 +111,10 @@ pub(crate) fn refused<B: Backend>(
         return problem.retry_after(Duration::from_millis(wait_ms));
     }
     // A node never returns these. Nothing can be concluded from one, so the outcome counts as unknown.
+    // Its fields are left out: a grant has the holder's uuid.
+    let outcome = format!("{outcome:?}");
     tracing::error!(
-        ?outcome,
+        outcome = outcome.split(['(', ' ']).next(),
         log_index,
         "the node's outcome does not fit the request"
     );

@@ -15,9 +15,11 @@ static UNAVAILABLE: LogThrottle = LogThrottle::new();
 static UNKNOWN: LogThrottle = LogThrottle::new();
 static FAILED: LogThrottle = LogThrottle::new();
 
-/// A request in progress. Never has its headers, query or body: they contain secrets.
+/// A request in progress. Its path, query, headers and body can contain secrets, and are never logged.
 pub(crate) struct AccessLog<'a> {
     metrics: &'a HttpMetrics,
+    /// Every route, as in `/v1/locks/{key}`.
+    routes: &'a [&'static str],
     operation: Operation,
     outcome: Outcome,
     method: Method,
@@ -34,9 +36,11 @@ impl<'a> AccessLog<'a> {
         operation: LockOperation,
         id: HeaderValue,
         metrics: &'a HttpMetrics,
+        routes: &'a [&'static str],
     ) -> Self {
         Self {
             metrics,
+            routes,
             operation: Operation::of(operation, request.uri().path()),
             outcome: Outcome::Disconnected,
             method: request.method().clone(),
@@ -57,6 +61,18 @@ impl<'a> AccessLog<'a> {
         self.id.to_str().unwrap_or_default()
     }
 
+    /// The route that the path matches, without the values of its parameters.
+    fn route(&self) -> &'static str {
+        let segments = || self.uri.path().split('/');
+        let is_match = |route: &&str| {
+            let mut pairs = route.split('/').zip(segments());
+            route.split('/').count() == segments().count()
+                && pairs.all(|(expected, given)| expected == given || expected.starts_with('{'))
+        };
+        let mut routes = self.routes.iter().copied();
+        routes.find(is_match).unwrap_or("unknown")
+    }
+
     /// Writes the line, and returns the id of the request.
     pub(crate) fn answered<B>(mut self, response: &Response<B>) -> HeaderValue {
         self.status = Some(response.status());
@@ -75,10 +91,10 @@ impl Drop for AccessLog<'_> {
     fn drop(&mut self) {
         let elapsed = self.started.elapsed();
         self.metrics.count(self.operation, self.outcome, elapsed);
-        let (method, path, request_id) = (&self.method, self.uri.path(), self.id());
+        let (method, request_id) = (&self.method, self.id());
         match self.status {
             // A node logs by itself when it becomes ready or stops being so.
-            Some(status) if status.is_server_error() && path != "/readyz" => {
+            Some(status) if status.is_server_error() && self.uri.path() != "/readyz" => {
                 let throttle = match status {
                     StatusCode::SERVICE_UNAVAILABLE => &UNAVAILABLE,
                     StatusCode::GATEWAY_TIMEOUT => &UNKNOWN,
@@ -86,14 +102,14 @@ impl Drop for AccessLog<'_> {
                 };
                 let Some(times) = throttle.due() else { return };
                 let status = status.as_u16();
-                tracing::warn!(%method, path, status, times, ?elapsed, request_id, "request failed; logged at most once a minute");
+                tracing::warn!(%method, route = self.route(), status, times, ?elapsed, request_id, "request failed; logged at most once a minute");
             }
             Some(status) => {
                 let status = status.as_u16();
-                tracing::debug!(%method, path, status, ?elapsed, request_id, "request answered");
+                tracing::debug!(%method, route = self.route(), status, ?elapsed, request_id, "request answered");
             }
             None => {
-                tracing::debug!(%method, path, ?elapsed, request_id, "client disconnected");
+                tracing::debug!(%method, route = self.route(), ?elapsed, request_id, "client disconnected");
             }
         }
     }

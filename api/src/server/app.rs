@@ -139,7 +139,7 @@ impl App {
     ) -> Response<Body> {
         let operation = LockOperation::of(&request);
         let id = request_id(request.headers());
-        let log = AccessLog::new(&request, operation, id, &self.metrics);
+        let log = AccessLog::new(&request, operation, id, &self.metrics, &self.paths);
         // If a request has both `Transfer-Encoding` and `Content-Length`, hyper uses the first and drops the second, so
         // such a request cannot be recognized here. RFC 9112, section 6.1, forbids another request behind it.
         let is_chunked = request.headers().contains_key(TRANSFER_ENCODING);

@@ -49,7 +49,7 @@ pub struct JoinTerms {
 
 /// A join token. The cluster keeps no list of them: each is authenticated by the cluster secret, which a
 /// node needs anyway (RFC 2104).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
     terms: JoinTerms,
     proof: [u8; 16],
@@ -113,6 +113,13 @@ fn mac(key: &[u8], terms: &JoinTerms) -> Hmac<Sha256> {
         mac.update(&codec::encode(&terms.replaces));
     }
     mac
+}
+
+/// Omits the proof, which is the secret part.
+impl fmt::Debug for JoinToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("JoinToken").field(&self.terms).finish()
+    }
 }
 
 impl fmt::Display for JoinToken {
