@@ -44,6 +44,7 @@ mod operations;
 mod oversight;
 mod queued_acquire;
 mod reserved_names;
+mod resolver;
 mod retry_costs;
 mod route;
 mod share;
@@ -67,6 +68,7 @@ pub use messages::{
 };
 pub use oversight::{ForceReleased, LockHolder, SemaphoreLimit, WaiterInfo, WaitersPage};
 pub use queued_acquire::WAIT_MAX;
+pub use resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
 pub use retry_costs::{AdvisedRetries, RetryCost, RetryCosts};
 pub use share::Share;
 pub use tls::{Trust, tls_config};

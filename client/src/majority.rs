@@ -55,7 +55,10 @@ pub(crate) async fn until_ready(nodes: &NodePool) -> Result<(), Error> {
     let start = Moment::now();
     match watch(nodes, start.plus(SILENT_MAX)).await {
         Err(Error::NoMajority { answered, .. }) if answered.len() * 2 > nodes.endpoints().len() => {
-            watch(nodes, start.plus(LEADERLESS_MAX)).await
+            // A slow DNS look-up may have used up the time.
+            let left = start.plus(LEADERLESS_MAX).left();
+            let left = left.max(LEADERLESS_MAX.saturating_sub(SILENT_MAX));
+            watch(nodes, Moment::now().plus(left)).await
         }
         outcome => outcome,
     }

@@ -10,6 +10,7 @@ use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::operations::Counters;
+use crate::resolver::Resolver;
 use crate::route::{Nearest, Route};
 use crate::tls::{Trust, tls_config};
 use crate::transport::{Call, Transport};
@@ -63,7 +64,11 @@ impl NodePool {
             route: Route::new(endpoints.len(), first),
             nearest: None,
             endpoints,
-            transport: Arc::new(Transport::new(authorization, tls_config(trust)?)),
+            transport: Arc::new(Transport::new(
+                authorization,
+                tls_config(trust)?,
+                Resolver::system(),
+            )),
             counters: Counters::default(),
             response_timeout: RESPONSE_TIMEOUT,
             last_error: Mutex::new(None),

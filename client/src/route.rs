@@ -144,6 +144,9 @@ impl Nearest {
 }
 
 async fn distance(transport: &Transport, endpoint: &Endpoint, region: &str) -> Distance {
+    if transport.resolve(endpoint).await.is_err() {
+        return Distance::UNKNOWN;
+    }
     let both = async {
         // The first request may have to open a connection.
         transport.probe(endpoint).await?;

@@ -1,6 +1,9 @@
 //! Sends one HTTP request and reads its reply.
 
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -12,6 +15,7 @@ use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::ClientConfig;
 
@@ -20,7 +24,9 @@ use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::operations::Operation;
 use crate::reserved_names;
+use crate::resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
 
+/// For the TCP connection, after the look-up. Each address of a name gets an equal share.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest reply is a page of 1000 locks with escaped keys of 512 bytes.
 const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -119,15 +125,43 @@ impl TransportError {
     }
 }
 
+/// A [`Resolver`] for hyper, whose own blocks a thread of the runtime for each connection.
+#[derive(Clone)]
+struct Names(Resolver);
+
+impl tower_service::Service<Name> for Names {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = DnsError;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, DnsError>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), DnsError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        let resolver = self.0.clone();
+        Box::pin(async move {
+            // hyper sets the port.
+            let found = resolver.resolve(&format!("{name}:0"), LOOKUP_TIMEOUT).await;
+            found.or_else(DnsError::or_last_known).map(Vec::into_iter)
+        })
+    }
+}
+
 /// Sends calls with one `Authorization`. Keeps connections open.
 pub(crate) struct Transport {
-    http: HttpClient<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    http: HttpClient<HttpsConnector<HttpConnector<Names>>, Full<Bytes>>,
     authorization: Option<HeaderValue>,
+    resolver: Resolver,
 }
 
 impl Transport {
-    pub(crate) fn new(authorization: Option<HeaderValue>, tls: ClientConfig) -> Self {
-        let mut connector = HttpConnector::new();
+    pub(crate) fn new(
+        authorization: Option<HeaderValue>,
+        tls: ClientConfig,
+        resolver: Resolver,
+    ) -> Self {
+        let mut connector = HttpConnector::new_with_resolver(Names(resolver.clone()));
         connector.set_nodelay(true);
         connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
         connector.enforce_http(false);
@@ -143,12 +177,27 @@ impl Transport {
         Self {
             http,
             authorization,
+            resolver,
         }
     }
 
     /// The same with other certificate authorities.
     pub(crate) fn with_tls(&self, tls: ClientConfig) -> Self {
-        Self::new(self.authorization.clone(), tls)
+        Self::new(self.authorization.clone(), tls, self.resolver.clone())
+    }
+
+    /// Waits for the first look-up of an endpoint's name. It has its own time limit, so that slow
+    /// DNS is not taken for a node that hangs. Later look-ups fall back on this answer.
+    pub(crate) async fn resolve(&self, endpoint: &Endpoint) -> Result<(), TransportError> {
+        let host = endpoint.host();
+        if host.parse::<IpAddr>().is_ok() || self.resolver.has_answer(host) {
+            return Ok(());
+        }
+        let address = endpoint.host_and_port();
+        let found = self.resolver.resolve(&address, LOOKUP_TIMEOUT).await;
+        found
+            .map(drop)
+            .map_err(|error| TransportError::NotConnected(error.to_string()))
     }
 
     /// Sends a call once and waits for the reply. The outer error means that the call cannot be
@@ -160,6 +209,9 @@ impl Transport {
         timeout: Duration,
     ) -> Result<Result<Reply, TransportError>, Error> {
         let request = self.request(endpoint, call)?;
+        if let Err(error) = self.resolve(endpoint).await {
+            return Ok(Err(error));
+        }
         let sent = Moment::now();
         let exchange = async {
             let response = self.exchange(request).await?;
@@ -179,6 +231,9 @@ impl Transport {
         timeout: Duration,
     ) -> Result<Result<Result<Download, Reply>, TransportError>, Error> {
         let request = self.request(endpoint, call)?;
+        if let Err(error) = self.resolve(endpoint).await {
+            return Ok(Err(error));
+        }
         let sent = Moment::now();
         let begin = async {
             let response = self.exchange(request).await?;

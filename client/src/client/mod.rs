@@ -103,7 +103,8 @@ impl Client {
 
     /// Sets how long to wait for a response, in addition to the wait of an acquire. The default is
     /// 12 s, which is longer than a server takes. Another node gets the same request after half of
-    /// this time, and after 1 s (a release: 0.5 s) at the latest.
+    /// this time, and after 1 s (a release: 0.5 s) at the latest. The first DNS look-up of a name
+    /// has its own limit, [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT).
     #[must_use]
     pub fn with_response_timeout(mut self, timeout: Duration) -> Self {
         self.nodes.response_timeout = timeout;

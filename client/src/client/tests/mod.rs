@@ -1,6 +1,7 @@
 //! Tests of the client against scripted nodes.
 
 mod accounts;
+mod dns;
 mod hostile;
 mod majority;
 mod region;
