@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use evermind_client::Endpoint;
+use evermind_client::{DnsError, Endpoint, LOOKUP_TIMEOUT, Resolver};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -37,7 +37,11 @@ impl Target {
     }
 
     pub(super) async fn open(&self, api_key: &str) -> io::Result<Connection> {
-        let stream = TcpStream::connect(&self.address).await?;
+        let found = Resolver::system()
+            .resolve(&self.address, LOOKUP_TIMEOUT)
+            .await;
+        let addresses = found.or_else(DnsError::or_last_known);
+        let stream = TcpStream::connect(&addresses.map_err(io::Error::other)?[..]).await?;
         stream.set_nodelay(true)?;
         let stream: Box<dyn Stream> = match &self.tls {
             Some((name, connector)) => Box::new(connector.connect(name.clone(), stream).await?),

@@ -136,6 +136,10 @@ impl From<Error> for Failure {
                 UNAVAILABLE,
                 "the node does not use TLS: write http:// instead of https://",
             ),
+            error if error.to_string().contains("DNS look-up") => (
+                UNAVAILABLE,
+                "check the host names in --url or EVERMIND_BASE_URL, and the name servers in /etc/resolv.conf",
+            ),
             Error::Unreachable { .. } | Error::NoMajority { .. } => (
                 UNAVAILABLE,
                 "check that the cluster is running at the addresses in --url or EVERMIND_BASE_URL; `evermind dev` starts a local one",

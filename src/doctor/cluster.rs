@@ -1,11 +1,12 @@
 //! What the nodes of a cluster say, and where it does not fit together.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::ToSocketAddrs as _;
 use std::time::{Duration, SystemTime};
 
 use evermind_client::{Client, ClusterInfo, Code, Endpoint, Error, MemberInfo};
+use evermind_client::{LOOKUP_TIMEOUT, Resolver};
 use evermind_lock::level::LEVEL_MAX;
+use futures_util::future::join_all;
 
 use super::finding::Finding;
 use crate::cli::connection::Connection;
@@ -38,7 +39,7 @@ pub(super) async fn check(connection: &Connection, is_node: bool) -> Vec<Finding
     }
     if let Some(newest) = known.max_by_key(|info| (info.term, info.applied_index)) {
         findings.push(versions(newest));
-        findings.push(names(newest, is_node));
+        findings.push(names(newest, is_node).await);
     }
     findings.extend(clocks(&client).await);
     let mut silent: Vec<_> = views.into_iter().filter_map(silent).collect();
@@ -75,7 +76,9 @@ fn silent((endpoint, view): View) -> Option<Finding> {
             "evermind tls sign --dir DIR --node ID=HOST, then replace the files on that node: it reads them without a restart",
         ));
     }
-    let is_down = matches!(error, Error::Unreachable { .. }) && !text.contains("certificate");
+    let is_down = matches!(error, Error::Unreachable { .. })
+        && !text.contains("certificate")
+        && !text.contains("DNS look-up");
     if !is_down {
         let failure = Failure::from(error);
         let mend = failure.hint.unwrap_or_default();
@@ -170,7 +173,7 @@ fn versions(cluster: &ClusterInfo) -> Finding {
 }
 
 /// Whether the addresses of the members can be resolved here.
-fn names(cluster: &ClusterInfo, is_node: bool) -> Finding {
+async fn names(cluster: &ClusterInfo, is_node: bool) -> Finding {
     const CHECK: &str = "addresses";
     let own = |member: &MemberInfo| {
         let http: Option<Endpoint> = member.http.parse().ok();
@@ -179,11 +182,13 @@ fn names(cluster: &ClusterInfo, is_node: bool) -> Finding {
         [http, peer.to_owned()]
     };
     let all: BTreeSet<_> = cluster.members.iter().flat_map(own).collect();
-    let mut all = all.into_iter().filter(|address| !address.is_empty());
-    let fault = all.find_map(|address| {
-        let error = address.to_socket_addrs().err()?;
+    let resolver = Resolver::system();
+    let all = all.iter().filter(|address| !address.is_empty());
+    let faults = all.map(async |address| {
+        let error = resolver.resolve(address, LOOKUP_TIMEOUT).await.err()?;
         Some(format!("this machine cannot resolve {address}: {error}"))
     });
+    let fault = join_all(faults).await.into_iter().flatten().next();
     match fault {
         None => Finding::ok(CHECK, "those of every member can be resolved"),
         Some(fault) => Finding::error(
