@@ -2,6 +2,7 @@
 
 mod audit_file;
 mod config;
+mod connector;
 mod disk_space;
 mod layers;
 mod listener;
@@ -29,6 +30,7 @@ use crate::cli::runtime::{disable_core_dumps, raise_open_file_limit, run_with_wo
 use crate::tls::{Credentials, HttpListener, PeerTls};
 use audit_file::JsonLines;
 use config::ServeConfig;
+use connector::TcpWithDns;
 use settings::Settings;
 
 pub(crate) use config::BOOTSTRAP_IDENTITY;
@@ -160,7 +162,7 @@ async fn serve(
         log_kept,
     };
     let node = tokio::select! {
-        node = Node::start(node_config, config.timing.numbers()) => node.map_err(|error| not_started(&error))?,
+        node = Node::start(node_config, Arc::new(TcpWithDns), config.timing.numbers()) => node.map_err(|error| not_started(&error))?,
         () = signals.next() => return Ok(ExitCode::SUCCESS),
         () = evermind_api::serve_starting(&mut listener) => unreachable!("it serves until the node has started"),
     };

@@ -32,7 +32,7 @@ use super::state::NodeState;
 use super::storage::Storage;
 use super::{Inner, Node, elections, leadership, members, proposer, tasks};
 use crate::peer::{
-    self, AddressBook, Listen, PeerClient, PeerEndpoint, PeerNetworkFactory, PeerStream,
+    self, AddressBook, Connect, Listen, PeerClient, PeerEndpoint, PeerNetworkFactory, PeerStream,
 };
 
 impl Node {
@@ -42,9 +42,17 @@ impl Node {
     /// # Errors
     /// If the configuration is invalid or the data directory cannot be used. [`StartError::hint`]
     /// says what to do.
-    pub async fn start(config: NodeConfig, timing: Timing) -> Result<Node, StartError> {
+    pub async fn start(
+        config: NodeConfig,
+        connector: Arc<dyn Connect>,
+        timing: Timing,
+    ) -> Result<Node, StartError> {
         let lock = DirLock::take(&config.data_dir)?;
-        Self::start_with(config, Environment::default(), timing, Some(lock)).await
+        let environment = Environment {
+            connector,
+            ..Environment::default()
+        };
+        Self::start_with(config, environment, timing, Some(lock)).await
     }
 
     /// Starts a node on a simulated machine.

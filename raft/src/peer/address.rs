@@ -1,24 +1,36 @@
 //! The addresses of the peers.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use evermind_lock::command::NodeId;
 use parking_lot::RwLock;
 
-/// The `host:port` of each node. Clones share their entries, which can change at any time. Names
-/// are resolved for each connection, so that a peer is found again if its name points elsewhere.
+/// The `host:port` of each node. Clones share their entries, which can change at any time. It
+/// also has the IP addresses at which each node was last found, for times when DNS fails.
 #[derive(Debug, Clone, Default)]
 pub struct AddressBook {
     entries: Arc<RwLock<BTreeMap<NodeId, Addresses>>>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Addresses {
     /// As the node itself said last.
     current: String,
     /// As this node's configuration says.
     configured: Option<String>,
+    last_known: LastKnown,
+}
+
+/// The IP addresses behind the current address of a node, as handshakes have shown them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct LastKnown {
+    /// The `ip:port` of the last connection to the node.
+    pub(super) reached: Option<String>,
+    /// The source IP address of the last connection from the node, with the port that the node
+    /// advertises. Wrong behind NAT.
+    pub(super) source: Option<String>,
 }
 
 impl AddressBook {
@@ -28,6 +40,7 @@ impl AddressBook {
             let addresses = Addresses {
                 current: address.clone(),
                 configured: Some(address),
+                last_known: LastKnown::default(),
             };
             (node, addresses)
         };
@@ -39,12 +52,41 @@ impl AddressBook {
     /// Sets the address for the next connections to `node`. Open connections are kept.
     pub fn set(&self, node: NodeId, address: impl Into<String>) {
         let mut entries = self.entries.write();
-        let configured = entries.remove(&node).and_then(|known| known.configured);
-        let addresses = Addresses {
-            current: address.into(),
-            configured,
-        };
-        entries.insert(node, addresses);
+        let (known, address) = (entries.entry(node).or_default(), address.into());
+        if known.current != address {
+            known.current = address;
+            known.last_known = LastKnown::default();
+        }
+    }
+
+    /// Returns the last known IP addresses of `node`, if `address` is its current address.
+    pub(super) fn last_known(&self, node: NodeId, address: &str) -> LastKnown {
+        let entries = self.entries.read();
+        let known = entries.get(&node).filter(|known| known.current == address);
+        known.map_or_else(LastKnown::default, |known| known.last_known.clone())
+    }
+
+    /// Changes the last known IP addresses of `node`, if `address` is its current address.
+    pub(super) fn update(&self, node: NodeId, address: &str, change: impl FnOnce(&mut LastKnown)) {
+        let mut entries = self.entries.write();
+        if let Some(known) = entries
+            .get_mut(&node)
+            .filter(|known| known.current == address)
+        {
+            change(&mut known.last_known);
+        }
+    }
+
+    /// Records that `node`, which advertises `address`, has authenticated from `source`.
+    pub(super) fn record_source(&self, node: NodeId, address: &str, source: IpAddr) {
+        let is_name = address.parse::<SocketAddr>().is_err();
+        let port = address
+            .rsplit_once(':')
+            .and_then(|(_, port)| port.parse().ok());
+        if let Some(port) = port.filter(|_| is_name) {
+            let source = SocketAddr::new(source.to_canonical(), port).to_string();
+            self.update(node, address, |known| known.source = Some(source));
+        }
     }
 
     /// Removes `node`.

@@ -5,7 +5,8 @@ use std::time::Duration;
 /// Limits in time. The default is [`PeerConfig::LAN`].
 #[derive(Debug, Clone)]
 pub struct PeerConfig {
-    /// To connect and complete the handshake, for the connecting side.
+    /// To connect to one IP address and complete the handshake, for the connecting side. An attempt
+    /// waits as long for a DNS look-up, which continues in the background.
     pub dial: Duration,
     /// To complete the handshake, for the accepting side.
     pub handshake: Duration,

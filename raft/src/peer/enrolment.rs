@@ -18,20 +18,20 @@ use super::enrolment_messages::{EnrolReply, EnrolRequest};
 use super::handshake::Handshake;
 use super::identity::Contact;
 use super::limits::{HANDSHAKE_FRAME_BYTES_MAX, UNAUTHENTICATED_CONNECTIONS_MAX};
-use super::outbound::{ConnectionError, authenticate};
+use super::outbound::{ConnectionError, dial};
 use super::purpose::Purpose;
 use super::transport::{Listen, PeerStream, Side};
 
-/// Asks the node at `address`, whoever it is. Takes `within` at most.
+/// Asks the node at `address`, whoever it is. After the handshake, it must reply `within` this time.
 pub(crate) async fn ask(
     endpoint: &PeerEndpoint,
     address: &str,
     request: &EnrolRequest,
     within: Duration,
 ) -> Result<EnrolReply, ConnectionError> {
+    let limit = endpoint.config.handshake.min(within);
+    let (mut reader, mut writer, _) = dial(endpoint, address, 0, Purpose::Enrol, limit).await?;
     let question = async {
-        let (mut reader, mut writer, _) =
-            authenticate(endpoint, address, 0, Purpose::Enrol).await?;
         let failed = ConnectionError::Write;
         writer
             .write_all(&Kind::Call.with(request))
@@ -50,9 +50,10 @@ pub(crate) async fn ask(
 
 /// Returns whether this node completes a handshake at `address` in time.
 pub(crate) async fn answers_at(endpoint: &PeerEndpoint, node: NodeId, address: &str) -> bool {
-    let handshake = authenticate(endpoint, address, node, Purpose::Enrol);
-    let answered = timeout(endpoint.config.dial, handshake).await;
-    matches!(answered, Ok(Ok((_, _, contact))) if contact.node == node)
+    let limit = endpoint.config.dial;
+    dial(endpoint, address, node, Purpose::Enrol, limit)
+        .await
+        .is_ok()
 }
 
 /// Answers the one question of a connection.

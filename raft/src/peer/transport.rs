@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use evermind_lock::command::NodeId;
 use openraft::base::BoxFuture;
@@ -18,7 +19,17 @@ pub type PeerStream = Box<dyn Stream>;
 
 /// Opens streams.
 pub trait Connect: Send + Sync + 'static {
-    /// Opens a stream to `host:port`. The name is resolved each time. The caller limits the time.
+    /// Returns the IP addresses of `host:port`, each as `ip:port`. Takes at most `within`. The
+    /// default leaves the name to [`Connect::connect`].
+    fn resolve<'a>(
+        &'a self,
+        address: &'a str,
+        _within: Duration,
+    ) -> BoxFuture<'a, io::Result<Vec<String>>> {
+        Box::pin(std::future::ready(Ok(vec![address.to_owned()])))
+    }
+
+    /// Opens a stream to an address from [`Connect::resolve`]. The caller limits the time.
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<PeerStream>>;
 }
 

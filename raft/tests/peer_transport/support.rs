@@ -304,12 +304,22 @@ pub(crate) struct TestNode {
 impl TestNode {
     /// Binds a port, enters it in the book, serves and dials.
     pub(crate) async fn start(identity: Identity, book: &AddressBook) -> Self {
+        Self::start_with(identity, book, |_| {}).await
+    }
+
+    /// The same, with changes to the endpoint. Its address in the book is the bound one.
+    pub(crate) async fn start_with(
+        identity: Identity,
+        book: &AddressBook,
+        change: impl FnOnce(&mut PeerEndpoint),
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         book.set(identity.node, address.clone());
         let gate = Arc::new(Gate::default());
         let mut endpoint = PeerEndpoint::new(identity, book.clone(), gate.clone());
         endpoint.config = config();
+        change(&mut endpoint);
         let endpoint = Arc::new(endpoint);
         let node = Arc::new(FakeNode::new());
         let server = serve(endpoint.clone(), listener, Arc::new(Shared(node.clone())));

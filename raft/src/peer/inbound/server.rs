@@ -122,6 +122,10 @@ impl Server {
         PeerStats::count(&stats.accepted);
         // 2. Serve it until it ends, or until the peer opens another one for the same purpose.
         let node = connection.contact.node;
+        if purpose != Purpose::Enrol {
+            let address = &connection.contact.info.peer;
+            (self.endpoint.addresses).record_source(node, address, from.ip());
+        }
         let replaced = self.endpoint.accepted.replace(node, purpose);
         let ended = tokio::select! {
             biased;

@@ -3,27 +3,26 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_lock::command::NodeId;
 use openraft::base::BoxFuture;
-use tokio::io::{AsyncRead, ReadHalf, WriteHalf, split};
+use tokio::io::{AsyncRead, ReadHalf};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use crate::peer::codec::frame::{FrameError, FrameReader};
+use super::dial::dial;
+use super::error::ConnectionError;
+use crate::peer::codec::frame::FrameReader;
 use crate::peer::codec::frame_writer::{Closed, FrameWriter, NotQueued};
 use crate::peer::codec::messages::{Kind, MessageError};
 use crate::peer::config::PeerConfig;
 use crate::peer::endpoint::PeerEndpoint;
-use crate::peer::handshake::{Handshake, HandshakeError};
 use crate::peer::identity::Contact;
-use crate::peer::limits::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX};
 use crate::peer::liveness::LivenessRecorder;
 use crate::peer::purpose::Purpose;
 use crate::peer::stats::PeerStats;
-use crate::peer::transport::{PeerStream, Side};
+use crate::peer::transport::PeerStream;
 
 /// The requests and replies of one purpose.
 pub(in crate::peer) trait OutboundProtocol: Send + Sync + 'static {
@@ -86,29 +85,6 @@ impl RequestSender {
     }
 }
 
-/// Why a peer could not be reached, or why a connection ended.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ConnectionError {
-    #[error("its address is not known")]
-    NoAddress,
-    #[error("no connection within {0:?}")]
-    TooSlow(Duration),
-    #[error("cannot connect: {0}")]
-    Connect(io::Error),
-    #[error(transparent)]
-    Handshake(#[from] HandshakeError),
-    #[error(transparent)]
-    Frame(#[from] FrameError),
-    #[error("it violated the protocol: {0}")]
-    Message(#[from] MessageError),
-    #[error("cannot write: {0}")]
-    Write(io::Error),
-    #[error("closed by the peer")]
-    Closed,
-    #[error("nothing received for {0:?}")]
-    Silent(Duration),
-}
-
 /// An authenticated connection. It works only while [`run`](Self::run) is polled.
 pub(super) struct OutboundConnection<P: OutboundProtocol> {
     pub(super) protocol: Arc<P>,
@@ -132,10 +108,7 @@ pub(super) async fn connect<P: OutboundProtocol>(
     // This node may have taken the address of a lost one.
     let addresses = endpoint.addresses.all(node).into_iter();
     for address in addresses.filter(|address| address != own) {
-        connected = match timeout(limit, authenticate(endpoint, &address, node, P::PURPOSE)).await {
-            Ok(connected) => connected,
-            Err(_) => Err(ConnectionError::TooSlow(limit)),
-        };
+        connected = dial(endpoint, &address, node, P::PURPOSE, limit).await;
         if connected.is_ok() {
             break;
         }
@@ -159,45 +132,6 @@ pub(super) async fn connect<P: OutboundProtocol>(
         activity,
         liveness,
     })
-}
-
-/// An authenticated stream, and who is at its other end.
-type Authenticated = (
-    FrameReader<ReadHalf<PeerStream>>,
-    WriteHalf<PeerStream>,
-    Contact,
-);
-
-/// Connects to `address`, where `node` is expected.
-pub(in crate::peer) async fn authenticate(
-    endpoint: &PeerEndpoint,
-    address: &str,
-    node: NodeId,
-    purpose: Purpose,
-) -> Result<Authenticated, ConnectionError> {
-    let stream = endpoint
-        .connector
-        .connect(address.to_owned())
-        .await
-        .map_err(ConnectionError::Connect)?;
-    let side = Side::Dialer {
-        address: address.to_owned(),
-        node,
-    };
-    let wrapped = endpoint.wrap.wrap(stream, side).await;
-    let (stream, session) = wrapped.map_err(ConnectionError::Connect)?;
-    let (reader, mut writer) = split(stream);
-    let mut reader = FrameReader::new(reader, HANDSHAKE_FRAME_BYTES_MAX);
-    let peer = Handshake {
-        endpoint,
-        session,
-        reader: &mut reader,
-        writer: &mut writer,
-    }
-    .dial(node, purpose)
-    .await?;
-    reader.allow(FRAME_BYTES_MAX);
-    Ok((reader, writer, peer))
 }
 
 impl<P: OutboundProtocol> OutboundConnection<P> {

@@ -4,6 +4,8 @@ mod append;
 mod client;
 mod connection;
 mod control;
+mod dial;
+mod error;
 mod forward;
 mod in_flight;
 mod reconnect;
@@ -15,7 +17,7 @@ pub use self::snapshot::SnapshotSource;
 
 pub(super) use self::append::AppendError;
 pub(super) use self::client::Peer;
-pub(crate) use self::connection::ConnectionError;
-pub(super) use self::connection::authenticate;
 pub(super) use self::control::CallError;
+pub(super) use self::dial::dial;
+pub(crate) use self::error::ConnectionError;
 pub(super) use self::snapshot::{SendError, send};

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::connection::{ConnectionError, OutboundProtocol, RequestSender, connect};
+use super::connection::{OutboundProtocol, RequestSender, connect};
+use super::error::ConnectionError;
 use crate::peer::codec::messages::{
     Kind, MessageError, SnapshotBegin, SnapshotReply, decode, snapshot_chunk,
 };

@@ -1,0 +1,145 @@
+//! Finds a peer among the IP addresses of its name, and completes the handshake there.
+
+use std::time::Duration;
+
+use evermind_lock::command::NodeId;
+use tokio::io::{ReadHalf, WriteHalf, split};
+use tokio::time::timeout;
+
+use super::error::ConnectionError;
+use crate::peer::admission::PeerRejection;
+use crate::peer::codec::frame::FrameReader;
+use crate::peer::endpoint::PeerEndpoint;
+use crate::peer::handshake::{Handshake, HandshakeError};
+use crate::peer::identity::Contact;
+use crate::peer::limits::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX};
+use crate::peer::purpose::Purpose;
+use crate::peer::transport::{PeerStream, Side};
+
+/// An authenticated stream, and the peer at its other end.
+type Authenticated = (
+    FrameReader<ReadHalf<PeerStream>>,
+    WriteHalf<PeerStream>,
+    Contact,
+);
+
+/// Connects to `address`, where `node` is expected (0 for any). The DNS look-up and each IP address
+/// may take `limit`. The handshake verifies the node, so a wrong IP address only costs time.
+pub(in crate::peer) async fn dial(
+    endpoint: &PeerEndpoint,
+    address: &str,
+    node: NodeId,
+    purpose: Purpose,
+    limit: Duration,
+) -> Result<Authenticated, ConnectionError> {
+    let book = &endpoint.addresses;
+    let attempt = |target: String| async move {
+        let handshake = authenticate(endpoint, address, &target, node, purpose);
+        let ended = timeout(limit, handshake).await;
+        let peer = ended.map_err(|_| ConnectionError::TooSlow(limit))??;
+        book.update(node, address, |known| known.reached = Some(target));
+        Ok::<_, ConnectionError>(peer)
+    };
+    let mut failures = Vec::new();
+
+    // 1. The IP address that worked last. It needs no DNS.
+    if let Some(target) = book.last_known(node, address).reached {
+        match attempt(target.clone()).await {
+            Ok(peer) => return Ok(peer),
+            Err(error) => failures.push((target, error)),
+        }
+    }
+
+    // 2. Each IP address that DNS has.
+    let mut error = ConnectionError::NoAddress;
+    let targets = endpoint.connector.resolve(address, limit).await;
+    let targets = targets.unwrap_or_else(|lookup| {
+        error = ConnectionError::Dns(lookup);
+        Vec::new()
+    });
+    for target in &targets {
+        if failures.iter().all(|(tried, _)| tried != target) {
+            match attempt(target.clone()).await {
+                Ok(peer) => return Ok(peer),
+                Err(error) => failures.push((target.clone(), error)),
+            }
+        }
+    }
+    let source = book.last_known(node, address).source;
+    let source = source.filter(|source| failures.iter().all(|(tried, _)| tried != source));
+    match failures
+        .into_iter()
+        .find(|(tried, _)| targets.contains(tried))
+    {
+        Some((target, failure)) if target == address => error = failure,
+        Some((target, failure)) => {
+            error = ConnectionError::Resolved {
+                address: address.to_owned(),
+                target,
+                error: Box::new(failure),
+            };
+        }
+        None => {}
+    }
+
+    // 3. The IP address that the peer connects from: this node has started while DNS is down, or
+    //    the peer has moved and DNS is stale.
+    let Some(source) = source else {
+        return Err(error);
+    };
+    let peer = match attempt(source.clone()).await {
+        Ok(peer) => peer,
+        Err(ConnectionError::Handshake(HandshakeError::RefusedByPeer(
+            PeerRejection::WrongNode | PeerRejection::WrongCluster,
+        ))) => {
+            // Behind NAT it can lead to another node, which would log each attempt.
+            book.update(node, address, |known| known.source = None);
+            return Err(error);
+        }
+        Err(_) => return Err(error),
+    };
+    if endpoint.log_throttle.allow(node, "dns") {
+        tracing::warn!(
+            node,
+            address,
+            source,
+            reason = %error,
+            "DNS does not lead to the peer; using the IP address that it connects from"
+        );
+    }
+    Ok(peer)
+}
+
+/// Connects to `target`, which is an IP address of `address`.
+async fn authenticate(
+    endpoint: &PeerEndpoint,
+    address: &str,
+    target: &str,
+    node: NodeId,
+    purpose: Purpose,
+) -> Result<Authenticated, ConnectionError> {
+    let stream = endpoint.connector.connect(target.to_owned()).await;
+    let stream = stream.map_err(ConnectionError::Connect)?;
+    let side = Side::Dialer {
+        address: address.to_owned(),
+        node,
+    };
+    let wrapped = endpoint.wrap.wrap(stream, side).await;
+    let (stream, session) = wrapped.map_err(ConnectionError::Connect)?;
+    let (reader, mut writer) = split(stream);
+    let mut reader = FrameReader::new(reader, HANDSHAKE_FRAME_BYTES_MAX);
+    let peer = Handshake {
+        endpoint,
+        session,
+        reader: &mut reader,
+        writer: &mut writer,
+    }
+    .dial(node, purpose)
+    .await?;
+    // The handshake of an enrolment accepts any node.
+    if node != 0 && peer.node != node {
+        return Err(HandshakeError::Refused(PeerRejection::WrongNode).into());
+    }
+    reader.allow(FRAME_BYTES_MAX);
+    Ok((reader, writer, peer))
+}

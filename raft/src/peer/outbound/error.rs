@@ -1,0 +1,39 @@
+//! The errors of outbound connections.
+
+use std::io;
+use std::time::Duration;
+
+use crate::peer::codec::frame::FrameError;
+use crate::peer::codec::messages::MessageError;
+use crate::peer::handshake::HandshakeError;
+
+/// Why a peer could not be reached, or why a connection ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConnectionError {
+    #[error("its address is not known")]
+    NoAddress,
+    #[error("{0}")]
+    Dns(io::Error),
+    #[error("{error} (DNS has {target} for {address})")]
+    Resolved {
+        address: String,
+        target: String,
+        error: Box<Self>,
+    },
+    #[error("no connection within {0:?}")]
+    TooSlow(Duration),
+    #[error("cannot connect: {0}")]
+    Connect(io::Error),
+    #[error(transparent)]
+    Handshake(#[from] HandshakeError),
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error("it violated the protocol: {0}")]
+    Message(#[from] MessageError),
+    #[error("cannot write: {0}")]
+    Write(io::Error),
+    #[error("closed by the peer")]
+    Closed,
+    #[error("nothing received for {0:?}")]
+    Silent(Duration),
+}
