@@ -31,7 +31,7 @@ pub(super) struct JsonLines {
 impl JsonLines {
     pub(super) fn create(path: PathBuf) -> Result<Self, Failure> {
         if let Err(error) = open(&path) {
-            return Err(Failure::usage(format!(
+            return Err(Failure::new(format!(
                 "cannot open --audit-log {}: {error}",
                 path.display()
             ))

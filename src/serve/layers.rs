@@ -52,7 +52,7 @@ fn variables(read: impl Fn(&str) -> Option<OsString>) -> Result<ArgMatches, Fail
 
 fn read(path: &Path) -> Result<Settings, Failure> {
     let text = std::fs::read_to_string(path).map_err(|error| {
-        Failure::usage(format!(
+        Failure::new(format!(
             "cannot read {} (--config): {error}",
             path.display()
         ))

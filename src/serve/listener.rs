@@ -7,6 +7,7 @@ use std::time::Duration;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpListener, TcpSocket};
 
+use super::config::ListenAddress;
 use crate::cli::exit::Failure;
 
 /// Connections that wait to be accepted. When a few hundred clients reconnect after a failover,
@@ -26,8 +27,8 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const USER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Listens for clients at the address of a flag.
-pub(super) async fn for_clients(flag: &str, address: &str) -> Result<TcpListener, Failure> {
-    let listener = bind(flag, address).await?;
+pub(super) fn for_clients(address: &ListenAddress) -> Result<TcpListener, Failure> {
+    let listener = bind(address)?;
     if let Err(error) = detect_vanished_clients(&listener) {
         tracing::warn!(%error, "cannot detect clients that vanish: their waits end at the timeout");
     }
@@ -35,8 +36,9 @@ pub(super) async fn for_clients(flag: &str, address: &str) -> Result<TcpListener
 }
 
 /// Listens at the address of a flag.
-pub(super) async fn bind(flag: &str, address: &str) -> Result<TcpListener, Failure> {
-    listen(address).await.map_err(|error| {
+pub(super) fn bind(address: &ListenAddress) -> Result<TcpListener, Failure> {
+    let flag = address.flag;
+    listen(&address.resolved).map_err(|error| {
         let failure = Failure::new(format!("cannot listen on {address} ({flag}): {error}"));
         match error.kind() {
             io::ErrorKind::AddrInUse => failure.hint(format!(
@@ -49,10 +51,10 @@ pub(super) async fn bind(flag: &str, address: &str) -> Result<TcpListener, Failu
     })
 }
 
-async fn listen(address: &str) -> io::Result<TcpListener> {
+fn listen(addresses: &[SocketAddr]) -> io::Result<TcpListener> {
     let mut failed = io::ErrorKind::AddrNotAvailable.into();
-    for address in tokio::net::lookup_host(address).await? {
-        match socket(address).and_then(|socket| socket.listen(BACKLOG)) {
+    for address in addresses {
+        match socket(*address).and_then(|socket| socket.listen(BACKLOG)) {
             Ok(listener) => return Ok(listener),
             Err(error) => failed = error,
         }

@@ -126,8 +126,8 @@ async fn serve(
     let credentials = credentials.map(Arc::new);
     let audit_file = config.audit_log.clone().map(JsonLines::create);
     let audit_file = audit_file.transpose()?;
-    let listener = listener::for_clients("--listen", &config.listen).await?;
-    let peer_listener = listener::bind("--peer-listen", &config.peer_listen).await?;
+    let listener = listener::for_clients(&config.listen)?;
+    let peer_listener = listener::bind(&config.peer_listen)?;
     let unknown_address = |error: std::io::Error| Failure::new(error.to_string());
     let advertise_http = config.advertise_http(listener.local_addr().map_err(unknown_address)?)?;
     let mut listener = HttpListener::new(listener, credentials.as_ref(), config.insecure_http)?;

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::rate_limit::RateLimit;
 use crate::backup::Every;
 use crate::cli::duration::AtLeast;
-use crate::cli::exit::Failure;
+use crate::cli::exit::{Failure, OTHER};
 use crate::cli::secret;
 
 /// The settings that flags, variables and the file can set. Every one is optional, because each
@@ -229,7 +229,9 @@ impl Settings {
     /// token, from text or files.
     pub(super) fn read_secrets(&mut self) -> Result<[Option<String>; 5], Failure> {
         let read = |(name, text, file): (&str, &mut Option<String>, &mut Option<PathBuf>)| {
+            // The file may appear later, so a supervisor should try again.
             secret::read(&format!("--{name}"), text.take(), file.as_deref())
+                .map_err(|failure| failure.code(OTHER))
         };
         let mut texts = [const { None }; 5];
         for (text, secret) in texts.iter_mut().zip(self.secrets()) {

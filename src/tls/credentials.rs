@@ -43,7 +43,8 @@ impl Credentials {
             Ok((bytes.concat(), Arc::new(loaded)))
         });
         let read = read.map_err(|why| {
-            Failure::usage(format!("the TLS certificate cannot be used: {why}")).hint(
+            // No usage error: the clock may not be set yet, or the files are being replaced.
+            Failure::new(format!("the TLS certificate cannot be used: {why}")).hint(
                 "`evermind tls check` explains the three files; `evermind tls init` makes them",
             )
         })?;

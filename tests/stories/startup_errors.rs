@@ -51,6 +51,31 @@ fn a_mistyped_variable_is_rejected() {
     run(command, REFUSES_WITHIN).failed(2, "did you mean EVERMIND_RATE_LIMIT?");
 }
 
+/// systemd does not restart a node after exit code 2 or 78.
+#[test]
+fn a_failure_that_can_pass_by_itself_exits_with_1() {
+    let cluster = TestCluster::prepare();
+    let missing = cluster.dir().join("not-mounted/file").display().to_string();
+    for (flag, value, reason) in [
+        // An empty label fails without a query to a name server.
+        ("--listen", "n1..invalid:7600", "DNS"),
+        ("--peer-listen", "n1..invalid:7610", "DNS"),
+        ("--cluster-secret-file", &missing, "cannot read"),
+    ] {
+        let command = serve_with(&cluster, 2, &[(flag, Some(value.to_owned()))]);
+        run(command, REFUSES_WITHIN).failed(1, reason);
+    }
+    for (flags, reason) in [
+        (&["--config"][..], "cannot read"),
+        (&["--audit-log"], "cannot open"),
+        (&["--tls-cert", "--tls-key", "--tls-ca"], "TLS"),
+    ] {
+        let mut command = serve_with(&cluster, 2, &[]);
+        command.args(flags.iter().flat_map(|flag| [flag, missing.as_str()]));
+        run(command, REFUSES_WITHIN).failed(1, reason);
+    }
+}
+
 #[test]
 fn a_data_directory_is_used_by_one_process_only() {
     let cluster = TestCluster::start();

@@ -1,9 +1,10 @@
 //! The validated configuration of a node. Nothing is opened before it is complete.
 
 mod initial_cluster;
+mod listen_address;
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::thread::available_parallelism;
@@ -17,6 +18,7 @@ use evermind_raft::node::JoinConfig;
 use evermind_raft::peer::{JoinToken, LEADER_PREFERENCE_DEFAULT, Secret};
 
 use self::initial_cluster::parse_initial_cluster;
+pub(super) use self::listen_address::ListenAddress;
 use super::rate_limit::RateLimit;
 use super::settings::{LogFormat, Settings, TimingProfile};
 use crate::backup::Schedule;
@@ -37,8 +39,8 @@ pub(super) struct ServeConfig {
     /// `None` for a node that joins.
     pub(super) node_id: Option<NodeId>,
     pub(super) data_dir: PathBuf,
-    pub(super) listen: String,
-    pub(super) peer_listen: String,
+    pub(super) listen: ListenAddress,
+    pub(super) peer_listen: ListenAddress,
     /// Where the other nodes reach this one: `host:port`.
     pub(super) advertise_peer: String,
     advertise_http: Option<String>,
@@ -106,22 +108,20 @@ impl ServeConfig {
                 settings.advertise_peer,
             )?,
         };
-        for (flag, address, insecure, is_insecure) in [
-            ("--listen", &listen, "--insecure-http", insecure_http),
-            (
-                "--peer-listen",
-                &peer_listen,
-                "--insecure-peers",
-                insecure_peers,
-            ),
+        let listen = ListenAddress::resolve("--listen", listen)?;
+        let peer_listen = ListenAddress::resolve("--peer-listen", peer_listen)?;
+        for (address, insecure, is_insecure) in [
+            (&listen, "--insecure-http", insecure_http),
+            (&peer_listen, "--insecure-peers", insecure_peers),
         ] {
-            if cluster_secret.is_none() && !is_loopback(flag, address)? {
+            let flag = address.flag;
+            if cluster_secret.is_none() && !address.is_loopback() {
                 return Err(Failure::usage(format!(
                     "{flag} {address} is reachable from other machines, which requires a cluster secret"
                 ))
                 .hint("create one with `openssl rand -hex 32 > cluster-secret` and give it to every node with --cluster-secret-file"));
             }
-            if tls.is_none() && !is_insecure && !is_loopback(flag, address)? {
+            if tls.is_none() && !is_insecure && !address.is_loopback() {
                 return Err(Failure::usage(format!(
                     "{flag} {address} is reachable from other machines, which requires TLS"
                 ))
@@ -320,16 +320,6 @@ fn tls_files(
     }
 }
 
-/// Whether only this machine can reach the address.
-fn is_loopback(flag: &str, address: &str) -> Result<bool, Failure> {
-    let mut addresses = address.to_socket_addrs().map_err(|error| {
-        Failure::usage(format!("{flag} {address}: {error}")).hint(format!(
-            "{flag} expects host:port, for example {flag} 127.0.0.1:7600"
-        ))
-    })?;
-    Ok(addresses.all(|address| address.ip().is_loopback()))
-}
-
 fn checked_region(label: Option<String>) -> Result<String, Failure> {
     let label = label.unwrap_or_default();
     if label.len() <= 64 && label.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -387,10 +377,10 @@ fn parse_tokens(flag: &str, text: &str) -> Result<AdminTokens, Failure> {
     })
 }
 
-fn metrics_access(token: Option<&str>, listen: &str) -> Result<MetricsAccess, Failure> {
+fn metrics_access(token: Option<&str>, listen: &ListenAddress) -> Result<MetricsAccess, Failure> {
     Ok(match token {
         Some(token) => MetricsAccess::Tokens(parse_tokens("metrics-token", token)?),
-        None if is_loopback("--listen", listen)? => MetricsAccess::Open,
+        None if listen.is_loopback() => MetricsAccess::Open,
         None => MetricsAccess::Off,
     })
 }

@@ -24,8 +24,8 @@ fn rejected(change: impl FnOnce(&mut Settings)) -> String {
 fn the_defaults_listen_on_loopback() {
     let config = ServeConfig::new(settings()).unwrap();
     assert_eq!(
-        (config.listen.as_str(), config.peer_listen.as_str()),
-        (LISTEN, PEER_LISTEN)
+        [config.listen, config.peer_listen].map(|address| address.to_string()),
+        [LISTEN, PEER_LISTEN]
     );
     assert_eq!(config.global_prefix, "Evermind");
     assert!(config.cluster_secret.is_none() && config.tls.is_none());
@@ -212,4 +212,11 @@ fn the_leader_preference_ends_at_100() {
     assert!(rejected(|s| s.leader_preference = Some(101)).contains("--leader-preference"));
     let config = ServeConfig::new(settings()).unwrap();
     assert_eq!(config.leader_preference, 50);
+}
+
+#[test]
+fn only_the_syntax_of_a_listen_address_is_a_usage_error() {
+    for wrong in ["7600", ":7600", "n1", "n1:x", "n1:70000", "http://n1:7600"] {
+        assert!(rejected(|s| s.listen = Some(wrong.into())).contains("--listen"));
+    }
 }

@@ -1,0 +1,53 @@
+//! The value of `--listen` or `--peer-listen`.
+
+use std::fmt;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+
+use crate::cli::exit::Failure;
+
+/// An address to listen on. Its name is resolved once, so the node binds the IP addresses that its
+/// security settings were checked against.
+pub(in crate::serve) struct ListenAddress {
+    pub(in crate::serve) flag: &'static str,
+    text: String,
+    pub(in crate::serve) resolved: Vec<SocketAddr>,
+}
+
+impl ListenAddress {
+    /// Blocks during the DNS look-up. Only wrong syntax is a usage error: DNS may not be up yet.
+    pub(super) fn resolve(flag: &'static str, text: String) -> Result<Self, Failure> {
+        let is_valid = text.rsplit_once(':').is_some_and(|(host, port)| {
+            !host.is_empty() && !host.contains(['/', ' ']) && port.parse::<u16>().is_ok()
+        });
+        if !is_valid {
+            return Err(
+                Failure::usage(format!("{flag} {text}: invalid address")).hint(format!(
+                    "{flag} expects host:port, for example {flag} 127.0.0.1:7600"
+                )),
+            );
+        }
+        let resolved = text.to_socket_addrs().map_err(|error| {
+            Failure::new(format!("{flag} {text}: the DNS look-up failed: {error}")).hint(format!(
+                "start the node again when the name resolves, or set {flag} to an IP address"
+            ))
+        })?;
+        Ok(Self {
+            flag,
+            resolved: resolved.collect(),
+            text,
+        })
+    }
+
+    /// Returns whether only this machine can reach the address.
+    pub(super) fn is_loopback(&self) -> bool {
+        self.resolved
+            .iter()
+            .all(|address| address.ip().is_loopback())
+    }
+}
+
+impl fmt::Display for ListenAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
