@@ -13,6 +13,7 @@ use crate::damage::{Damage, damaged};
 #[path = "../../src/tls"]
 mod tls {
     mod certificate;
+    mod chain;
     pub mod loaded;
 }
 

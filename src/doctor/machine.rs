@@ -11,7 +11,7 @@ use nix::sys::resource::{Resource, getrlimit};
 
 use super::finding::Finding;
 use crate::serve::{connections_max, free_bytes};
-use crate::tls::Certificate;
+use crate::tls::{Certificate, Chain};
 
 /// What a node writes for a small batch.
 const WRITE_BYTES: usize = 4_096;
@@ -182,15 +182,26 @@ fn limit_of_node(dir: &Path) -> Option<u64> {
     files.split_whitespace().nth(1)?.parse().ok()
 }
 
-pub(super) fn certificate(file: &Path) -> Finding {
-    const CHECK: &str = "certificate";
-    let shown = file.display();
-    let read = std::fs::read(file).map_err(|error| error.to_string());
-    match read.and_then(|pem| Certificate::first(&pem)) {
-        Ok(certificate) => of_expiry(&certificate, SystemTime::now()),
+pub(super) fn certificate(file: &Path, authorities: Option<&Path>) -> Finding {
+    let read =
+        |file: &Path| std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()));
+    let chain = read(file).and_then(|chain| {
+        let authorities = authorities.map(read).transpose()?;
+        Chain::read(&chain, authorities.as_deref())
+    });
+    match chain {
+        Ok(chain) => {
+            let mut finding = of_expiry(chain.first_to_expire(), SystemTime::now());
+            if authorities.is_none() {
+                finding
+                    .message
+                    .push_str("; its CA is not checked without --tls-ca");
+            }
+            finding
+        }
         Err(error) => Finding::error(
-            CHECK,
-            format!("cannot read {shown}: {error}"),
+            "certificate",
+            format!("cannot use {}: {error}", file.display()),
             "`evermind tls sign` makes a new one",
         ),
     }
@@ -200,11 +211,11 @@ fn of_expiry(certificate: &Certificate, now: SystemTime) -> Finding {
     const CHECK: &str = "certificate";
     const MEND: &str = "evermind tls sign --dir DIR --node ID=HOST, then put the new files in the place of the old ones: \
         a node reads them without a restart";
-    let expiry = certificate.expiry();
+    let (expiry, subject) = (certificate.expiry(), &certificate.subject);
     match certificate.expires.duration_since(now) {
-        Err(_) => Finding::error(CHECK, format!("it has expired on {expiry}"), MEND),
+        Err(_) => Finding::error(CHECK, format!("{subject:?} has expired on {expiry}"), MEND),
         Ok(left) if left < EXPIRES_SOON => {
-            Finding::warning(CHECK, format!("it expires on {expiry}"), MEND)
+            Finding::warning(CHECK, format!("{subject:?} expires on {expiry}"), MEND)
         }
         Ok(_) => Finding::ok(CHECK, format!("it is valid until {expiry}")),
     }
@@ -240,9 +251,10 @@ mod tests {
     #[test]
     fn a_certificate_is_named_before_and_after_it_expires() {
         let key = rcgen::generate_simple_self_signed(["n1".to_owned()]).unwrap();
-        let certificate = Certificate::first(key.cert.pem().as_bytes()).unwrap();
+        let chain = Chain::read(key.cert.pem().as_bytes(), None).unwrap();
+        let certificate = chain.first_to_expire();
         let day = Duration::from_hours(24);
-        let at = |now| of_expiry(&certificate, now).severity;
+        let at = |now| of_expiry(certificate, now).severity;
         assert_eq!(at(certificate.expires - 15 * day), Severity::Ok);
         assert_eq!(at(certificate.expires - 13 * day), Severity::Warning);
         assert_eq!(at(certificate.expires + day), Severity::Error);

@@ -31,6 +31,9 @@ pub(crate) struct Args {
     /// Certificate of the node on this machine
     #[arg(long, env = "EVERMIND_TLS_CERT", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
+    /// Certificate authority of that node, to check its expiry too
+    #[arg(long, env = "EVERMIND_TLS_CA", value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
     /// Print the findings as JSON
     #[arg(long)]
     json: bool,
@@ -46,7 +49,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         .as_ref()
         .filter(|file| !file.as_os_str().is_empty())
     {
-        findings.push(machine::certificate(file));
+        let authorities = args.tls_ca.as_deref();
+        let authorities = authorities.filter(|file| !file.as_os_str().is_empty());
+        findings.push(machine::certificate(file, authorities));
     }
     let is_node = args.data_dir.is_some();
     findings.extend(single_threaded()?.block_on(cluster::check(&args.connection, is_node)));

@@ -79,7 +79,7 @@ impl Authority {
         let invalid = |error: &dyn std::fmt::Display| unusable(dir, error);
         let key = KeyPair::from_pem(&key).map_err(|error| invalid(&error))?;
         let issuer = Issuer::from_ca_cert_pem(&crt, key).map_err(|error| invalid(&error))?;
-        let der = super::loaded::certificates(crt.as_bytes()).map_err(|why| invalid(&why))?;
+        let der = super::chain::certificates(crt.as_bytes()).map_err(|why| invalid(&why))?;
         let found = super::certificate::Certificate::read(&der[0]).map_err(|why| invalid(&why))?;
         Ok(Self {
             dir: dir.to_owned(),

@@ -6,9 +6,9 @@ use data_encoding::HEXUPPER;
 use evermind_lock::command::NodeId;
 use humantime::format_rfc3339_seconds;
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use sha2::{Digest as _, Sha256};
 use x509_parser::extensions::GeneralName;
+use x509_parser::time::ASN1Time;
 
 /// Ends the name of a node among its peers. It is in no public domain.
 const DOMAIN: &str = ".evermind";
@@ -22,22 +22,16 @@ pub(super) fn node_name(node: NodeId, cluster: &str) -> String {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Certificate {
     /// The common name of its subject.
-    pub(super) subject: String,
+    pub(crate) subject: String,
     /// Its DNS names and IP addresses.
     pub(super) names: Vec<String>,
+    pub(super) begins: SystemTime,
     pub(crate) expires: SystemTime,
     /// SHA-256 of the whole certificate, as `openssl x509 -fingerprint -sha256` prints it.
     pub(super) fingerprint: String,
 }
 
 impl Certificate {
-    /// Reads the first certificate in a PEM text.
-    pub(crate) fn first(pem: &[u8]) -> Result<Self, String> {
-        let first = CertificateDer::pem_slice_iter(pem).next();
-        let first = first.ok_or("there is no certificate in the file")?;
-        Self::read(&first.map_err(|error| error.to_string())?)
-    }
-
     /// Reads a certificate. Does not verify it.
     pub(super) fn read(der: &CertificateDer<'_>) -> Result<Self, String> {
         let (_, found) =
@@ -51,11 +45,15 @@ impl Certificate {
             let names = names.value.general_names.iter();
             names.filter_map(name).collect()
         });
-        let expires = u64::try_from(found.validity().not_after.timestamp()).unwrap_or(0);
+        let time = |time: ASN1Time| {
+            let seconds = u64::try_from(time.timestamp()).unwrap_or(0);
+            SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)
+        };
         Ok(Self {
             subject: subject.unwrap_or_default().to_owned(),
             names,
-            expires: SystemTime::UNIX_EPOCH + Duration::from_secs(expires),
+            begins: time(found.validity().not_before),
+            expires: time(found.validity().not_after),
             fingerprint: fingerprint(&Sha256::digest(der)),
         })
     }

@@ -10,8 +10,8 @@ use evermind_lock::command::NodeId;
 
 use super::authority::{Authority, FILES};
 use super::certificate::Certificate;
+use super::chain::certificates;
 use super::credentials::Files;
-use super::loaded::certificates;
 use crate::cli::exit::Failure;
 use crate::cli::{output, table};
 
@@ -51,7 +51,7 @@ enum Command {
         #[arg(required = true)]
         file: Vec<PathBuf>,
     },
-    /// Check the files of a node as the node would
+    /// Check the files of a node as its peers and clients would
     Check {
         /// Certificate of the node
         #[arg(long, env = "EVERMIND_TLS_CERT", value_name = "FILE")]
@@ -114,13 +114,17 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 authorities: tls_ca.clone(),
             };
             let found = files.check().map_err(|why| {
-                Failure::new(format!("a node cannot use these files: {why}")).hint(
+                Failure::new(format!("these files are not valid: {why}")).hint(
                     "the certificate, its key and the authority must belong together, and be valid now; `evermind tls \
                      sign` makes new ones",
                 )
             })?;
-            let node = found.node().map_or(0, |(node, _)| node);
-            output::line(&format!("valid for node {node} until {}", found.expiry()))?;
+            let (node, first) = (found.node, found.chain.first_to_expire());
+            let mut line = format!("valid for node {node} until {}", first.expiry());
+            if first != found.chain.leaf() {
+                let _ = write!(line, ", when the CA {:?} expires", first.subject);
+            }
+            output::line(&line)?;
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -8,7 +8,6 @@ use evermind_api::Gauges;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-use super::certificate::Certificate;
 use super::loaded::{Loaded, load};
 use crate::cli::exit::Failure;
 
@@ -64,7 +63,8 @@ impl Credentials {
         let mut hangup = signal(SignalKind::hangup()).ok();
         let mut warned: Option<Instant> = None;
         loop {
-            let expires = self.current().certificate.expires;
+            let first = self.current().chain.first_to_expire().clone();
+            let expires = first.expires;
             gauges.set_certificate_expiry(expires);
             let left = expires.duration_since(SystemTime::now());
             let left = left.unwrap_or_default();
@@ -72,8 +72,10 @@ impl Credentials {
                 warned = Some(Instant::now());
                 tracing::warn!(
                     days = left.as_secs() / 86_400,
-                    "the TLS certificate expires soon; hint: `evermind tls sign` makes a new one, and the node reads it \
-                     within a minute"
+                    subject = ?first.subject,
+                    at = %first.expiry(),
+                    "a certificate in the TLS chain expires soon, or has expired; hint: replace it, and the node reads \
+                     it within a minute; `evermind tls sign` makes a new one for a node"
                 );
             }
             tokio::select! {
@@ -106,8 +108,8 @@ impl Credentials {
             ),
             Ok(loaded) => {
                 let (expires, fingerprint) = (
-                    loaded.certificate.expiry(),
-                    loaded.certificate.fingerprint.clone(),
+                    loaded.chain.first_to_expire().expiry(),
+                    loaded.chain.leaf().fingerprint.clone(),
                 );
                 let mut read = self.read.write().unwrap_or_else(PoisonError::into_inner);
                 *read = (whole, Arc::new(loaded));
@@ -134,8 +136,10 @@ impl Files {
         ])
     }
 
-    /// Reads the files as a node would. Returns what its certificate says.
-    pub(super) fn check(&self) -> Result<Certificate, String> {
-        Ok(load(&self.read()?)?.certificate)
+    /// Reads the files as a node would, and checks the dates of the CA too.
+    pub(super) fn check(&self) -> Result<Loaded, String> {
+        let loaded = load(&self.read()?)?;
+        loaded.chain.check_dates(SystemTime::now())?;
+        Ok(loaded)
     }
 }

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use evermind_lock::command::NodeId;
-use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier as _;
+use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::certificate::Certificate;
+use super::certificate::{Certificate, node_name};
+use super::chain::{Chain, certificates};
 
 /// What connections are made with.
 #[derive(Debug)]
@@ -19,7 +21,7 @@ pub(crate) struct Loaded {
     pub(super) http: Arc<ServerConfig>,
     pub(super) accept_peers: Arc<ServerConfig>,
     pub(super) dial_peers: Arc<ClientConfig>,
-    pub(super) certificate: Certificate,
+    pub(super) chain: Chain,
     /// The node and the cluster that the certificate names.
     pub(crate) node: NodeId,
     pub(crate) cluster: String,
@@ -32,21 +34,11 @@ impl Loaded {
     }
 }
 
-/// The certificates in a PEM text: at least one.
-pub(super) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    match found {
-        Ok(found) if found.is_empty() => Err("there is no certificate in the file".to_owned()),
-        Ok(found) => Ok(found),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
 /// Reads the texts of the three files: the certificate, the key and the authorities.
-pub(crate) fn load([chain, key, authorities]: &[Vec<u8>; 3]) -> Result<Loaded, String> {
+pub(crate) fn load([chain_pem, key, authorities]: &[Vec<u8>; 3]) -> Result<Loaded, String> {
     let text = |error: rustls::Error| error.to_string();
     let provider = Arc::new(aws_lc_rs::default_provider());
-    let chain = certificates(chain)?;
+    let chain = certificates(chain_pem)?;
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| format!("the key: {error}"))?;
     let mut roots = RootCertStore::empty();
     for authority in certificates(authorities)? {
@@ -62,12 +54,19 @@ pub(crate) fn load([chain, key, authorities]: &[Vec<u8>; 3]) -> Result<Loaded, S
     };
     let (node, cluster) = (node, cluster.to_owned());
 
-    // Peers verify it in the same way.
+    // Peers verify it in the same way, as a client and as a server.
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
         .build()
         .map_err(|error| error.to_string())?;
     verifier
         .verify_client_cert(&chain[0], &chain[1..], UnixTime::now())
+        .map_err(text)?;
+    let name =
+        ServerName::try_from(node_name(node, &cluster)).map_err(|error| error.to_string())?;
+    WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
+        .build()
+        .map_err(|error| error.to_string())?
+        .verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now())
         .map_err(text)?;
 
     let mut http = ServerConfig::builder_with_provider(provider.clone())
@@ -93,7 +92,7 @@ pub(crate) fn load([chain, key, authorities]: &[Vec<u8>; 3]) -> Result<Loaded, S
         http: Arc::new(http),
         accept_peers: Arc::new(accept_peers),
         dial_peers: Arc::new(dial_peers(provider, roots, chain, key).map_err(text)?),
-        certificate,
+        chain: Chain::read(chain_pem, Some(authorities))?,
         node,
         cluster,
     })

@@ -6,6 +6,7 @@
 
 mod authority;
 mod certificate;
+mod chain;
 mod command;
 mod credentials;
 mod http;
@@ -17,6 +18,7 @@ mod tests;
 
 pub(crate) use authority::{Authority, FILES};
 pub(crate) use certificate::Certificate;
+pub(crate) use chain::Chain;
 pub(crate) use command::{Args, run};
 pub(crate) use credentials::{Credentials, Files};
 pub(crate) use http::HttpListener;

@@ -1,5 +1,7 @@
 //! Mutual TLS between two nodes, over a stream in memory.
 
+mod chains;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -152,8 +154,8 @@ async fn nodes_with_and_without_tls_work_together_while_a_cluster_changes() {
 async fn files_that_do_not_belong_together_are_not_used() {
     let nodes = Certified::new();
     let credentials = nodes.credentials(1, &nodes.path("ca.crt"));
-    let expires = credentials.current().certificate.fingerprint.clone();
-    let now = || credentials.current().certificate.fingerprint.clone();
+    let expires = credentials.current().chain.leaf().fingerprint.clone();
+    let now = || credentials.current().chain.leaf().fingerprint.clone();
     Authority::open(nodes.dir.path())
         .unwrap()
         .sign(1, &[])

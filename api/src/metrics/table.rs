@@ -53,7 +53,7 @@ metrics! {
     DISK_SYNC = "evermind_disk_sync_seconds" Histogram [] "How long the disk took to make writes durable; each change of a lock waits for it",
     DISK_STALLED = "evermind_disk_stalled" Gauge [] "1 if a write to the data directory has been pending for 3 s or longer; the node then is not ready and does not lead",
     DISK_FREE = "evermind_disk_free_bytes" Gauge [] "The free space of the file system with the data",
-    CERTIFICATE_EXPIRY = "evermind_tls_certificate_expiry_timestamp_seconds" Gauge [] "When the TLS certificate of this node expires, in seconds since 1970",
+    CERTIFICATE_EXPIRY = "evermind_tls_certificate_expiry_timestamp_seconds" Gauge [] "Earliest expiry in the TLS certificate chain of this node, including its CA, in seconds since 1970",
     BACKUP_LAST = "evermind_backup_last_success_timestamp_seconds" Gauge [] "When this node last saved a regular backup (until then, when their directory was made), in seconds since 1970",
     BACKUP_INTERVAL = "evermind_backup_interval_seconds" Gauge [] "The time between two regular backups",
     BUILD_INFO = "evermind_build_info" Gauge ["version", "level"] "1; the labels say which program runs, and what the log may contain",
