@@ -5,9 +5,12 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use evermind_api::Gauges;
+use evermind_raft::peer::PeerStream;
+use rustls::pki_types::UnixTime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
+use super::connections::{Connections, PeerChain};
 use super::loaded::{Loaded, load};
 use crate::cli::exit::Failure;
 
@@ -27,11 +30,12 @@ pub(crate) struct Files {
     pub(crate) authorities: PathBuf,
 }
 
-/// The credentials of a node. They change while it runs, and open connections stay.
+/// The credentials of a node. They change while it runs.
 #[derive(Debug)]
 pub(crate) struct Credentials {
     files: Files,
     read: RwLock<(Vec<u8>, Arc<Loaded>)>,
+    peers: Connections,
 }
 
 impl Credentials {
@@ -50,12 +54,44 @@ impl Credentials {
         Ok(Self {
             files,
             read: RwLock::new(read),
+            peers: Connections::default(),
         })
     }
 
     pub(super) fn current(&self) -> Arc<Loaded> {
         let read = self.read.read().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(&read.1)
+    }
+
+    /// Keeps a peer's stream open only while `chain` is accepted. `verified_by` has accepted it in
+    /// the handshake.
+    pub(super) fn supervise(
+        &self,
+        stream: PeerStream,
+        chain: PeerChain,
+        verified_by: &Arc<Loaded>,
+    ) -> PeerStream {
+        let stream = self.peers.add(stream, chain);
+        if !Arc::ptr_eq(verified_by, &self.current()) {
+            // The files have changed during the handshake.
+            self.close_refused(UnixTime::now());
+        }
+        stream
+    }
+
+    /// Closes the connections of peers whose certificates have expired, or whose CA was removed.
+    pub(super) fn close_refused(&self, now: UnixTime) {
+        let current = self.current();
+        self.peers.retain(|chain| {
+            let Some((own, intermediates)) = chain.split_first() else {
+                return false;
+            };
+            let verified = current.verifier.verify_client_cert(own, intermediates, now);
+            if let Err(why) = &verified {
+                tracing::warn!(%why, "closing a peer connection: its certificate is no longer accepted");
+            }
+            verified.is_ok()
+        });
     }
 
     /// Reads the files again whenever they may have changed: every minute, and at SIGHUP. Never returns.
@@ -85,6 +121,7 @@ impl Credentials {
             // The files may be on a disk that hangs.
             let credentials = Arc::clone(&self);
             let _ = tokio::task::spawn_blocking(move || credentials.reload()).await;
+            self.close_refused(UnixTime::now());
         }
     }
 

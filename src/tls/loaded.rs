@@ -8,6 +8,7 @@ use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -22,6 +23,8 @@ pub(crate) struct Loaded {
     pub(super) accept_peers: Arc<ServerConfig>,
     pub(super) dial_peers: Arc<ClientConfig>,
     pub(super) chain: Chain,
+    /// Verifies the certificates of peers.
+    pub(super) verifier: Arc<dyn ClientCertVerifier>,
     /// The node and the cluster that the certificate names.
     pub(crate) node: NodeId,
     pub(crate) cluster: String,
@@ -81,7 +84,7 @@ pub(crate) fn load([chain_pem, key, authorities]: &[Vec<u8>; 3]) -> Result<Loade
     let mut accept_peers = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&TLS13])
         .map_err(text)?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(Arc::clone(&verifier))
         .with_single_cert(chain.clone(), key.clone_key())
         .map_err(text)?;
     // Each connection of a peer proves its certificate.
@@ -93,6 +96,7 @@ pub(crate) fn load([chain_pem, key, authorities]: &[Vec<u8>; 3]) -> Result<Loade
         accept_peers: Arc::new(accept_peers),
         dial_peers: Arc::new(dial_peers(provider, roots, chain, key).map_err(text)?),
         chain: Chain::read(chain_pem, Some(authorities))?,
+        verifier,
         node,
         cluster,
     })

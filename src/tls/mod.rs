@@ -8,6 +8,7 @@ mod authority;
 mod certificate;
 mod chain;
 mod command;
+mod connections;
 mod credentials;
 mod http;
 mod loaded;

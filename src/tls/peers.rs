@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt as _, join, split};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::certificate::{Certificate, node_name};
+use super::connections::PeerChain;
 use super::credentials::Credentials;
 use super::loaded::Loaded;
 
@@ -56,15 +57,15 @@ impl PeerTls {
 
 impl Wrap for PeerTls {
     fn wrap(&self, stream: PeerStream, side: Side) -> BoxFuture<'static, io::Result<Wrapped>> {
-        let (loaded, plain) = (self.credentials.current(), self.plain.clone());
+        let (credentials, plain) = (Arc::clone(&self.credentials), self.plain.clone());
         Box::pin(async move {
             match side {
-                Side::Acceptor => accept(stream, &loaded, plain.is_some()).await,
+                Side::Acceptor => accept(stream, &credentials, plain.is_some()).await,
                 Side::Dialer { address, node } => {
                     if plain.as_ref().is_some_and(|plain| plain.take(&address)) {
                         return Ok((stream, None));
                     }
-                    let dialed = dial(stream, &loaded, &address, node).await;
+                    let dialed = dial(stream, &credentials, &address, node).await;
                     if let (Err(_), Some(plain)) = (&dialed, plain) {
                         plain.note(address);
                     }
@@ -81,7 +82,7 @@ impl Wrap for PeerTls {
 
 async fn accept(
     mut stream: PeerStream,
-    loaded: &Loaded,
+    credentials: &Credentials,
     allows_plain: bool,
 ) -> io::Result<Wrapped> {
     if allows_plain {
@@ -93,18 +94,21 @@ async fn accept(
             return Ok((stream, None));
         }
     }
+    let loaded = credentials.current();
     let acceptor = TlsAcceptor::from(Arc::clone(&loaded.accept_peers));
     let stream = acceptor.accept(stream).await?;
-    let session = session(stream.get_ref().1, loaded)?;
-    Ok((Box::new(stream), Some(session)))
+    let (session, chain) = session(stream.get_ref().1, &loaded)?;
+    let stream = credentials.supervise(Box::new(stream), chain, &loaded);
+    Ok((stream, Some(session)))
 }
 
 async fn dial(
     stream: PeerStream,
-    loaded: &Loaded,
+    credentials: &Credentials,
     address: &str,
     node: NodeId,
 ) -> io::Result<Wrapped> {
+    let loaded = credentials.current();
     // A joining node does not know yet which node is at an address.
     let name = if node == 0 {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -115,22 +119,29 @@ async fn dial(
     let name = ServerName::try_from(name).map_err(io::Error::other)?;
     let connector = TlsConnector::from(Arc::clone(&loaded.dial_peers));
     let stream = connector.connect(name, stream).await?;
-    let session = session(stream.get_ref().1, loaded)?;
-    Ok((Box::new(stream), Some(session)))
+    let (session, chain) = session(stream.get_ref().1, &loaded)?;
+    let stream = credentials.supervise(Box::new(stream), chain, &loaded);
+    Ok((stream, Some(session)))
 }
 
-fn session<T>(connection: &ConnectionCommon<T>, loaded: &Loaded) -> io::Result<SecureSession> {
+fn session<T>(
+    connection: &ConnectionCommon<T>,
+    loaded: &Loaded,
+) -> io::Result<(SecureSession, PeerChain)> {
     let binding = connection
         .export_keying_material([0; 32], BINDING, None)
         .map_err(io::Error::other)?;
-    let certificate = connection.peer_certificates().and_then(<[_]>::first);
-    let certificate = certificate.ok_or_else(|| io::Error::other("the peer has no certificate"))?;
+    let chain = connection.peer_certificates().unwrap_or_default().to_vec();
+    let certificate = chain
+        .first()
+        .ok_or_else(|| io::Error::other("the peer has no certificate"))?;
     let names = Certificate::read(certificate)
         .map_err(io::Error::other)?
         .names;
     let cluster = loaded.cluster.clone();
-    Ok(SecureSession {
+    let session = SecureSession {
         binding,
         is_node: Box::new(move |node| names.contains(&node_name(node, &cluster))),
-    })
+    };
+    Ok((session, chain))
 }

@@ -1,6 +1,7 @@
 //! Mutual TLS between two nodes, over a stream in memory.
 
 mod chains;
+mod revocation;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

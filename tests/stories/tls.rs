@@ -190,6 +190,10 @@ fn a_running_cluster_changes_to_tls_then_its_authority_and_its_secret() {
         reload(&cluster, 2);
         fs::write(old.join("ca.crt"), &second).unwrap();
         reload(&cluster, 3);
+        // The connections were opened with the certificates of the first authority.
+        for id in NODES {
+            assert!(cluster.log_says(id, "closing a peer connection", SOON));
+        }
 
         let before = fs::read_to_string(&secret).unwrap();
         let after = "another secret of this test cluster\n";
