@@ -1,6 +1,6 @@
 # One image for every node. The base images are arguments, so that a mirror or a hardened base can
 # take their place; the build image needs cargo and a C linker, the other one only a C library that
-# is no older and a shell (for the service that makes the keys).
+# is no older and a shell (for the health check, and the service that makes the keys).
 ARG BUILD_IMAGE=rust:1.95-bookworm
 ARG RUNTIME_IMAGE=debian:bookworm-slim
 
@@ -26,8 +26,9 @@ COPY --from=build /out/evermind /usr/local/bin/evermind
 COPY --chmod=0755 deploy/keys.sh /usr/local/bin/evermind-keys
 USER ${UID}:${UID}
 EXPOSE 7600 7610
-# Ready means: knows a leader, and has applied what was committed when it started.
+# Ready means: knows a leader, and has applied what was committed when it started. The check finds out
+# whether the node uses TLS. For another port than 7600, set EVERMIND_LISTEN.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s --retries=3 \
-    CMD ["/usr/local/bin/evermind", "healthcheck", "--url", "http://127.0.0.1:7600"]
+    CMD ["/bin/sh", "-c", "EVERMIND_LISTEN=${EVERMIND_LISTEN:-127.0.0.1:7600} exec /usr/local/bin/evermind healthcheck"]
 ENTRYPOINT ["/usr/local/bin/evermind"]
 CMD ["--help"]

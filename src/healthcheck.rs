@@ -4,17 +4,19 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::Client;
+use evermind_client::{Client, Resolver};
 
 use crate::cli::exit::{Failure, UNAVAILABLE};
 use crate::cli::runtime::single_threaded;
+use crate::tls::local_config;
 
 /// Longer than a healthy node ever takes.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Check that a node is ready
 ///
-/// Exits with code 0 if GET /readyz returns 200 within 3 s, else with code 69.
+/// Exits with code 0 if GET /readyz returns 200 within 3 s, else with code 69. Without --url it checks the node on
+/// this machine, with TLS or without, and accepts any host name in its certificate.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[arg(
@@ -47,35 +49,66 @@ fn local_url(listen: Option<&str>, uses_tls: bool) -> String {
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
-    let url = args.url.clone().unwrap_or_else(|| {
-        let listen = std::env::var("EVERMIND_LISTEN").ok();
-        local_url(listen.as_deref(), args.ca_file.is_some())
-    });
-    // /readyz needs no API key.
-    let mut client = Client::without_key([&url])?.with_response_timeout(TIMEOUT);
-    if let Some(file) = &args.ca_file {
-        let pem = std::fs::read(file).map_err(|error| {
-            Failure::usage(format!(
-                "cannot read {} (--ca-file): {error}",
-                file.display()
-            ))
-            .hint("it is the file of --tls-ca")
-        })?;
-        client = client.with_ca(&pem)?;
-    }
-    let ready = client.is_ready(&client.endpoints()[0]);
-    let ready = async { tokio::time::timeout(TIMEOUT, ready).await };
-    if let Ok(Ok(true)) = single_threaded()?.block_on(ready) {
-        return Ok(ExitCode::SUCCESS);
-    }
+    let listen = std::env::var("EVERMIND_LISTEN").ok();
+    let local = |uses_tls| local_url(listen.as_deref(), uses_tls);
+    let url = (args.url.clone()).unwrap_or_else(|| local(args.ca_file.is_some()));
+    let client = client(args, &url)?;
+    let runtime = single_threaded()?;
+    let why = match runtime.block_on(is_ready(&client)) {
+        Ok(true) => return Ok(ExitCode::SUCCESS),
+        Ok(false) => {
+            // The node may have its TLS settings from flags or a file, which this process does not see.
+            if args.url.is_none()
+                && url != local(true)
+                && runtime.block_on(is_ready(&self::client(args, &local(true))?)) == Ok(true)
+            {
+                return Ok(ExitCode::SUCCESS);
+            }
+            String::new()
+        }
+        Err(why) => format!(": {why}"),
+    };
     let hint = if url == DEFAULT_URL {
         "this is the first node of `evermind dev`; for one of `evermind serve`, set --url http://127.0.0.1:7600"
+    } else if why.contains("certificate") {
+        "check the certificate with `evermind tls check`; --ca-file is the file of --tls-ca, and the host of --url must be in the certificate"
     } else {
-        "the node has no leader yet or is unreachable: check its log and --url"
+        "the node has no leader yet or is unreachable: check its log and --url, which needs https:// for a node with TLS"
     };
-    Err(Failure::new(format!("{url} is not ready"))
+    Err(Failure::new(format!("{url} is not ready{why}"))
         .hint(hint)
         .code(UNAVAILABLE))
+}
+
+fn client(args: &Args, url: &str) -> Result<Client, Failure> {
+    let unusable = |why: String| {
+        Failure::usage(format!("cannot read --ca-file: {why}")).hint("it is the file of --tls-ca")
+    };
+    let read = |file: &PathBuf| {
+        std::fs::read(file).map_err(|error| unusable(format!("{}: {error}", file.display())))
+    };
+    let pem = args.ca_file.as_ref().map(read).transpose()?;
+    // /readyz needs no API key.
+    let client = Client::without_key([url])?.with_response_timeout(TIMEOUT);
+    Ok(match (&args.url, pem) {
+        (None, pem) => client.with_tls(local_config(pem.as_deref()).map_err(unusable)?),
+        (Some(_), Some(pem)) => client.with_ca(&pem)?,
+        (Some(_), None) => client,
+    })
+}
+
+/// Returns whether the node is ready, or why it does not answer.
+async fn is_ready(client: &Client) -> Result<bool, String> {
+    let endpoint = &client.endpoints()[0];
+    // The client would wait longer for DNS than an orchestrator waits for this command.
+    let found = Resolver::system()
+        .resolve(&endpoint.host_and_port(), TIMEOUT)
+        .await;
+    found.map_err(|error| error.to_string())?;
+    client
+        .is_ready(endpoint)
+        .await
+        .map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod connections;
 mod credentials;
 mod http;
 mod loaded;
+mod local;
 mod peers;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
@@ -23,4 +24,5 @@ pub(crate) use chain::Chain;
 pub(crate) use command::{Args, run};
 pub(crate) use credentials::{Credentials, Files};
 pub(crate) use http::HttpListener;
+pub(crate) use local::local_config;
 pub(crate) use peers::PeerTls;

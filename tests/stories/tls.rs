@@ -133,6 +133,42 @@ fn clients_use_tls_and_a_new_node_joins_with_its_certificate() {
     cluster.await_voters(leader, 4);
 }
 
+#[test]
+fn the_health_check_of_the_image_passes_at_a_node_with_tls() {
+    let cluster = TestCluster::prepare();
+    let tls = make_certificates(&cluster, "init", "live", &NODES);
+    let other = make_certificates(&cluster, "init", "other", &[1]);
+    for id in NODES {
+        let mut command = with_tls(&cluster, id, false);
+        if id == 3 {
+            // An address that is not in its certificate, and no plain HTTP.
+            let port = cluster.node(id).http.port();
+            command.env("EVERMIND_LISTEN", format!("127.0.0.2:{port}"));
+            command.env("EVERMIND_INSECURE_HTTP", "false");
+            cluster.node(id).start_without("--listen", command);
+        } else {
+            cluster.node(id).start_as(command);
+        }
+    }
+    let check = |authority: Option<&PathBuf>| {
+        let port = cluster.node(3).http.port();
+        let mut command = evermind();
+        command.arg("healthcheck");
+        command.env("EVERMIND_LISTEN", format!("127.0.0.2:{port}"));
+        command.envs(authority.map(|dir| ("EVERMIND_TLS_CA", dir.join("ca.crt"))));
+        run(command, SOON)
+    };
+    until("the check passes", SOON, || {
+        check(Some(&tls)).status.success().then_some(())
+    });
+    until("it passes without the CA", SOON, || {
+        check(None).status.success().then_some(())
+    });
+    check(Some(&other)).failed(69, "certificate");
+    let image = include_str!("../../deploy/Dockerfile");
+    assert!(image.contains("evermind healthcheck\"]"), "it has no --url");
+}
+
 /// Waits until every node has read its files again.
 fn reload(cluster: &TestCluster, times: usize) {
     for id in NODES {

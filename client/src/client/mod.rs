@@ -117,10 +117,15 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Authority`] if there is no certificate in the text, or one that cannot be read.
-    pub fn with_ca(mut self, pem: &[u8]) -> Result<Self, Error> {
-        let transport = self.nodes.transport.with_tls(tls_config(Trust::Pem(pem))?);
-        self.nodes.transport = Arc::new(transport);
-        Ok(self)
+    pub fn with_ca(self, pem: &[u8]) -> Result<Self, Error> {
+        Ok(self.with_tls(tls_config(Trust::Pem(pem))?))
+    }
+
+    /// Uses these TLS settings for `https://` endpoints.
+    #[must_use]
+    pub fn with_tls(mut self, config: rustls::ClientConfig) -> Self {
+        self.nodes.transport = Arc::new(self.nodes.transport.with_tls(config));
+        self
     }
 
     /// Makes the client start at the first endpoint. By default it starts at a random one.
