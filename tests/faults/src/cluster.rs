@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use crate::image::Images;
 use crate::lan::Lan;
+use crate::name_server::NameServer;
 use crate::setup::{Clocks, RATES, Setup};
 
 const READY_WITHIN: Duration = Duration::from_secs(30);
@@ -32,6 +33,8 @@ pub(crate) struct Cluster {
     nodes: Vec<NodeProcess>,
     /// The network between the nodes, if the row needs one.
     pub(crate) lan: Option<Lan>,
+    /// The nodes' DNS server, if the row needs one.
+    pub(crate) name_server: Option<NameServer>,
     /// The nodes' disks, if the row needs them.
     pub(crate) images: Option<Images>,
     /// The nodes' addresses for peers, in the order of their ids.
@@ -67,10 +70,15 @@ impl Cluster {
             Some(lan) => (lan.http(id), lan.peer(id)),
             None => (loopback(&ports, id - 1), loopback(&ports, id + 2)),
         });
+        let name_server = setup.dns.then(|| NameServer::start(ports.block(), dir));
+        let advertised = |id: u64, peer: SocketAddr| match name_server {
+            Some(_) => format!("n{id}.evermind.test:{}", peer.port()),
+            None => peer.to_string(),
+        };
         let members: Vec<String> = NODES
             .iter()
             .zip(&addresses)
-            .map(|(id, (_, peer))| format!("{id}={peer}"))
+            .map(|(id, (_, peer))| format!("{id}={}", advertised(*id, *peer)))
             .collect();
         let nodes = NODES
             .iter()
@@ -87,6 +95,8 @@ impl Cluster {
                     members: &members.join(","),
                     dir,
                 });
+                let flag = arguments.iter().position(|word| word == "--advertise-peer");
+                arguments[flag.expect("every node has it") + 1] = advertised(*id, peer).into();
                 // The addresses are not those of loopback, although no other machine reaches them.
                 arguments.extend(["--insecure-http".into(), "--insecure-peers".into()]);
                 // Off loopback the metrics need a token. With this one, `get` can read them too.
@@ -103,6 +113,7 @@ impl Cluster {
             admin_token: secrets.admin_token,
             nodes,
             lan,
+            name_server,
             images,
             peers: addresses.iter().map(|(_, peer)| *peer).collect(),
             variables: setup.variables(dir),
@@ -128,7 +139,10 @@ impl Cluster {
                 command.arg(&*EVERMIND);
                 command
             }
-            None => Command::new(&*EVERMIND),
+            None => match &self.name_server {
+                Some(server) => server.command(&*EVERMIND),
+                None => Command::new(&*EVERMIND),
+            },
         };
         for (name, value) in &self.variables {
             let value = value.to_string_lossy().replace("{node}", &id.to_string());

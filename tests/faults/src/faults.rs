@@ -4,6 +4,7 @@ pub(crate) mod abuse;
 pub(crate) mod clock;
 pub(crate) mod damage;
 pub(crate) mod disk;
+pub(crate) mod dns;
 pub(crate) mod freeze;
 pub(crate) mod kill;
 pub(crate) mod lasting;

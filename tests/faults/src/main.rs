@@ -16,6 +16,7 @@ mod link;
 mod load;
 mod matrix;
 mod messages;
+mod name_server;
 mod outcome;
 mod report;
 mod requirements;

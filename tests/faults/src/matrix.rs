@@ -1,7 +1,9 @@
 //! The rows of the fault matrix. Their numbers never change: reports refer to them.
 
 use crate::context::Context;
-use crate::faults::{abuse, clock, damage, disk, freeze, kill, machine, network, pause, replay};
+use crate::faults::{
+    abuse, clock, damage, disk, dns, freeze, kill, machine, network, pause, replay,
+};
 use crate::setup::{Clocks, Expect, Setup};
 
 #[derive(Debug, Clone, Copy)]
@@ -389,6 +391,43 @@ pub(crate) const ROWS: &[Row] = &[
         fault: "thousands of slow connections, malformed requests",
         setup: DEFAULT,
         inject: abuse::abuse,
+    },
+    Row {
+        number: 50,
+        fault: "DNS slow, stale, down; the leader restarts",
+        setup: Setup {
+            dns: true,
+            ci_seconds: Some(1),
+            ..DEFAULT
+        },
+        inject: dns::each,
+    },
+    Row {
+        number: 51,
+        fault: "DNS slow; restarts and reconnects",
+        setup: Setup {
+            dns: true,
+            ..DEFAULT
+        },
+        inject: dns::slow,
+    },
+    Row {
+        number: 52,
+        fault: "DNS stale; restarts and reconnects",
+        setup: Setup {
+            dns: true,
+            ..DEFAULT
+        },
+        inject: dns::stale,
+    },
+    Row {
+        number: 53,
+        fault: "DNS down; restarts and reconnects",
+        setup: Setup {
+            dns: true,
+            ..DEFAULT
+        },
+        inject: dns::down,
     },
 ];
 

@@ -13,6 +13,10 @@ pub(crate) const NO_CLUSTER: &str = "it belongs to no cluster";
 /// The same node was told to found one, and the others refuse.
 pub(crate) const NOT_FOUNDED: &str = "the cluster was not founded";
 pub(crate) const DISK_STALLED: &str = "the disk is stalled: a write";
+/// A DNS look-up failed, or has no answer yet.
+pub(crate) const DNS_FAILED: &str = "DNS look-up of";
+/// A peer was found without DNS.
+pub(crate) const DNS_BYPASSED: &str = "DNS does not lead to the peer";
 /// ENOSPC.
 pub(crate) const NO_SPACE: &str = "No space left";
 /// EMFILE.
@@ -36,7 +40,8 @@ mod tests {
     #[test]
     fn the_server_has_these_messages() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        let source = ["src", "storage/src", "raft/src"].map(|dir| source(&root.join(dir)));
+        let source =
+            ["src", "storage/src", "raft/src", "client/src"].map(|dir| source(&root.join(dir)));
         for message in [
             STOPPED,
             TORN_BATCH_CUT,
@@ -46,6 +51,8 @@ mod tests {
             NO_CLUSTER,
             NOT_FOUNDED,
             DISK_STALLED,
+            DNS_FAILED,
+            DNS_BYPASSED,
         ] {
             assert!(
                 source.iter().any(|text| text.contains(message)),

@@ -13,12 +13,14 @@ pub(crate) fn supported(rows: Vec<Row>, dir: &Path, report: &mut Report) -> Vec<
     let network = denied(&rows, |row| row.setup.network, namespaces);
     let disks = denied(&rows, |row| row.setup.image_mib.is_some(), || disks(dir));
     let tracing = denied(&rows, |row| row.setup.traced, tracing);
+    let names = denied(&rows, |row| row.setup.dns, mounts);
     let mut supported = Vec::new();
     for row in rows {
         let needs = [
             (row.setup.network, &network),
             (row.setup.image_mib.is_some(), &disks),
             (row.setup.traced, &tracing),
+            (row.setup.dns, &names),
         ];
         let lacks = needs
             .into_iter()
@@ -69,4 +71,9 @@ fn disks(dir: &Path) -> Result<(), Failure> {
 /// `ptrace`.
 fn tracing() -> Result<(), Failure> {
     tool::attempt("strace", &["-o", "/dev/null", "true"]).map(drop)
+}
+
+/// Mount namespaces.
+fn mounts() -> Result<(), Failure> {
+    tool::attempt("unshare", &["--mount", "true"]).map(drop)
 }

@@ -38,6 +38,10 @@ pub(crate) enum Expect {
 }
 
 #[derive(Debug, Clone, Copy)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "they are independent settings"
+)]
 pub(crate) struct Setup {
     pub(crate) clients: u64,
     /// Duration of the faults.
@@ -46,6 +50,8 @@ pub(crate) struct Setup {
     pub(crate) ci_seconds: Option<u64>,
     /// Each node has its own network namespace, and links that can fail.
     pub(crate) network: bool,
+    /// The nodes know each other by host names, from a name server that can fail.
+    pub(crate) dns: bool,
     /// Each node's data is on its own file system of this size.
     pub(crate) image_mib: Option<u64>,
     pub(crate) log_bytes_kept: Option<u64>,
@@ -68,6 +74,7 @@ impl Setup {
         seconds: 20,
         ci_seconds: None,
         network: false,
+        dns: false,
         image_mib: None,
         log_bytes_kept: None,
         clocks: Clocks::True,
