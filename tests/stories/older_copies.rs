@@ -6,6 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use crate::harness::cluster::NODES;
+use crate::harness::command::run;
+use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
 
 const SOON: Duration = Duration::from_secs(15);
@@ -147,6 +149,40 @@ fn copies_of_different_moments_do_not_form_a_cluster() {
     is_refused(&cluster, NODES[0]);
     is_refused(&cluster, NODES[1]);
     assert_ne!(cluster.client(NODES[2]).get("/readyz").status, 200);
+}
+
+/// The copy has everything that the original has, so only the running original shows that it is no restart.
+#[test]
+fn a_clone_stops_and_its_original_runs_on() {
+    let cluster = TestCluster::start();
+    cluster.await_members_recorded();
+    let original = cluster.followers()[0];
+    cluster.pause(original);
+    let copy = copy_aside(&cluster, original);
+    cluster.resume(original);
+    let mut clone = evermind();
+    let mut arguments = cluster.node(original).arguments.clone();
+    for (flag, value) in [
+        ("--data-dir", copy.display().to_string()),
+        ("--listen", format!("127.0.0.1:{}", cluster.spare_port(0))),
+        (
+            "--peer-listen",
+            format!("127.0.0.1:{}", cluster.spare_port(1)),
+        ),
+    ] {
+        let at = arguments.iter().position(|word| word == flag).unwrap();
+        arguments[at + 1] = value.into();
+    }
+    clone.args(arguments);
+    run(clone, SOON).failed(78, "clone");
+    let has_refused = |id| cluster.node(id).log_text().contains("refused a clone");
+    until("a peer reports the clone", SOON, || {
+        NODES.into_iter().any(has_refused).then_some(())
+    });
+    assert_eq!(cluster.client(original).take("k", "u", 1_000).status, 200);
+    // No peer has recorded the start of the clone, which has the same number as this one.
+    cluster.kill(original);
+    cluster.restart(original);
 }
 
 /// Nobody can notice this one: see docs/durability.md.

@@ -67,6 +67,10 @@ impl Admission for PeerAdmission {
         })
     }
 
+    fn earlier_start(&self, peer: &Contact) -> Option<u128> {
+        self.witness.earlier_start(peer.node, &peer.history)
+    }
+
     fn level(&self) -> u8 {
         self.state.table.read(LockTable::level)
     }

@@ -92,6 +92,11 @@ impl PeerWitness {
         self.save_up_to(recorded_by).await.map(Ok)
     }
 
+    /// See [`Witness::earlier_start`].
+    pub(crate) fn earlier_start(&self, node: NodeId, history: &DiskHistory) -> Option<u128> {
+        self.known.lock().witness.earlier_start(node, history)
+    }
+
     /// Records that a committed entry is on a peer's disk. It is saved later.
     pub(crate) fn synced(&self, node: NodeId, entry: LogIdRecord) {
         if self.change(|known| known.witness.synced(node, entry)) {

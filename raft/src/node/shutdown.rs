@@ -46,8 +46,10 @@ pub enum StopReason {
     /// The node was removed from the cluster.
     #[error("this node was removed from the cluster")]
     Removed,
-    /// A peer has seen a later start of this node, or more of its log.
-    #[error("node {peer} has seen a later state of this node: the data directory is an older copy")]
+    /// A peer has seen a later start of this node or more of its log, or it still reaches the earlier start.
+    #[error(
+        "node {peer} has seen a later state of this node, or reaches it on another machine: the data directory is an older copy or a clone"
+    )]
     OlderCopy {
         /// The peer that refused it.
         peer: NodeId,
@@ -75,9 +77,10 @@ impl StopReason {
                 "no acknowledged data is lost; check the disk, then start the node again"
                     .to_owned(),
             ),
-            Self::WrongDataDir { .. } | Self::OlderCopy { .. } => {
-                Some(REPLACE_OR_RESTORE.to_owned())
-            }
+            Self::WrongDataDir { .. } => Some(REPLACE_OR_RESTORE.to_owned()),
+            Self::OlderCopy { .. } => Some(format!(
+                "if the node runs on another machine, leave this clone off; otherwise {REPLACE_OR_RESTORE}"
+            )),
             Self::Removed => Some(
                 "its id is never used again; to add this machine, join with an empty --data-dir and a new token"
                     .to_owned(),

@@ -25,7 +25,8 @@ pub enum PeerRejection {
     /// The data directory is not the recorded one: it was wiped, or copied from another node.
     #[error("its data directory is not the one recorded for it")]
     DiskRefused,
-    /// The recorded incarnation is higher: the data directory was restored from an older copy.
+    /// The recorded incarnation is higher: the data directory was restored from an older copy. Or
+    /// it is a copy of the directory of a node that still runs.
     #[error("its data directory is an older copy of the one that it ran on last")]
     OlderCopy,
     /// The incarnation is implausibly high.
@@ -64,6 +65,12 @@ pub trait Admission: Send + Sync + 'static {
     /// is one, and no older copy of it. Called in every handshake on both sides, after the peer has proved the
     /// secret. What it says is on disk before this returns.
     fn admit<'a>(&'a self, peer: &'a Contact) -> BoxFuture<'a, Result<(), PeerRejection>>;
+
+    /// Returns the random number of the start that was admitted last, if the peer is another start of
+    /// the same data directory.
+    fn earlier_start(&self, _peer: &Contact) -> Option<u128> {
+        None
+    }
 
     /// Called after a completed handshake.
     fn on_contact(&self, contact: &Contact);

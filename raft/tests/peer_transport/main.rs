@@ -3,6 +3,7 @@
 
 mod appends;
 mod calls;
+mod clones;
 mod dns;
 mod forged;
 mod forwards;

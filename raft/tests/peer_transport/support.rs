@@ -58,6 +58,11 @@ impl Admission for Gate {
         };
         Box::pin(std::future::ready(admitted))
     }
+    fn earlier_start(&self, peer: &Contact) -> Option<u128> {
+        let contacts = self.contacts.lock().unwrap();
+        let last = contacts.iter().rfind(|known| known.node == peer.node)?;
+        Some(last.history.start).filter(|start| *start != peer.history.start)
+    }
     fn on_contact(&self, contact: &Contact) {
         self.contacts.lock().unwrap().push(contact.clone());
     }

@@ -103,6 +103,13 @@ impl Witness {
         Ok(true)
     }
 
+    /// Returns the random number of a peer's last known start, if `now` is another start of the same
+    /// data directory.
+    pub fn earlier_start(&self, node: NodeId, now: &DiskHistory) -> Option<u128> {
+        let known = self.0.get(&node)?;
+        (known.disk == now.disk && known.start != now.start).then_some(known.start)
+    }
+
     /// Records that a committed entry is on a peer's disk. Returns whether that is new.
     pub fn synced(&mut self, node: NodeId, entry: LogIdRecord) -> bool {
         let Some(known) = self.0.get_mut(&node) else {

@@ -150,6 +150,14 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
 
     /// Runs the side that accepted the connection.
     pub(super) async fn accept(&mut self) -> Result<(Contact, Purpose), HandshakeError> {
+        self.accept_unless(|_| std::future::ready(false)).await
+    }
+
+    /// The same, but refuses a member for which `is_clone` holds, before its start is recorded.
+    pub(super) async fn accept_unless<F: Future<Output = bool>>(
+        &mut self,
+        is_clone: impl FnOnce(Contact) -> F,
+    ) -> Result<(Contact, Purpose), HandshakeError> {
         // 1. and 2. Exchange greetings.
         let secret = self.endpoint.identity.secret.as_ref();
         let (message, dialer) = match self.receive().await {
@@ -189,7 +197,12 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         }
 
         // 4. Decide about the dialer.
-        let refusal = decide(self.endpoint, &theirs).await;
+        let refusal = if purpose != Purpose::Enrol && is_clone(theirs.clone().into_contact()).await
+        {
+            Some(PeerRejection::OlderCopy)
+        } else {
+            decide(self.endpoint, &theirs).await
+        };
         let proof = transcript.prove(proved, Role::AcceptorDecides, refusal);
         self.send(&HandshakeMessage::Verdict { refusal, proof })
             .await?;

@@ -1,6 +1,7 @@
 //! Connections that peers open.
 
 mod append;
+mod clones;
 mod connection;
 mod server;
 mod snapshot;

@@ -8,6 +8,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::clones::is_clone;
 use super::connection::{InboundConnection, InboundError};
 use super::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};
 use crate::peer::codec::frame::FrameReader;
@@ -157,7 +158,7 @@ impl Server {
             reader: &mut reader,
             writer: &mut writer,
         }
-        .accept()
+        .accept_unless(|peer| is_clone(&self.endpoint, peer))
         .await?;
         reader.allow(FRAME_BYTES_MAX);
         let liveness = self.endpoint.liveness(contact.node);
