@@ -130,10 +130,10 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             let created = runtime.block_on(progress::wait_for(&client, NO_RESPONSE_YET, creation));
             created.map(|created| {
                 say!(
-                    "created {}; save the key now, it is shown only once\n\
-                     hint: `evermind keys delete -` reads a key from stdin and deletes it",
+                    "created {}; save the key now, it is shown only once",
                     created.value.id
                 );
+                say!("hint: `evermind keys delete -` reads a key from stdin and deletes it");
                 Output {
                     json: created.body,
                     text: created.value.api_key + "\n",

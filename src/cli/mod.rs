@@ -3,6 +3,7 @@
 pub(crate) mod admin_connection;
 pub(crate) mod connection;
 pub(crate) mod duration;
+pub(crate) mod escape;
 pub(crate) mod exit;
 pub(crate) mod output;
 pub(crate) mod progress;

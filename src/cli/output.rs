@@ -5,14 +5,20 @@ use std::process::ExitCode;
 
 use evermind_client::Error;
 
+use super::escape;
 use super::exit::Failure;
 
-/// Writes a text and flushes it. If the reader has exited (`| head`), the command fails;
-/// `println!` would panic.
+/// Writes lines of text, escaped for a terminal.
 pub(crate) fn write(text: &str) -> Result<(), Failure> {
+    unescaped(escape::lines(text).as_bytes())
+}
+
+/// Writes bytes and flushes them. If the reader has exited (`| head`), the command fails;
+/// `println!` would panic.
+pub(crate) fn unescaped(bytes: &[u8]) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     stdout
-        .write_all(text.as_bytes())
+        .write_all(bytes)
         .and_then(|()| stdout.flush())
         .map_err(|error| {
             Failure::new(format!("cannot write to stdout: {error}"))
@@ -20,9 +26,14 @@ pub(crate) fn write(text: &str) -> Result<(), Failure> {
         })
 }
 
-/// Writes a line.
+/// Writes one line, escaped for a terminal.
 pub(crate) fn line(text: &str) -> Result<(), Failure> {
-    write(&format!("{text}\n"))
+    unescaped((escape::line(text) + "\n").as_bytes())
+}
+
+/// Writes a server's JSON as one line. Whitespace between its tokens must not be escaped.
+fn json_line(json: &str) -> Result<(), Failure> {
+    line(json.replace(['\t', '\r', '\n'], " ").trim_end())
 }
 
 /// The result of a command in both forms.
@@ -41,11 +52,11 @@ pub(crate) fn print(
     failure: impl FnOnce(Error) -> Failure,
 ) -> Result<ExitCode, Failure> {
     match outcome {
-        Ok(output) if json => line(&output.json)?,
+        Ok(output) if json => json_line(&output.json)?,
         Ok(output) => write(&output.text)?,
         Err(error) => {
             if let (true, Error::Refused(problem)) = (json, &error) {
-                line(problem.body.trim_end())?;
+                json_line(&problem.body)?;
             }
             return Err(failure(error));
         }

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
+use super::escape;
+
 /// `PIPE_BUF`: a pipe that is writable accepts this many bytes without blocking.
 const CHUNK_BYTES_MAX: usize = 4096;
 
@@ -48,14 +50,19 @@ fn is_writable(stderr: &io::StderrLock<'_>) -> bool {
     !is_full
 }
 
-/// Writes a line to stderr, like `eprintln!`, but continues where that would panic.
+/// Writes a message, escaped for a terminal. Further lines are indented, so that text from a server
+/// cannot pass for another message.
+pub(crate) fn message(text: &str) {
+    let text = escape::lines(text).replace('\n', "\n  ") + "\n";
+    // `Stderr` never returns an error.
+    let _ = Stderr.write_all(text.as_bytes());
+}
+
+/// Writes a [`message`] to stderr, like `eprintln!`, but continues where that would panic.
 macro_rules! say {
-    ($($message:tt)*) => {{
-        let mut line = format!($($message)*);
-        line.push('\n');
-        // `Stderr` never returns an error.
-        let _ = std::io::Write::write_all(&mut $crate::cli::stderr::Stderr, line.as_bytes());
-    }};
+    ($($message:tt)*) => {
+        $crate::cli::stderr::message(&format!($($message)*))
+    };
 }
 
 pub(crate) use say;

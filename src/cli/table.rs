@@ -2,11 +2,16 @@
 
 use unicode_width::UnicodeWidthStr as _;
 
+use super::escape;
+
 /// Formats rows under a header. Each column is as wide as its widest cell; columns are two spaces
 /// apart.
 pub(crate) fn render(header: &[&str], rows: &[Vec<String>]) -> String {
     let header = header.iter().map(|cell| (*cell).to_owned()).collect();
-    let lines: Vec<&Vec<String>> = std::iter::once(&header).chain(rows).collect();
+    // Escaped here, because that changes the width.
+    let escaped = |row: &Vec<String>| row.iter().map(|cell| escape::line(cell)).collect();
+    let lines = std::iter::once(&header).chain(rows).map(escaped);
+    let lines: Vec<Vec<String>> = lines.collect();
     let widths: Vec<usize> = (0..header.len())
         .map(|column| lines.iter().map(|line| line[column].width()).max())
         .map(Option::unwrap_or_default)
@@ -33,6 +38,15 @@ mod tests {
         assert_eq!(
             super::render(&["A", "B"], &rows),
             "A     B\né     x\n日本  y\nlong\n"
+        );
+    }
+
+    #[test]
+    fn a_cell_cannot_add_a_row() {
+        let rows = [vec!["a\nb".to_owned(), "x".to_owned()]];
+        assert_eq!(
+            super::render(&["A", "B"], &rows),
+            "A         B\na\\u000ab  x\n"
         );
     }
 }

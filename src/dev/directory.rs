@@ -171,11 +171,8 @@ impl Directory {
         };
         if !running.is_empty() {
             let kept = temporary.keep();
-            say!(
-                "warning: nodes that were restarted by hand are still running: {running:?}\n\
-                 hint: stop them, then delete {}",
-                kept.display()
-            );
+            say!("warning: nodes that were restarted by hand are still running: {running:?}");
+            say!("hint: stop them, then delete {}", kept.display());
             return;
         }
         if let Err(error) = temporary.close() {

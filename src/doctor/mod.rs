@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use self::finding::{Finding, Severity};
 use crate::cli::connection::Connection;
+use crate::cli::escape;
 use crate::cli::exit::Failure;
 use crate::cli::output;
 use crate::cli::runtime::single_threaded;
@@ -74,7 +75,7 @@ fn text(findings: &[Finding]) -> String {
         mend,
     } in findings
     {
-        let severity = severity.name();
+        let (severity, message) = (severity.name(), escape::line(message));
         writeln!(text, "{severity:<8} {check:<12} {message}").expect("a string takes all");
         if let Some(mend) = mend {
             writeln!(text, "{:>22}{mend}", "hint: ").expect("a string takes all");

@@ -176,11 +176,11 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             let response = client.create_licence(&licence.licence()).await?;
             let created = response.value;
             say!(
-                "created {} with identity {}; save the licence key now, it is shown only once\n\
-                 hint: set EVERMIND_LICENCE_KEY to it, then run `evermind keys create`",
+                "created {} with identity {}; save the licence key now, it is shown only once",
                 created.id,
                 created.identity
             );
+            say!("hint: set EVERMIND_LICENCE_KEY to it, then run `evermind keys create`");
             (response.body, created.licence_key + "\n")
         }
         Command::List { .. } => {

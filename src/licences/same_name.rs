@@ -19,7 +19,7 @@ pub(super) async fn warn(client: &Client, id: &str, name: &str) {
         return;
     };
     if let Some(warning) = warning(id, name, &licences) {
-        say!("{warning}");
+        warning.lines().for_each(|line| say!("{line}"));
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use evermind_client::{ApiKeyInfo, LicenceInfo, UsageInfo};
 
-use crate::cli::table;
+use crate::cli::{escape, table};
 
 /// Shown for a missing value.
 const NONE: &str = "-";
@@ -33,6 +33,7 @@ pub(super) fn list(licences: &[LicenceInfo]) -> String {
 pub(super) fn show(licence: &LicenceInfo, usage: &UsageInfo) -> String {
     let mut text = String::new();
     let mut line = |name: &str, value: &str| {
+        let value = escape::line(value);
         writeln!(text, "{name:<9} {value}").expect("writing to a string cannot fail");
     };
     let kind = if licence.built_in {

@@ -31,6 +31,7 @@ mod fifo_order;
 mod followers;
 mod frozen_nodes;
 mod hostile_streams;
+mod hostile_text;
 mod idempotency;
 mod idle;
 mod isolated_nodes;
