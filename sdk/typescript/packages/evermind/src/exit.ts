@@ -1,6 +1,7 @@
 import { EvermindError } from '@evermind-sh/sdk';
 
 import { show } from './duration.js';
+import { say } from './output.js';
 
 /** Exit codes, named as in sysexits.h where it has one. */
 export const EXIT = {
@@ -67,8 +68,8 @@ export class Failure extends Error {
 
   /** Writes the message to stderr, and sets the exit code for when the process ends by itself. */
   report(): void {
-    process.stderr.write(`error: ${this.message}\n`);
-    if (this.hint !== undefined) process.stderr.write(`hint: ${this.hint}\n`);
+    say(`error: ${this.message}`);
+    if (this.hint !== undefined) say(`hint: ${this.hint}`);
     process.exitCode = this.code;
   }
 }

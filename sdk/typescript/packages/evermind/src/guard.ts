@@ -4,6 +4,7 @@ import { type Lock, LockLostError } from '@evermind-sh/sdk';
 
 import { EXIT, Failure } from './exit.js';
 import type { End, Group, Leftovers } from './group.js';
+import { escape } from './output.js';
 import { find, hasProc, list } from './processes.js';
 import { restore } from './signals.js';
 import { now, type Watch } from './watch.js';
@@ -77,7 +78,7 @@ export class Guard {
     process.off('SIGCONT', this.#onContinue);
     const gone = await this.#release(lost === undefined);
     this.#report(leftovers);
-    for (const line of this.#messages) process.stderr.write(`${line}\n`);
+    for (const line of this.#messages) process.stderr.write(`${escape(line)}\n`);
     const why = lost?.why ?? gone;
     if (why !== undefined) {
       const hint = "the command's last changes may be incomplete, and another client may hold the lock now";

@@ -11,7 +11,7 @@ import {
 import { Arguments } from './arguments.js';
 import { endpoints, withEndpoints } from './connection.js';
 import { EXIT, Failure } from './exit.js';
-import { write, writeJson } from './output.js';
+import { escape, write, writeJson } from './output.js';
 import { findMistake, type SecretKind } from './secret.js';
 
 /** `evermind keys create`: writes only the new API key to stdout. */
@@ -22,7 +22,7 @@ export async function create(words: readonly string[]): Promise<void> {
   await withJsonErrors(args, async () => {
     const created = await withEndpoints(() => createApiKey(options));
     process.stderr.write(
-      `created ${created.id}; save the key now, it is shown only once\n` +
+      `created ${escape(created.id)}; save the key now, it is shown only once\n` +
         'hint: `evermind keys delete -` reads a key from stdin and deletes it\n',
     );
     await (args.flag('json') ? writeJson(created) : write(`${created.apiKey}\n`));

@@ -1,7 +1,21 @@
+/** Control characters except the newline, and characters that are invisible or change the direction of text. */
+const UNSAFE = /(?!\n)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
+
+/** Makes text safe for a terminal. The escapes are those of JSON, so a document keeps its value. */
+export function escape(text: string): string {
+  const unit = (half: string) => `\\u${half.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  return text.replace(UNSAFE, (found) => found.split('').map(unit).join(''));
+}
+
+/** Writes a message to stderr. Further lines are indented, so that they cannot pass for another message. */
+export function say(message: string): void {
+  process.stderr.write(`${escape(message).replaceAll('\n', '\n  ')}\n`);
+}
+
 /** Writes to stdout, and resolves when the text is written. Rejects if the reader is gone (`| head`). */
 export function write(text: string): Promise<void> {
   return new Promise((resolve, reject) => {
-    process.stdout.write(text, (error) => {
+    process.stdout.write(escape(text), (error) => {
       if (error) reject(new Error(`cannot write to stdout: ${error.message}`));
       else resolve();
     });
@@ -19,7 +33,7 @@ const NOTICE_AFTER = 2_000;
 /** Waits for a lock, with a notice on stderr if that takes long. */
 export async function withNotice<T>(key: string, acquired: Promise<T>): Promise<T> {
   const timer = setTimeout(() => {
-    process.stderr.write(`evermind: waiting for ${key}: it is held, or there is no leader\n`);
+    say(`evermind: waiting for ${key}: it is held, or there is no leader`);
   }, NOTICE_AFTER);
   try {
     return await acquired;
