@@ -64,7 +64,7 @@ class Lock extends Live {
 
   holder = (holder, token) => html`
     <option key=${holder.fencingToken} value=${holder.fencingToken} selected=${holder.fencingToken === token}>
-      ${`${holder.owner ?? 'a client without a name'}, token ${holder.fencingToken}`}
+      ${`\u2068${holder.owner ?? 'a client without a name'}\u2069, token ${holder.fencingToken}`}
     </option>
   `;
 
@@ -74,16 +74,16 @@ class Lock extends Live {
     const pattern = name.replace(/[\\^$.*+?()[\]{}|/]/g, '\\$&');
     return html`
       <section aria-label=${`Lock ${name}`} class="lock">
-        <h2>${name} <button onClick=${onClose}>Close</button></h2>
+        <h2><bdi>${name}</bdi> <button onClick=${onClose}>Close</button></h2>
         <${Trouble} error=${failed ?? error} />
         ${done?.released && html`<p role="status">Released.</p>`}
         ${lock
           ? html`
               <p>
-                Held by ${lock.owner ?? 'a client without a name'}, ${share(lock)}, for another
+                Held by <bdi>${lock.owner ?? 'a client without a name'}</bdi>, ${share(lock)}, for another
                 ${' '}${duration(lock.expiresIn)} unless it is extended.
               </p>
-              ${lock.keys && html`<p>Held together: ${lock.keys.join(', ')}</p>`}
+              ${lock.keys && html`<p>Held together: ${lock.keys.map((key, at) => html`${at > 0 && ', '}<bdi>${key}</bdi>`)}</p>`}
               ${lock.metadata && html`<pre>${JSON.stringify(lock.metadata, null, 2)}</pre>`}
             `
           : waiters && html`<p>Nobody holds it.</p>`}
