@@ -130,6 +130,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
 
     fn hand_over(&self, to: Option<NodeId>) -> impl Future<Output = Result<(), NodeError>> + Send;
 
+    fn responds(&self, node: NodeId) -> impl Future<Output = bool> + Send;
+
     fn next_level(&self) -> u8;
 
     /// The bytes of a backup, in order.
@@ -312,6 +314,10 @@ impl Backend for Node {
 
     async fn hand_over(&self, to: Option<NodeId>) -> Result<(), NodeError> {
         Node::hand_over(self, to).await
+    }
+
+    async fn responds(&self, node: NodeId) -> bool {
+        Node::responds(self, node).await
     }
 
     fn next_level(&self) -> u8 {

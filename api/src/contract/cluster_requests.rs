@@ -14,6 +14,7 @@ const TTL: &str = "ttl";
 const ROLE: &str = "role";
 const REPLACES: &str = "replaces";
 const NO_REPLACE: &str = "noReplace";
+const FORCE: &str = "force";
 const NODE: &str = "node";
 
 /// More nodes than a cluster can have.
@@ -99,6 +100,10 @@ pub(crate) struct MemberBody {
     /// The node whose place it takes: that one leaves in the same step.
     #[schema(value_type = Option<u64>, minimum = 1, maximum = 9007199254740991_u64)]
     pub(crate) replaces: Option<NodeId>,
+    /// Accept the removal or demotion of a voter even if too few of the other voters are up for a majority. The node
+    /// keeps its vote until enough of them are.
+    #[schema(value_type = Option<bool>, default = false)]
+    pub(crate) force: bool,
     /// Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
     /// and 504.
     #[schema(rename = "softFail", value_type = Option<bool>, default = false)]
@@ -106,7 +111,7 @@ pub(crate) struct MemberBody {
 }
 
 impl MemberBody {
-    pub(crate) const FIELDS: [&str; 3] = [ROLE, REPLACES, SOFT_FAIL];
+    pub(crate) const FIELDS: [&str; 4] = [ROLE, REPLACES, FORCE, SOFT_FAIL];
 
     pub(crate) fn read(body: &[u8]) -> Result<Self, Problem> {
         const ROLES: &str = "voter, learner or leaving";
@@ -120,6 +125,7 @@ impl MemberBody {
                     _ => return Err(Problem::invalid(format!("{ROLE} must be {ROLES}"))),
                 },
                 replaces: fields.optional_number(REPLACES, 1..=NODE_MAX)?,
+                force: fields.flag(FORCE)?,
                 soft_fail: fields.flag(SOFT_FAIL)?,
             })
         })

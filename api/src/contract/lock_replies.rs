@@ -2,6 +2,7 @@
 
 use axum::body::Body;
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use evermind_lock::claim::Share;
 use evermind_lock::command::KeySet;
 use evermind_lock::names::{Holder, Key, Owner};
@@ -279,6 +280,8 @@ impl<'a> LocksReply<'a> {
 pub(crate) struct ClusterReply<'a> {
     /// The id of this node.
     id: u64,
+    /// The first 8 hexadecimal digits of the cluster's random id. A restored or recovered cluster has a new id.
+    cluster_id: String,
     #[schema(schema_with = role)]
     role: &'static str,
     /// The id of the leader; null if none is known.
@@ -352,8 +355,8 @@ pub(crate) fn role_text(role: WantedRole) -> &'static str {
     }
 }
 
-impl<'a> From<&'a ClusterStatus> for ClusterReply<'a> {
-    fn from(status: &'a ClusterStatus) -> Self {
+impl<'a> ClusterReply<'a> {
+    pub(crate) fn new(status: &'a ClusterStatus, cluster: [u8; 16]) -> Self {
         let members = status.members.iter().map(|member| MemberReply {
             id: member.id,
             http: &member.http,
@@ -370,6 +373,7 @@ impl<'a> From<&'a ClusterStatus> for ClusterReply<'a> {
         });
         Self {
             id: status.id,
+            cluster_id: HEXLOWER.encode(&cluster[..4]),
             role: match status.role {
                 Role::Leader => "leader",
                 Role::Follower => "follower",

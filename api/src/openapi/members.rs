@@ -89,7 +89,8 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
                 "changeMember",
                 "Change what a node is to be",
                 "The response only says that the cluster has noted it. The leader then changes the voters, when the new \
-                ones have caught up and a majority is up: `/v1/cluster` shows `wanted` and `voter` of each node.",
+                ones have caught up and a majority is up: `/v1/cluster` shows `wanted` and `voter` of each node. \
+                Without `force`, a voter is not removed or demoted while the other voters have no majority that is up.",
                 Some("MemberRequest"),
                 (204, "Noted", None),
                 vec![
@@ -107,7 +108,7 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
             "Transfer the leadership",
             "Requests are served meanwhile.",
             Some("LeaderRequest"),
-            (204, "Another node leads", None),
+            (204, "The given node leads; without one, another node", None),
             vec![ADMIN, BODY, &[Code::ClusterConflict]],
         ),
         Endpoint {

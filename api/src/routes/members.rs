@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
-use evermind_lock::command::{Action, ChangeMember};
+use evermind_lock::command::{Action, ChangeMember, NodeId};
 use evermind_lock::member::Role;
 use evermind_lock::outcome::{MemberRefusal, Refusal};
+use evermind_raft::api::ClusterStatus;
 use evermind_raft::peer::Replaces;
+use futures_util::future::join_all;
 use http::{Request, Response};
 
 use super::audit::{Actor, Record, Sender};
@@ -26,7 +28,8 @@ pub(crate) async fn show<B: Backend>(
     _: Operator,
     State(state): State<Arc<AppState<B>>>,
 ) -> Response<Body> {
-    json(&ClusterReply::from(&state.backend.status()))
+    let backend = &state.backend;
+    json(&ClusterReply::new(&backend.status(), backend.cluster_id()))
 }
 
 pub(crate) async fn token<B: Backend>(
@@ -103,11 +106,45 @@ pub(crate) async fn change<B: Backend>(
         return Err(Problem::new(Code::ClusterConflict, detail).soften(wanted.soft_fail));
     }
     let member = status.members.iter().find(|member| member.id == node);
+    let loses_vote = member.is_some_and(|member| {
+        member.voter && wanted.role != Role::Voter && member.wanted != Some(wanted.role)
+    });
+    if loses_vote && !wanted.force {
+        let checked = check_majority_without(&state.backend, &status, node).await;
+        checked.map_err(|problem| problem.soften(wanted.soft_fail))?;
+    }
     let before = member.and_then(|member| member.wanted).map(role_text);
     let record = Record::new(sender, Actor::AdminToken(operator.0), &action);
-    let record = record.with_any("before", before);
+    let record = record
+        .with_any("force", wanted.force.then_some(true))
+        .with_any("before", before);
     let changed = record.decide(&state, action, respond::done).await;
     changed.map_err(|problem| problem.soften(wanted.soft_fail))
+}
+
+/// Refuses if the voters other than `node` have no majority that is up. They are probed, because a
+/// follower has no other evidence, and a leader's may be seconds old.
+async fn check_majority_without<B: Backend>(
+    backend: &B,
+    status: &ClusterStatus,
+    node: NodeId,
+) -> Result<(), Problem> {
+    let others = status.members.iter().filter(|m| m.voter && m.id != node);
+    let probes = others.map(|other| async move {
+        let is_up = backend.responds(other.id).await;
+        (!is_up).then(|| format!("node {}", other.id))
+    });
+    let probes = join_all(probes).await;
+    let others = probes.len();
+    let down: Vec<_> = probes.into_iter().flatten().collect();
+    if down.is_empty() || 2 * down.len() < others {
+        return Ok(());
+    }
+    let down = down.join(" and ");
+    let detail = format!(
+        "without node {node} the other voters would have no majority: no response from {down}. Start or remove {down} first, or force the change"
+    );
+    Err(Problem::new(Code::ClusterConflict, detail))
 }
 
 pub(crate) async fn lead<B: Backend>(

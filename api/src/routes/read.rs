@@ -95,7 +95,8 @@ pub(crate) async fn cluster<B: Backend>(
     _: Reader,
     State(state): State<Arc<AppState<B>>>,
 ) -> Response<Body> {
-    json(&ClusterReply::from(&state.backend.status()))
+    let backend = &state.backend;
+    json(&ClusterReply::new(&backend.status(), backend.cluster_id()))
 }
 
 /// Says nothing about the cluster: restarting a node does not bring back a majority.

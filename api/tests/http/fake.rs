@@ -447,6 +447,10 @@ impl Backend for Fake {
         })
     }
 
+    async fn responds(&self, node: NodeId) -> bool {
+        node == 1
+    }
+
     async fn hand_over(&self, to: Option<NodeId>) -> Result<(), NodeError> {
         self.looked(format!("hand over to {to:?}"))
     }

@@ -380,6 +380,10 @@ impl evermind_api::Backend for Backend {
         })
     }
 
+    async fn responds(&self, node: NodeId) -> bool {
+        node == 1
+    }
+
     async fn hand_over(&self, _: Option<NodeId>) -> Result<(), NodeError> {
         self.saw(Seen::Other);
         Ok(())

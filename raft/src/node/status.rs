@@ -10,6 +10,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::{Node, members};
 use crate::api::{ClusterStatus, MemberStatus, Role};
+use crate::peer::ReadIndexError;
 
 impl Node {
     /// The id of this node.
@@ -31,6 +32,16 @@ impl Node {
     /// The newest log entry that this node has applied.
     pub fn applied_index(&self) -> u64 {
         self.inner.state.applied_index()
+    }
+
+    /// Probes a member, and returns whether it responds within the time limit of a read.
+    pub async fn responds(&self, node: NodeId) -> bool {
+        // Every version replies to this call, whatever its role, and it changes nothing.
+        node == self.id()
+            || !matches!(
+                self.inner.peers.read_index(node).await,
+                Err(ReadIndexError::Unreachable(_))
+            )
     }
 
     /// Returns what this node knows of its cluster, without a request to another node.

@@ -444,7 +444,7 @@ export interface paths {
         get?: never;
         /**
          * Change what a node is to be
-         * @description The response only says that the cluster has noted it. The leader then changes the voters, when the new ones have caught up and a majority is up: `/v1/cluster` shows `wanted` and `voter` of each node.
+         * @description The response only says that the cluster has noted it. The leader then changes the voters, when the new ones have caught up and a majority is up: `/v1/cluster` shows `wanted` and `voter` of each node. Without `force`, a voter is not removed or demoted while the other voters have no majority that is up.
          */
         put: operations["changeMember"];
         post?: never;
@@ -1087,6 +1087,8 @@ export interface components {
              * @description The id of this node.
              */
             id: number;
+            /** @description The first 8 hexadecimal digits of the cluster's random id. A restored or recovered cluster has a new id. */
+            clusterId: string;
             /**
              * @description The role of this node in the cluster.
              * @enum {string}
@@ -1821,6 +1823,12 @@ export interface components {
              * @description The node whose place it takes: that one leaves in the same step.
              */
             replaces?: number | null;
+            /**
+             * @description Accept the removal or demotion of a voter even if too few of the other voters are up for a majority. The node
+             *     keeps its vote until enough of them are.
+             * @default false
+             */
+            force?: boolean | null;
             /**
              * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
              *     and 504.
@@ -5519,7 +5527,7 @@ export interface operations {
                     "application/json": components["schemas"]["Problem"];
                 };
             };
-            /** @description Another node leads */
+            /** @description The given node leads; without one, another node */
             204: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
