@@ -33,7 +33,14 @@ impl Node {
     /// [`NodeError::NoLeader`], or [`NodeError::NotTransferred`] with the reason.
     pub async fn hand_over(&self, to: Option<NodeId>) -> Result<(), NodeError> {
         let state = &self.inner.state;
+        let has_other_voter = || {
+            let members = self.status().members;
+            members.iter().any(|m| m.voter && m.id != state.id)
+        };
         let transferred = match state.leader() {
+            LeaderHint::Local { .. } if to.is_none() && !has_other_voter() => {
+                Err("no other node votes".to_owned())
+            }
             LeaderHint::Local { .. } => transfer(&self.inner.raft, state, to).await,
             LeaderHint::Remote { leader, .. } => {
                 let within = 2 * TRANSFER_MAX;
@@ -51,7 +58,7 @@ pub(super) async fn transfer(
     state: &NodeState,
     to: Option<NodeId>,
 ) -> Result<(), String> {
-    let me = state.id;
+    let (me, wanted) = (state.id, to);
     let metrics = raft.metrics();
     let fit = successors(
         &metrics.borrow_watched(),
@@ -80,9 +87,13 @@ pub(super) async fn transfer(
         |now: &RaftMetrics<TypeConfig>| now.current_leader.is_some_and(|leader| leader != me);
     let wait = raft.wait(Some(TRANSFER_MAX));
     let moved = wait.metrics(is_moved, "another node leads").await;
-    moved
-        .map(drop)
-        .map_err(|_| format!("node {to} was not elected within {TRANSFER_MAX:?}"))
+    let moved = moved.map_err(|_| format!("node {to} was not elected within {TRANSFER_MAX:?}"))?;
+    match moved.current_leader {
+        Some(other) if wanted.is_some_and(|wanted| wanted != other) => {
+            Err(format!("node {other} was elected instead of node {to}"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the other voters if node `me` leads, that with the longest log first: it needs the fewest entries
