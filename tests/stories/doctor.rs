@@ -56,7 +56,7 @@ fn it_finds_what_is_wrong_with_a_cluster() {
         "API key",
         "evermind keys create",
     );
-    let one = cluster.urls().split(',').next().expect("three").to_owned();
+    let one = format!("http://{}", cluster.node(cluster.followers()[0]).http);
     names(
         &doctor(&one, &key, &[]),
         1,
