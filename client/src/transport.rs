@@ -45,6 +45,8 @@ pub(crate) struct Call {
     pub(crate) creates: Option<&'static str>,
     /// Instead of that of the client.
     pub(crate) authorization: Option<HeaderValue>,
+    /// Whether the connection is closed after the reply.
+    pub(crate) closes: bool,
 }
 
 impl Call {
@@ -57,6 +59,7 @@ impl Call {
             operation: None,
             creates: None,
             authorization: None,
+            closes: false,
         }
     }
 
@@ -277,6 +280,9 @@ impl Transport {
         let authorization = call.authorization.as_ref().or(self.authorization.as_ref());
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization.clone());
+        }
+        if call.closes {
+            request = request.header(http::header::CONNECTION, "close");
         }
         if call.body.is_some() {
             request = request.header(CONTENT_TYPE, "application/json");

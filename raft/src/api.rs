@@ -105,9 +105,9 @@ pub struct ClusterStatus {
 }
 
 /// A member that has not answered the leader for so long counts as failed.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// So does one that lacks more entries: if the majority needed it, commits would wait until it has caught up.
-const LAG_MAX: u64 = 10_000;
+pub const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// A member that lacks more entries counts as failed: if the majority needed it, commits would wait for it.
+pub const LAG_MAX: u64 = 10_000;
 
 impl ClusterStatus {
     /// The voter that would leave without a successor if `node` were no longer to vote.

@@ -1,22 +1,25 @@
 //! The commands that change the members of the cluster.
 
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Subcommand;
-use evermind_client::{Client, ClusterInfo, Error, JoinToken, MemberInfo, Response};
+use evermind_client::{Client, ClusterInfo, Code, Error, JoinToken, Response};
 use serde_json::json;
-use tokio::time::sleep;
 
-use super::status::{Quorum, query_all};
+use super::quorum::Quorum;
+use super::views::{self, View, query_all};
+use super::wait::{Goal, wait};
 use crate::cli::admin_connection::AdminConnection;
 use crate::cli::exit::{Failure, UNAVAILABLE};
 use crate::cli::output::{self, Output};
 use crate::cli::runtime::single_threaded;
 use crate::cli::stderr::say;
 
-/// How often a command that waits looks at the cluster.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The time for a node to apply the raised level.
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A node that hangs delays a query of all nodes by this long.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
@@ -144,13 +147,24 @@ pub(super) fn run(command: &Command) -> Result<ExitCode, Failure> {
         | Command::Replace { change, .. } => &change.common,
     };
     let client = common.connection.client()?;
-    let outcome = single_threaded()?.block_on(carry_out(command, &client))?;
+    let observer = common.connection.client()?;
+    let observer = observer.with_response_timeout(QUERY_TIMEOUT);
+    let outcome = single_threaded()?.block_on(carry_out(command, &client, &observer))?;
     output::print(common.json, outcome, Failure::from)
 }
 
 /// An error of the server is in the inner result.
-async fn carry_out(command: &Command, client: &Client) -> Result<Result<Output, Error>, Failure> {
-    let (node, role, replaces, change) = match command {
+async fn carry_out(
+    command: &Command,
+    client: &Client,
+    observer: &Client,
+) -> Result<Result<Output, Error>, Failure> {
+    // A change would go to either cluster.
+    let views = query_all(observer, true).await;
+    if let Some(failure) = views::mixed(&views) {
+        return Err(failure);
+    }
+    let (node, role, replaces, change, force) = match command {
         Command::Token {
             uses,
             ttl,
@@ -166,49 +180,54 @@ async fn carry_out(command: &Command, client: &Client) -> Result<Result<Output, 
         }
         Command::TransferLeader { node, .. } => {
             let transferred = client.transfer_leadership(*node).await;
-            return Ok(transferred.map(|()| done("another node leads now")));
+            let leader = node.map_or_else(|| "another node".to_owned(), |n| format!("node {n}"));
+            return Ok(transferred.map(|()| done(&format!("{leader} leads now"))));
         }
         Command::Upgrade { .. } => {
-            let raised = client.raise_level().await;
-            return Ok(
-                raised.map(|()| done("everything that the nodes' version knows is turned on"))
-            );
+            if let Err(error) = client.raise_level().await {
+                return Ok(Err(error));
+            }
+            let level = wait(observer, UPGRADE_TIMEOUT, Goal::Upgraded).await?.level;
+            return Ok(Ok(done(&format!("the cluster is at level {level}"))));
         }
         Command::Wait { timeout, .. } => {
-            let is_whole =
-                |info: &ClusterInfo| info.members.iter().find(|m| !is_settled(m)).map(unsettled);
-            wait(client, *timeout, is_whole).await?;
+            wait(observer, *timeout, Goal::AllUp).await?;
             return Ok(Ok(done("every node is up and has its role")));
         }
-        Command::Promote { node, change } => (*node, "voter", None, change),
+        Command::Promote { node, change } => (*node, "voter", None, change, false),
         Command::Demote {
             node,
             change,
             anyway,
-        } => {
-            check_rest(client, *node, anyway).await?;
-            (*node, "learner", None, change)
-        }
+        } => (*node, "learner", None, change, anyway.force),
         Command::Remove {
             node,
             change,
             anyway,
-        } => {
-            check_rest(client, *node, anyway).await?;
-            (*node, "leaving", None, change)
-        }
-        Command::Replace { old, new, change } => (*new, "voter", Some(*old), change),
+        } => (*node, "leaving", None, change, anyway.force),
+        Command::Replace { old, new, change } => (*new, "voter", Some(*old), change, false),
     };
-    if let Err(error) = client.change_member(node, role, replaces).await {
+    if role != "voter" && !force {
+        check_rest(&views, node)?;
+    }
+    let mut changed = client.change_member(node, role, replaces, false).await;
+    // Only now, because version 0.1.0 refuses the field.
+    if force
+        && changed
+            .as_ref()
+            .is_err_and(|error| error.code() == Some(&Code::ClusterConflict))
+    {
+        changed = client.change_member(node, role, replaces, true).await;
+    }
+    if let Err(error) = changed {
         return Ok(Err(error));
     }
-    let changed = [Some(node), replaces];
-    let pending = |info: &ClusterInfo| {
-        let mut members = info.members.iter();
-        let pending = members.find(|m| changed.contains(&Some(m.id)) && !is_settled(m));
-        pending.map(unsettled)
+    let goal = Goal::Changed {
+        node,
+        role,
+        replaces,
     };
-    wait(client, change.timeout, pending).await?;
+    wait(observer, change.timeout, goal).await?;
     Ok(Ok(done(&match (role, replaces) {
         ("leaving", _) => format!("node {node} has left the cluster"),
         (_, Some(old)) => format!("node {node} has taken the place of node {old}"),
@@ -216,15 +235,11 @@ async fn carry_out(command: &Command, client: &Client) -> Result<Result<Output, 
     })))
 }
 
-/// Fails if the voters without `node` would have no majority that is up.
-async fn check_rest(client: &Client, node: u64, anyway: &Anyway) -> Result<(), Failure> {
-    if anyway.force {
-        return Ok(());
-    }
-    let views = query_all(client, true).await;
-    let mut known = views.iter().filter_map(|(_, view)| view.as_ref().ok());
+/// Fails if the voters without `node` would have no majority that is up. The server checks this too,
+/// except in version 0.1.0.
+fn check_rest(views: &[View], node: u64) -> Result<(), Failure> {
     let votes = |info: &ClusterInfo| info.members.iter().any(|m| m.id == node && m.voter);
-    let quorum = Quorum::of(&views).filter(|_| known.any(|view| votes(&view.value)));
+    let quorum = Quorum::of(views).filter(|_| views::known(views).any(votes));
     let Some(down) = quorum.and_then(|quorum| quorum.too_few_without(node)) else {
         return Ok(());
     };
@@ -262,67 +277,5 @@ fn done(text: &str) -> Output {
     Output {
         json: json!({ "done": text }).to_string(),
         text: format!("{text}\n"),
-    }
-}
-
-/// Whether a member is what it is to be.
-fn is_settled(member: &MemberInfo) -> bool {
-    match member.wanted.as_str() {
-        "voter" => member.voter,
-        "learner" => !member.voter,
-        _ => false,
-    }
-}
-
-fn unsettled(member: &MemberInfo) -> String {
-    let id = member.id;
-    match (member.wanted.as_str(), member.voter, member.lag) {
-        ("leaving", true, _) => format!("node {id} votes until the others can do without it"),
-        ("leaving", false, _) => format!("node {id} is leaving"),
-        ("voter", _, Some(0)) => format!(
-            "node {id} has caught up, and votes after 10 s (30 s if it replaces a lost node)"
-        ),
-        ("voter", _, Some(lag)) => format!("node {id} is catching up; log entries to go: {lag}"),
-        _ => format!("node {id} is changing"),
-    }
-}
-
-/// Waits until the leader says that nothing is `pending`, and tells a person what it waits for.
-async fn wait(
-    client: &Client,
-    timeout: Duration,
-    pending: impl Fn(&ClusterInfo) -> Option<String>,
-) -> Result<(), Failure> {
-    let began = Instant::now();
-    let mut said = String::new();
-    loop {
-        let views = query_all(client, true).await;
-        let quorum = Quorum::of(&views);
-        let known = views.iter().filter_map(|(_, view)| view.as_ref().ok());
-        let mut known: Vec<_> = known.map(|response| &response.value).collect();
-        // The leader knows the most.
-        known.sort_by_key(|info| (info.role == "leader", info.applied_index));
-        let why = match (known.last(), quorum) {
-            (None, _) => "no node answers".to_owned(),
-            (Some(info), quorum) => match pending(info) {
-                Some(why) => why,
-                None if info.joint => "the voting nodes are changing".to_owned(),
-                None => match quorum.and_then(|quorum| quorum.missing.first().copied()) {
-                    Some(id) => format!("node {id} votes, and is not up"),
-                    None => return Ok(()),
-                },
-            },
-        };
-        if began.elapsed() >= timeout {
-            return Err(Failure::new(format!("not done after {timeout:?}: {why}"))
-                .hint("the change continues; `evermind cluster wait` waits for it, and `evermind cluster` shows it")
-                .code(UNAVAILABLE));
-        }
-        let first = why.split(':').next().unwrap_or_default().to_owned();
-        if first != said {
-            say!("evermind: {why}");
-            said = first;
-        }
-        sleep(LOOK_EVERY).await;
     }
 }

@@ -2,7 +2,10 @@
 
 mod members;
 pub(crate) mod mixture;
+pub(crate) mod quorum;
 pub(crate) mod status;
+pub(crate) mod views;
+mod wait;
 
 use std::process::ExitCode;
 
@@ -15,8 +18,9 @@ use crate::cli::exit::Failure;
 /// Show the cluster, and change its members
 ///
 /// Without a command, shows the cluster as each node sees it. The views may differ while a leader is
-/// elected. If --url lists every member, the command exits with code 69 when no majority of the voting
-/// nodes agrees on a leader, and warns when the loss of one more node would be an outage.
+/// elected. Warns if a voting node is down. Exits with code 69 if no majority of the voting nodes agrees
+/// on a leader, if the nodes belong to different clusters, or if it cannot tell: --url must reach the
+/// leader or every voting node.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment, args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {

@@ -12,7 +12,9 @@ use super::finding::Finding;
 use crate::cli::connection::Connection;
 use crate::cli::exit::Failure;
 use crate::cluster::mixture;
-use crate::cluster::status::{Quorum, View, hold_off, query_all};
+use crate::cluster::quorum::{LIST_ALL, Quorum, UNKNOWN};
+use crate::cluster::status::hold_off;
+use crate::cluster::views::{self, View, query_all};
 
 /// Clocks are read to the second, and a request takes a moment.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(5);
@@ -24,11 +26,13 @@ pub(super) async fn check(connection: &Connection, is_node: bool) -> Vec<Finding
         Err(failure) => return vec![of_failure("connection", failure)],
     };
     let views = query_all(&client, false).await;
+    // The other checks would combine facts of two clusters.
+    if let Some(failure) = views::mixed(&views) {
+        return vec![of_failure("cluster", failure)];
+    }
     let mut findings = Vec::new();
     findings.extend(quorum(&views));
-    let known = views
-        .iter()
-        .filter_map(|(_, view)| Some(&view.as_ref().ok()?.value));
+    let known = views::known(&views);
     findings.extend(restoring(known.clone()));
     if let Some(finding) = mixture::timings(known.clone()) {
         findings.push(Finding::warning(
@@ -106,12 +110,8 @@ fn quorum(views: &[View]) -> Option<Finding> {
     }
     let Some(quorum) = Quorum::of(views).filter(|quorum| refused == 0 || quorum.missing.is_empty())
     else {
-        let hint = "list every node in --url, with an API key that all accept: a majority can only be seen from all of them";
-        return Some(Finding::warning(
-            CHECK,
-            "not all voting nodes were asked",
-            hint,
-        ));
+        let hint = format!("{LIST_ALL}, and use an API key that all nodes accept");
+        return Some(Finding::warning(CHECK, UNKNOWN, hint));
     };
     let finding = format!("{quorum}, {} are required", quorum.majority);
     let missing = quorum.missing.iter().map(|id| format!("node {id}"));
@@ -146,6 +146,13 @@ fn versions(cluster: &ClusterInfo) -> Finding {
             .entry(&member.version)
             .or_default()
             .push(member.id.to_string());
+    }
+    let unknown = cluster.members.iter().find(|m| m.version.is_empty());
+    if let Some(MemberInfo { id, .. }) = unknown.filter(|_| nodes.len() <= 1) {
+        return Finding::ok(
+            CHECK,
+            format!("not compared: node {id} has not reported its version yet"),
+        );
     }
     if let [version] = nodes.keys().collect::<Vec<_>>()[..] {
         if *version == env!("CARGO_PKG_VERSION") && cluster.level < LEVEL_MAX {

@@ -17,6 +17,7 @@ use crate::cli::exit::Failure;
 use crate::cli::output;
 use crate::cli::runtime::single_threaded;
 use crate::cli::stderr::say;
+use crate::cluster::views;
 
 /// Find settings for locks that cost fewer attempts and less time
 ///
@@ -78,6 +79,7 @@ async fn locks_for(
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let client = args.connection.client_of_all()?;
     let runtime = single_threaded()?;
+    runtime.block_on(check_nodes(&client))?;
     let (json, text) = match (&args.key, &args.what_if) {
         (Some(key), Some(changes)) => runtime.block_on(what_if::compare(&client, key, changes))?,
         (Some(_), None) if args.goal == Some(Goal::Cost) => {
@@ -121,6 +123,18 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         output::write(&text)?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Each node counts the retries of its own clients. Warns if --url cannot reach every node.
+async fn check_nodes(client: &Client) -> Result<(), Failure> {
+    let views = views::query_all(client, false).await;
+    let members = views::known(&views).map(|info| info.members.len()).max();
+    if let Some(members) = members.filter(|members| *members > client.endpoints().len()) {
+        say!(
+            "warning: --url lists only some of the {members} nodes, so the counts of the others are missing"
+        );
+    }
+    views::mixed(&views).map_or(Ok(()), Err)
 }
 
 /// Asks every node. Returns the answers if there is one at least, with a warning for each that is missing.

@@ -10,8 +10,9 @@ use ratatui::text::{Line, Text};
 use ratatui::widgets::{Block, Borders, Row, Sparkline, Table};
 
 use super::picture::Picture;
-use crate::cli::duration;
-use crate::cluster::status::{Quorum, View};
+use crate::cli::{duration, escape};
+use crate::cluster::quorum::Quorum;
+use crate::cluster::views::{self, View};
 use crate::lock::show::owners;
 
 pub(super) fn draw(frame: &mut Frame<'_>, picture: &Picture) {
@@ -32,18 +33,22 @@ pub(super) fn draw(frame: &mut Frame<'_>, picture: &Picture) {
 }
 
 fn summary(picture: &Picture) -> Text<'static> {
-    let state = match Quorum::of(&picture.nodes) {
-        Some(quorum) if quorum.agree < quorum.majority => {
+    let state = match (views::mixed(&picture.nodes), Quorum::of(&picture.nodes)) {
+        (Some(failure), _) => Line::from(escape::line(&failure.message)).fg(Color::Red),
+        (None, Some(quorum)) if quorum.agree < quorum.majority => {
             Line::from(format!("No majority: {quorum}. No lock is granted.")).fg(Color::Red)
         }
-        Some(quorum) => Line::from(format!("{quorum}.")),
-        None => Line::from("Not every voting node was asked: list all in --url."),
+        (None, Some(quorum)) => Line::from(format!("{quorum}.")),
+        (None, None) => {
+            Line::from("Cannot tell whether a majority is up: list all nodes in --url.")
+                .fg(Color::Yellow)
+        }
     };
     let (median, slow) = picture.read_times();
     let waiting: u64 = picture.locks.iter().map(|lock| lock.waiting).sum();
     let more = if picture.has_more { " or more" } else { "" };
     let numbers = match &picture.trouble {
-        Some(trouble) => Line::from(trouble.clone()).fg(Color::Red),
+        Some(trouble) => Line::from(escape::line(trouble)).fg(Color::Red),
         None => Line::from(format!(
             "locks held: {}{more}; waiting clients: {waiting}. Reads take {}, the slowest {}.",
             picture.locks.len(),
@@ -72,11 +77,12 @@ fn draw_grants(frame: &mut Frame<'_>, area: Rect, picture: &Picture) {
     frame.render_widget(sparkline, area);
 }
 
+fn escaped_row(cells: [String; 6]) -> Row<'static> {
+    Row::new(cells.map(|cell| escape::line(&cell)))
+}
+
 fn node_table(nodes: &[View]) -> Table<'static> {
-    let known = nodes
-        .iter()
-        .filter_map(|(_, view)| Some(&view.as_ref().ok()?.value));
-    let leader = known.clone().find(|info| info.role == "leader");
+    let leader = views::of_leader(nodes).map(|response| &response.value);
     let row = |(endpoint, view): &View| {
         let cells = match view {
             Ok(response) => {
@@ -95,7 +101,7 @@ fn node_table(nodes: &[View]) -> Table<'static> {
             }
             Err(_) => ["?", "silent", "-", "-", "-", &endpoint.to_string()].map(str::to_owned),
         };
-        let row = Row::new(cells);
+        let row = escaped_row(cells);
         if view.is_err() {
             row.fg(Color::Red)
         } else {
@@ -113,7 +119,7 @@ fn node_table(nodes: &[View]) -> Table<'static> {
 fn lock_table(picture: &Picture) -> Table<'static> {
     let row = |lock: &LockInfo| {
         let (held, grants) = picture.of(lock);
-        Row::new([
+        escaped_row([
             lock.key.clone(),
             owners(lock),
             lock.waiting.to_string(),
@@ -159,7 +165,7 @@ mod tests {
                 r#"{{"key":"{key}","fencingToken":{token},"expiresIn":9000,"waiting":{waiting},"fifo":false,"owner":"ann"}}"#
             )
         };
-        let locks = [lock("idle", 0, 3), lock("busy", 12, 7)].join(",");
+        let locks = [lock("idle\u{202e}", 0, 3), lock("busy", 12, 7)].join(",");
         let page = format!(r#"{{"locks":[{locks}],"cursor":null}}"#);
         let page: LocksPage = serde_json::from_str(&page).unwrap();
         picture.read(page, Duration::from_millis(2));
@@ -183,7 +189,7 @@ mod tests {
             assert!(at("locks held: 2; waiting clients: 12") < at("grants: 29 in the last second"));
             // The lock with the longest queue comes first.
             assert!(at("busy") < at("idle"), "{screen}");
-            assert!(at("idle") < at("q quits"));
+            assert!(at(r"idle\u202e") < at("q quits"));
         }
     }
 

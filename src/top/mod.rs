@@ -19,7 +19,7 @@ use self::picture::Picture;
 use crate::cli::connection::Connection;
 use crate::cli::exit::Failure;
 use crate::cli::runtime::single_threaded;
-use crate::cluster::status::query_all;
+use crate::cluster::views::query_all;
 
 /// How often the picture is renewed.
 const EVERY: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use evermind_client::{LockEvent, LockInfo, LocksPage};
 
-use crate::cluster::status::View;
+use crate::cluster::views::View;
 
 /// Seconds of grants, and requests whose time is kept.
 const HISTORY: usize = 240;

@@ -43,6 +43,7 @@ mod members;
 mod metering;
 mod metrics;
 mod older_copies;
+mod one_address;
 mod one_way_partition;
 mod optimize;
 #[cfg(target_os = "linux")]

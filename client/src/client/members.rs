@@ -57,13 +57,20 @@ impl Client {
 
     /// Says what a node is to be: `voter`, `learner` or `leaving`. If it `replaces` another one, that one
     /// leaves in the same step. The cluster changes after this has returned.
+    ///
+    /// Without `force`, a voter is not removed or demoted while the other voters have no majority
+    /// that is up. Version 0.1.0 has no such check, and refuses `force`.
     pub async fn change_member(
         &self,
         node: u64,
         role: &str,
         replaces: Option<u64>,
+        force: bool,
     ) -> Result<(), Error> {
-        let body = json!({ "role": role, "replaces": replaces });
+        let mut body = json!({ "role": role, "replaces": replaces });
+        if force {
+            body["force"] = true.into();
+        }
         let path = format!("/admin/cluster/members/{node}");
         let call = Call::new(Method::PUT, path).body(body.to_string());
         expect_no_content(&self.send(call, None).await?)

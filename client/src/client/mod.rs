@@ -297,7 +297,9 @@ impl Client {
     }
 
     async fn ask_once(&self, endpoint: &Endpoint, path: &str) -> Result<Reply, Error> {
-        let call = Call::get(path);
+        let mut call = Call::get(path);
+        // A load balancer that forwards connections can then choose another node for the next call.
+        call.closes = true;
         let timeout = self.nodes.response_timeout;
         let outcome = self.nodes.transport.send(endpoint, &call, timeout);
         match classify(outcome.await?, endpoint) {

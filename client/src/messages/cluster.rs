@@ -8,6 +8,9 @@ use serde::Deserialize;
 pub struct ClusterInfo {
     /// The id of the node that responded.
     pub id: u64,
+    /// The first 8 hexadecimal digits of the cluster's random id. Empty for version 0.1.0.
+    #[serde(default)]
+    pub cluster_id: String,
     /// `leader`, `follower`, `learner` or `candidate`.
     pub role: String,
     /// The id of the leader, if the node knows one.

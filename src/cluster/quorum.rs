@@ -1,0 +1,224 @@
+//! The number of voters that are up.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use evermind_client::MemberInfo;
+use evermind_raft::api::{LAG_MAX, SILENCE_MAX};
+
+use super::views::{self, View};
+
+/// The message if [`Quorum::of`] returns `None`.
+pub(crate) const UNKNOWN: &str = "cannot tell which nodes are up: the leader did not respond, and not all voting nodes were asked";
+/// The hint for [`UNKNOWN`].
+pub(crate) const LIST_ALL: &str =
+    "list every node in --url, or a load balancer that can reach the leader";
+
+/// Returns whether the leader has heard from a member within `time`, and the member keeps up.
+pub(super) fn follows(member: &MemberInfo, time: Duration) -> bool {
+    let silence = member.silence_ms.map(Duration::from_millis);
+    silence.is_some_and(|silence| silence < time.min(SILENCE_MAX))
+        && member.lag.is_some_and(|lag| lag <= LAG_MAX)
+}
+
+/// The state of the quorum, as far as the queried nodes show it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Quorum {
+    /// Number of voting nodes.
+    pub(crate) voters: usize,
+    /// The most voting nodes that name the same leader.
+    pub(crate) agree: usize,
+    /// How many have to agree.
+    pub(crate) majority: usize,
+    /// The voting nodes that name no leader, or do not answer.
+    pub(crate) missing: Vec<u64>,
+}
+
+impl fmt::Display for Quorum {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (agree, voters) = (self.agree, self.voters);
+        write!(f, "{agree} of {voters} voting nodes agree on a leader")
+    }
+}
+
+impl Quorum {
+    /// Counts the voters' own responses if all were asked, and otherwise uses the leader's view of
+    /// them. Returns `None` without either.
+    pub(crate) fn of(views: &[View]) -> Option<Self> {
+        let known: Vec<_> = views::known(views).collect();
+        let newest = known.iter().max_by_key(|info| info.applied_index)?;
+        let voters: BTreeSet<u64> = newest
+            .members
+            .iter()
+            .filter_map(|member| member.voter.then_some(member.id))
+            .collect();
+        let voting = newest.members.iter().filter(|member| member.voter);
+        // Some have not announced their address yet.
+        let address = |member: &MemberInfo| match member.http.as_str() {
+            "" => member.id.to_string(),
+            http => http.to_owned(),
+        };
+        // A node that replaces a lost one may have its address, and both vote for a moment.
+        let addresses: BTreeSet<String> = voting.map(address).collect();
+        // Several addresses may lead to one node, and some to a learner.
+        let responded: BTreeSet<u64> = known.iter().map(|info| info.id).collect();
+        let asked = responded.intersection(&voters).count() + views.len() - known.len();
+        let agree = if asked >= addresses.len() {
+            let mut following: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
+            for info in known.iter().filter(|info| voters.contains(&info.id)) {
+                if let Some(leader) = info.leader {
+                    following.entry(leader).or_default().insert(info.id);
+                }
+            }
+            let agree = following.into_values().max_by_key(BTreeSet::len);
+            agree.unwrap_or_default()
+        } else {
+            let leader = &views::of_leader(views)?.value;
+            let up = leader.members.iter();
+            let up = up.filter(|m| m.id == leader.id || follows(m, SILENCE_MAX));
+            up.map(|m| m.id).filter(|id| voters.contains(id)).collect()
+        };
+        Some(Self {
+            voters: voters.len(),
+            agree: agree.len(),
+            majority: voters.len() / 2 + 1,
+            missing: voters.difference(&agree).copied().collect(),
+        })
+    }
+
+    /// The voting nodes that are not up, if without `voter` those that are up would be no majority.
+    pub(crate) fn too_few_without(&self, voter: u64) -> Option<Vec<u64>> {
+        let rest = self.voters - 1;
+        let down = self.missing.iter().copied().filter(|id| *id != voter);
+        let down: Vec<u64> = down.collect();
+        (!down.is_empty() && 2 * (rest - down.len()) <= rest).then_some(down)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use evermind_client::{ClusterInfo, Endpoint, Error, Moment, Response};
+
+    use super::*;
+
+    /// Stands for a node that knows no leader.
+    const NONE: u64 = 0;
+
+    /// The view of node `id` of three, with its leader. `None`: the node is down.
+    fn view(id: u64, leader: Option<u64>) -> View {
+        let endpoint: Endpoint = format!("http://n{id}:1").parse().unwrap();
+        let member = |id| MemberInfo {
+            id,
+            voter: true,
+            ..MemberInfo::default()
+        };
+        let down = || Error::Unreachable {
+            endpoint: endpoint.to_string(),
+            why: "down".to_owned(),
+        };
+        let view = leader.ok_or_else(down).map(|leader| Response {
+            value: ClusterInfo {
+                id,
+                role: "follower".to_owned(),
+                leader: (leader != NONE).then_some(leader),
+                term: 1,
+                members: (1..=3).map(member).collect(),
+                applied_index: 1,
+                ..ClusterInfo::default()
+            },
+            body: String::new(),
+            sent: Moment::now(),
+            received: Moment::now(),
+        });
+        (endpoint, view)
+    }
+
+    #[test]
+    fn a_quorum_is_the_voters_that_agree_on_a_leader() {
+        let agree = |leaders: [Option<u64>; 3]| {
+            let views: Vec<View> = (1..).zip(leaders).map(|(id, l)| view(id, l)).collect();
+            Quorum::of(&views).map(|health| health.agree)
+        };
+        let one = Some(1);
+        assert_eq!(agree([one, one, one]), Some(3));
+        assert_eq!(agree([one, one, None]), Some(2));
+        assert_eq!(agree([one, Some(2), Some(NONE)]), Some(1));
+        assert_eq!(agree([None, None, None]), None);
+        // Only two of three were queried: the third may be up.
+        assert_eq!(Quorum::of(&[view(1, one), view(2, None)]), None);
+    }
+
+    #[test]
+    fn with_one_address_only_the_leader_can_tell() {
+        let follower = || view(2, Some(1));
+        assert_eq!(Quorum::of(&[follower()]), None);
+        assert_eq!(Quorum::of(&[follower(), follower(), follower()]), None);
+        let missing = |silence_ms, lag| {
+            let mut view = view(1, Some(1));
+            let leader = &mut view.1.as_mut().unwrap().value;
+            leader.role = "leader".to_owned();
+            (leader.members[1].silence_ms, leader.members[1].lag) = (Some(50), Some(0));
+            (leader.members[2].silence_ms, leader.members[2].lag) = (silence_ms, Some(lag));
+            Quorum::of(&[view]).unwrap().missing
+        };
+        assert!(missing(Some(50), 0).is_empty());
+        assert_eq!(missing(Some(3_000), 0), [3]);
+        assert_eq!(missing(None, 0), [3]);
+        assert_eq!(missing(Some(50), LAG_MAX + 1), [3]);
+    }
+
+    #[test]
+    fn nodes_of_two_clusters_are_told_apart() {
+        let node = |id, cluster: &str, members: &[u64]| {
+            let mut view = view(id, Some(id));
+            let info = &mut view.1.as_mut().unwrap().value;
+            info.cluster_id = cluster.to_owned();
+            let member = |id: &u64| MemberInfo {
+                id: *id,
+                ..MemberInfo::default()
+            };
+            info.members = members.iter().map(member).collect();
+            view
+        };
+        let is_mixed = |one, other| views::mixed(&[one, other]).is_some();
+        assert!(is_mixed(node(1, "aa", &[1, 2]), node(2, "bb", &[1, 2])));
+        assert!(!is_mixed(node(1, "aa", &[1, 2]), node(4, "aa", &[4])));
+        // Version 0.1.0 reports no id.
+        assert!(is_mixed(node(1, "", &[1, 2]), node(4, "bb", &[4])));
+        assert!(!is_mixed(node(1, "", &[1, 2]), node(2, "bb", &[1, 2])));
+    }
+
+    #[test]
+    fn a_voter_leaves_only_if_the_others_can_do_without_it() {
+        let without = |node, leaders: [Option<u64>; 3]| {
+            let views: Vec<View> = (1..).zip(leaders).map(|(id, l)| view(id, l)).collect();
+            Quorum::of(&views).unwrap().too_few_without(node)
+        };
+        let one = Some(1);
+        assert_eq!(without(3, [one, one, one]), None);
+        // The lost node itself can leave, another one cannot.
+        assert_eq!(without(3, [one, one, None]), None);
+        assert_eq!(without(2, [one, one, None]), Some(vec![3]));
+    }
+
+    #[test]
+    fn a_lost_node_counts_although_its_successor_answers_at_its_address() {
+        let mut views: Vec<View> = (1..=3).map(|id| view(id, Some(1))).collect();
+        let lost = MemberInfo {
+            id: 9,
+            voter: true,
+            http: "http://n3:1".to_owned(),
+            ..MemberInfo::default()
+        };
+        for (_, view) in &mut views {
+            let members = &mut view.as_mut().unwrap().value.members;
+            members[2].http.clone_from(&lost.http);
+            members.push(lost.clone());
+        }
+        let quorum = Quorum::of(&views).unwrap();
+        assert_eq!((quorum.voters, quorum.agree, quorum.majority), (4, 3, 3));
+        assert_eq!(quorum.missing, [9]);
+    }
+}

@@ -1,0 +1,106 @@
+//! Asks the nodes for their views of the cluster.
+
+use std::time::Duration;
+
+use evermind_client::{Client, ClusterInfo, Endpoint, Error, Response};
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use crate::cli::exit::{Failure, UNAVAILABLE};
+
+/// A load balancer that chooses among 5 nodes at random misses the leader this often in a row with
+/// a probability below 0.1 %.
+const ATTEMPTS_MAX: usize = 32;
+/// An address at which one node responds this often, and no other, is taken for that node's own.
+const SAME_NODE_MAX: usize = 8;
+/// The time for all attempts.
+const SEARCH_TIME: Duration = Duration::from_secs(2);
+
+/// The response of one node.
+pub(crate) type View = (Endpoint, Result<Response<ClusterInfo>, Error>);
+
+/// Queries all addresses at the same time, so that a frozen node delays the command only once.
+///
+/// If only followers respond, an address may be a load balancer: it is asked again until the leader
+/// responds, and each further node adds a view. Addresses that the nodes advertise are not used,
+/// because the credentials must go only where the user has sent them.
+pub(crate) async fn query_all(client: &Client, is_operator: bool) -> Vec<View> {
+    let query = async |endpoint: &Endpoint| {
+        let view = if is_operator {
+            client.cluster_as_operator(endpoint).await
+        } else {
+            client.cluster(endpoint).await
+        };
+        (endpoint.clone(), view)
+    };
+    let mut views = join_all(client.endpoints().iter().map(&query)).await;
+    let follows = |view: &Response<ClusterInfo>| view.value.leader.is_some();
+    let followers = views
+        .iter()
+        .filter(|(_, view)| view.as_ref().is_ok_and(follows));
+    let followers: Vec<_> = followers.map(|(endpoint, _)| endpoint.clone()).collect();
+    let search = async {
+        for endpoint in followers {
+            let before = views.len();
+            for attempt in 1..ATTEMPTS_MAX {
+                let is_one_node = attempt == SAME_NODE_MAX && views.len() == before;
+                if is_one_node || of_leader(&views).is_some() {
+                    break;
+                }
+                let view = query(&endpoint).await;
+                let Ok(Response { value: new, .. }) = &view.1 else {
+                    continue;
+                };
+                if !known(&views).any(|old| old.id == new.id && old.cluster_id == new.cluster_id) {
+                    views.push(view);
+                }
+            }
+        }
+    };
+    // The views so far are the result either way.
+    let _ = timeout(SEARCH_TIME, search).await;
+    views
+}
+
+/// Returns the views of the nodes that responded.
+pub(crate) fn known(views: &[View]) -> impl Iterator<Item = &ClusterInfo> + Clone {
+    views
+        .iter()
+        .filter_map(|(_, view)| Some(&view.as_ref().ok()?.value))
+}
+
+/// Returns the leader's response. A leader whose term another node has left does not count.
+pub(crate) fn of_leader(views: &[View]) -> Option<&Response<ClusterInfo>> {
+    let term = known(views).map(|info| info.term).max()?;
+    let mut responses = views.iter().filter_map(|(_, view)| view.as_ref().ok());
+    responses.find(|Response { value: info, .. }| {
+        info.role == "leader" && info.leader == Some(info.id) && info.term == term
+    })
+}
+
+/// Returns a failure if the nodes belong to different clusters.
+pub(crate) fn mixed(views: &[View]) -> Option<Failure> {
+    let nodes = views
+        .iter()
+        .filter_map(|(endpoint, view)| Some((endpoint, &view.as_ref().ok()?.value)));
+    nodes.clone().find_map(|(here, one)| {
+        let (there, other) = nodes.clone().find(|(_, other)| are_strangers(one, other))?;
+        let failure = Failure::new(format!(
+            "the addresses belong to different clusters: node {} at {here}, and node {} at {there}",
+            one.id, other.id
+        ));
+        let hint = "each cluster can grant the same lock. After a restore or a recovery, stop the \
+            nodes of the old cluster; otherwise correct --url or EVERMIND_BASE_URL";
+        Some(failure.hint(hint).code(UNAVAILABLE))
+    })
+}
+
+fn are_strangers(one: &ClusterInfo, other: &ClusterInfo) -> bool {
+    if !one.cluster_id.is_empty() && !other.cluster_id.is_empty() {
+        return one.cluster_id != other.cluster_id;
+    }
+    // Version 0.1.0 reports no id, but a restored cluster shares no member with the old one.
+    let is_shared = |id| other.members.iter().any(|member| member.id == id);
+    let have_members = !one.members.is_empty() && !other.members.is_empty();
+    have_members && !one.members.iter().any(|member| is_shared(member.id))
+}

@@ -1,0 +1,230 @@
+//! Waits until the nodes' views show that a goal is reached.
+
+use std::time::Duration;
+
+use evermind_client::{Client, ClusterInfo, Error, MemberInfo, Moment};
+use tokio::time::sleep;
+
+use super::quorum::{LIST_ALL, Quorum, UNKNOWN, follows};
+use super::views::{self, View, query_all};
+use crate::cli::exit::{Failure, UNAVAILABLE};
+use crate::cli::stderr::say;
+
+const QUERY_EVERY: Duration = Duration::from_millis(250);
+
+/// The state that a command waits for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Goal {
+    /// Every member is up and has its role.
+    AllUp,
+    /// `node` has the role, and the member that it `replaces` has left.
+    Changed {
+        node: u64,
+        role: &'static str,
+        replaces: Option<u64>,
+    },
+    /// The cluster has the highest level that all members support.
+    Upgraded,
+}
+
+/// Waits for the goal, and reports on stderr what is pending. Returns the view that shows it.
+pub(super) async fn wait(
+    client: &Client,
+    timeout: Duration,
+    goal: Goal,
+) -> Result<ClusterInfo, Failure> {
+    let began = Moment::now();
+    let mut said = String::new();
+    loop {
+        let mut views = query_all(client, true).await;
+        if let Some(failure) = views::mixed(&views) {
+            return Err(failure);
+        }
+        let why = match goal.check(&views, began) {
+            Ok(info) => return Ok(info.clone()),
+            Err(why) => why,
+        };
+        if Moment::now().since(began) >= timeout {
+            let is_refused = |(_, view): &View| matches!(view, Err(Error::Refused(_)));
+            if views.iter().all(is_refused)
+                && let Some((_, Err(error))) = views.pop()
+            {
+                return Err(error.into());
+            }
+            let hint = if why == UNKNOWN {
+                LIST_ALL
+            } else {
+                "the change continues; `evermind cluster wait` waits for it, and `evermind cluster` shows it"
+            };
+            let failure = Failure::new(format!("not done after {timeout:?}: {why}"));
+            return Err(failure.hint(hint).code(UNAVAILABLE));
+        }
+        let first = why.split(':').next().unwrap_or_default().to_owned();
+        if first != said {
+            say!("evermind: {why}");
+            said = first;
+        }
+        sleep(QUERY_EVERY).await;
+    }
+}
+
+impl Goal {
+    /// Returns the view that shows the goal, or what is pending.
+    fn check(self, views: &[View], began: Moment) -> Result<&ClusterInfo, String> {
+        let leader = views::of_leader(views).map(|response| &response.value);
+        let newest = || views::known(views).max_by_key(|info| info.applied_index);
+        let info = leader.or_else(newest).ok_or("no node answers")?;
+        if let Some(why) = self.pending(info) {
+            return Err(why);
+        }
+        if matches!(self, Self::Upgraded) {
+            return Ok(info);
+        }
+        if info.joint {
+            return Err("the voting nodes are changing".to_owned());
+        }
+        let quorum = Quorum::of(views);
+        if let Some(id) = quorum.as_ref().and_then(|quorum| quorum.missing.first()) {
+            return Err(format!("node {id} votes, and is not up"));
+        }
+        if matches!(self, Self::AllUp) {
+            quorum.ok_or(UNKNOWN)?;
+            if let Some(member) = info.members.iter().find(|m| !is_up(m.id, views, began)) {
+                return Err(format!("node {} has not responded yet", member.id));
+            }
+        }
+        Ok(info)
+    }
+
+    fn pending(self, info: &ClusterInfo) -> Option<String> {
+        let member = |id| info.members.iter().find(|member| member.id == id);
+        // A view may be older than the change, so a settled member is not enough.
+        let lacks = |id, role: &str| match member(id) {
+            None if role == "leaving" => None,
+            Some(member) if member.wanted == role => {
+                (!is_settled(member)).then(|| unsettled(member))
+            }
+            _ => Some(format!("node {id} is changing")),
+        };
+        match self {
+            Self::AllUp => info.members.iter().find(|m| !is_settled(m)).map(unsettled),
+            Self::Changed {
+                node,
+                role,
+                replaces,
+            } => lacks(node, role).or_else(|| lacks(replaces?, "leaving")),
+            Self::Upgraded => {
+                let supported = info.members.iter().map(|member| member.level).min()?;
+                (info.level < supported).then(|| format!("the level is still {}", info.level))
+            }
+        }
+    }
+}
+
+/// Returns whether a node has responded since the command `began`, to the command or to the leader.
+/// An earlier response proves nothing: the node may have been stopped just before the command.
+fn is_up(id: u64, views: &[View], began: Moment) -> bool {
+    views::known(views).any(|info| info.id == id && info.leader.is_some())
+        || views::of_leader(views).is_some_and(|leader| {
+            let mut members = leader.value.members.iter();
+            members.any(|member| member.id == id && follows(member, leader.sent.since(began)))
+        })
+}
+
+/// Returns whether a member has its wanted role.
+fn is_settled(member: &MemberInfo) -> bool {
+    match member.wanted.as_str() {
+        "voter" => member.voter,
+        "learner" => !member.voter,
+        _ => false,
+    }
+}
+
+fn unsettled(member: &MemberInfo) -> String {
+    let id = member.id;
+    match (member.wanted.as_str(), member.voter, member.lag) {
+        ("leaving", true, _) => format!("node {id} votes until the others can do without it"),
+        ("leaving", false, _) => format!("node {id} is leaving"),
+        ("voter", _, Some(0)) => format!(
+            "node {id} has caught up, and votes after 10 s (30 s if it replaces a lost node)"
+        ),
+        ("voter", _, Some(lag)) => format!("node {id} is catching up; log entries to go: {lag}"),
+        _ => format!("node {id} is changing"),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use evermind_client::Response;
+
+    use super::*;
+
+    /// The view of the leader, node 1, one second after `began`. Node 2 votes, and node 3 is a learner.
+    fn leader(began: Moment, silences_ms: [u64; 2]) -> [View; 1] {
+        let member = |id, wanted: &str, silence_ms| MemberInfo {
+            id,
+            voter: wanted == "voter",
+            wanted: wanted.to_owned(),
+            level: 2,
+            lag: Some(0),
+            silence_ms,
+            ..MemberInfo::default()
+        };
+        let value = ClusterInfo {
+            id: 1,
+            role: "leader".to_owned(),
+            leader: Some(1),
+            level: 1,
+            members: vec![
+                member(1, "voter", None),
+                member(2, "voter", Some(silences_ms[0])),
+                member(3, "learner", Some(silences_ms[1])),
+            ],
+            ..ClusterInfo::default()
+        };
+        let sent = began.plus(Duration::from_secs(1));
+        let response = Response {
+            value,
+            body: String::new(),
+            sent,
+            received: sent,
+        };
+        [("http://n1:1".parse().unwrap(), Ok(response))]
+    }
+
+    #[test]
+    fn every_member_must_have_responded_since_the_command_began() {
+        let began = Moment::now();
+        let pending = |silences_ms| Goal::AllUp.check(&leader(began, silences_ms), began).err();
+        assert_eq!(pending([50, 50]), None);
+        assert_eq!(
+            pending([1_500, 50]).unwrap(),
+            "node 2 has not responded yet"
+        );
+        assert_eq!(
+            pending([50, 60_000]).unwrap(),
+            "node 3 has not responded yet"
+        );
+    }
+
+    #[test]
+    fn a_view_from_before_a_change_does_not_confirm_it() {
+        let began = Moment::now();
+        let views = leader(began, [50, 50]);
+        let is_done = |node, role, replaces| {
+            let goal = Goal::Changed {
+                node,
+                role,
+                replaces,
+            };
+            goal.check(&views, began).is_ok()
+        };
+        assert!(is_done(3, "learner", None) && is_done(9, "leaving", None));
+        assert!(is_done(2, "voter", Some(9)));
+        assert!(!is_done(2, "learner", None) && !is_done(2, "leaving", None));
+        assert!(!is_done(3, "voter", None) && !is_done(9, "voter", None));
+        assert!(!is_done(2, "voter", Some(1)));
+        assert!(Goal::Upgraded.check(&views, began).is_err());
+    }
+}
