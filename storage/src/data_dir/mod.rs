@@ -264,9 +264,14 @@ fn create(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
     }
     disk.sync_dir(path).map_err(io_error(path))?;
     // Sync all parents: [`DirLock::take`] may have created any of them. Stop at the first one that
-    // this process may not open: it did not create that one, nor anything above it.
+    // this process may not open, or that is on another file system: it did not create that one, nor
+    // anything above it. A read-only file system may refuse the sync, and a remote one may hang.
+    let device = disk.device(path).map_err(io_error(path))?;
     for child in path.ancestors().take_while(|path| path.parent().is_some()) {
         let parent = parent_dir(child);
+        if disk.device(parent).is_ok_and(|other| other != device) {
+            break;
+        }
         match disk.sync_dir(parent) {
             Ok(()) => {}
             Err(error)

@@ -27,6 +27,10 @@ pub trait Disk: Send + Sync + 'static {
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Syncs a directory: makes all creates, renames and deletes in it durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+    /// Returns the id of the file system that contains the path. By default there is only one.
+    fn device(&self, _path: &Path) -> io::Result<u64> {
+        Ok(0)
+    }
 }
 
 /// An open file.

@@ -1,9 +1,11 @@
 //! The identity and the layout of the data directory.
 
+use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use evermind_storage::data_dir::{DataDir, DataDirError, DirLock, Enrolment};
-use evermind_storage::disk::RealDisk;
+use evermind_storage::disk::{Disk, DiskFile, RealDisk};
 
 const CLUSTER: Enrolment = Enrolment::Member([7; 16]);
 
@@ -190,4 +192,56 @@ fn the_bytes_of_a_node_file_never_change() {
         [&[1_u8, 3][..], &[7; 16], &[1, 42, 1, 1, 0, 0]].concat()
     );
     assert_eq!(sum, crc32fast::hash(body).to_le_bytes());
+}
+
+/// A volume that is mounted at this path, below a file system that refuses syncs as squashfs does.
+struct Volume(std::path::PathBuf);
+
+impl Disk for Volume {
+    fn device(&self, path: &Path) -> io::Result<u64> {
+        Ok(path.starts_with(&self.0).into())
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        if !dir.starts_with(&self.0) {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        RealDisk.sync_dir(dir)
+    }
+
+    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.create_dir_all(dir)
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        RealDisk.create(path)
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        RealDisk.open(path)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        RealDisk.exists(path)
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        RealDisk.list(dir)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        RealDisk.rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        RealDisk.remove(path)
+    }
+}
+
+#[test]
+fn only_directories_on_the_file_system_of_the_data_are_synced() {
+    let dir = tempfile::tempdir().unwrap();
+    let volume = Volume(dir.path().into());
+    DataDir::open(&volume, &dir.path().join("a/node"), Some(1), 42, 1, None).unwrap();
+    DataDir::begin_restore(&volume, &dir.path().join("restored")).unwrap();
 }
