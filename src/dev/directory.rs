@@ -58,6 +58,21 @@ impl Directory {
             ))
             .hint("stop that cluster first, or use another --data-dir"));
         }
+        // Each start replaces these files. Without the log of a node next to them they are not from `dev`.
+        let secrets = [
+            directory.key_file(),
+            directory.admin_token_file(),
+            directory.cluster_secret_file(),
+        ];
+        if !directory.path.join("node-1.log").exists()
+            && let Some(file) = secrets.iter().find(|file| file.exists())
+        {
+            return Err(Failure::new(format!(
+                "{} would be replaced, and the directory has no cluster of `evermind dev`",
+                file.display()
+            ))
+            .hint("use an empty --data-dir"));
+        }
         Ok(directory)
     }
 
@@ -251,6 +266,15 @@ mod tests {
         let directory = Directory::open(Some(kept.path())).unwrap();
         assert_eq!(directory.licence_key().as_deref(), Some("evl_1"));
         directory.close();
+    }
+
+    #[test]
+    fn the_secrets_of_another_cluster_are_not_replaced() {
+        let kept = TempDir::new().unwrap();
+        fs::write(kept.path().join("admin-token"), "production").unwrap();
+        assert!(Directory::open(Some(kept.path())).is_err());
+        fs::write(kept.path().join("node-1.log"), "").unwrap();
+        assert!(Directory::open(Some(kept.path())).is_ok());
     }
 
     #[test]
