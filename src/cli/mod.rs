@@ -5,6 +5,7 @@ pub(crate) mod connection;
 pub(crate) mod duration;
 pub(crate) mod escape;
 pub(crate) mod exit;
+pub(crate) mod file_owner;
 pub(crate) mod output;
 pub(crate) mod progress;
 pub(crate) mod runtime;

@@ -14,6 +14,7 @@ use time::{Duration, OffsetDateTime};
 
 use super::certificate::node_name;
 use crate::cli::exit::Failure;
+use crate::cli::file_owner::FileOwner;
 
 /// The certificate of the authority, and its key. Nodes and clients need only the first.
 pub(crate) const FILES: [&str; 2] = ["ca.crt", "ca.key"];
@@ -111,10 +112,13 @@ impl Authority {
         let signed = params.signed_by(&key, &self.issuer);
         let certificate = signed.map_err(|error| unmade(&error))?;
         let paths = ["crt", "key"].map(|end| self.dir.join(format!("node-{node}.{end}")));
+        let owner = FileOwner::to_keep(&paths[1]);
         for path in &paths {
             let _ = fs::remove_file(path);
         }
         write(&paths[1], &key.serialize_pem(), 0o600)?;
+        let given = owner.map_or(Ok(()), |owner| owner.give(&paths[1]));
+        given.map_err(|error| unusable(&paths[1], &error))?;
         write(&paths[0], &certificate.pem(), 0o644)?;
         Ok(paths)
     }
