@@ -325,12 +325,9 @@ fn a_restored_node_grows_to_a_cluster_of_three() {
 #[test]
 fn the_leader_saves_backups_by_itself_and_a_start_does_not_count_as_one() {
     let dir = tempfile::tempdir().unwrap();
-    let old = dir.path().join("evermind-19700101T001640Z.backup");
-    let saved = std::time::UNIX_EPOCH + Duration::from_secs(1_000);
-    std::fs::File::create(&old)
-        .unwrap()
-        .set_modified(saved)
-        .unwrap();
+    let named = |time: &str| dir.path().join(format!("evermind-{time}.backup"));
+    let foreign = named("19690101T000000Z");
+    fs::copy(save(&TestCluster::start()), &foreign).unwrap();
     let cluster = TestCluster::prepare_with(&[
         "--backup-dir",
         dir.path().to_str().unwrap(),
@@ -341,21 +338,49 @@ fn the_leader_saves_backups_by_itself_and_a_start_does_not_count_as_one() {
         cluster.node(id).start();
     }
     cluster.await_ready();
-    let metrics = cluster
-        .client(1)
-        .send(&crate::harness::http::Request::get("/metrics"));
-    let metrics = String::from_utf8(metrics.body).unwrap();
-    assert!(
-        metrics.contains("backup_last_success_timestamp_seconds 1000\n"),
-        "{metrics}"
+    // The name of one is from a clock that was ahead.
+    let old = ["19700101T001640Z", "20990101T000000Z"].map(named);
+    let manual = named("before-the-upgrade");
+    let (own, saved) = (
+        save(&cluster),
+        std::time::UNIX_EPOCH + Duration::from_secs(1_000),
+    );
+    for path in old.iter().chain([&manual]) {
+        fs::copy(&own, path).unwrap();
+        fs::File::open(path).unwrap().set_modified(saved).unwrap();
+    }
+    let unfinished = named("20260101T000000Z-00000000").with_extension("backup.unfinished");
+    fs::write(&unfinished, "of another cluster").unwrap();
+    let restarted = cluster.followers()[0];
+    cluster.kill(restarted);
+    cluster.node(restarted).start();
+    cluster.await_ready();
+    until(
+        "the metric has the time of the last backup",
+        ENDS_WITHIN,
+        || {
+            let metrics = cluster.client(restarted).send(&Request::get("/metrics"));
+            let metrics = String::from_utf8(metrics.body).unwrap();
+            metrics
+                .contains("backup_last_success_timestamp_seconds 1000\n")
+                .then_some(())
+        },
     );
     until(
-        "a new backup replaces the old one",
+        "a new backup replaces the old ones",
         Duration::from_mins(2),
-        || (!old.exists()).then_some(()),
+        || old.iter().all(|old| !old.exists()).then_some(()),
     );
-    let new = dir.path().read_dir().unwrap().next().unwrap().unwrap();
-    let mut verify = crate::harness::process::evermind();
-    verify.args(["backup", "verify"]).arg(new.path());
-    assert!(verify.output().unwrap().status.success());
+    let kept = [foreign, manual, unfinished];
+    assert!(kept.iter().all(|path| path.exists()));
+    let files = dir
+        .path()
+        .read_dir()
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let new: Vec<_> = files.filter(|path| !kept.contains(path)).collect();
+    assert_eq!(new.len(), 1, "{new:?}");
+    let mut verify = command("backup verify");
+    verify.arg(&new[0]);
+    succeeds(verify);
 }
