@@ -5,6 +5,7 @@ mod aside;
 mod new_file;
 mod recover;
 mod restore;
+mod retention;
 mod schedule;
 mod summary;
 mod terms;

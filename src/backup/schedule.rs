@@ -1,6 +1,5 @@
 //! The backups that a node makes by itself while it leads.
 
-use std::io;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,10 +9,11 @@ use evermind_api::Gauges;
 use evermind_raft::api::Role;
 use evermind_raft::node::Node;
 use tokio::runtime::Handle;
-use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::{sleep, timeout};
 
-use super::new_file::{NewFile, UNFINISHED};
+use super::new_file::NewFile;
+use super::retention::Retention;
 use crate::cli::duration::AtLeast;
 use crate::cli::exit::Failure;
 
@@ -21,10 +21,10 @@ const EVERY: Duration = Duration::from_hours(1);
 const KEEP: u32 = 48;
 /// The first backup comes this soon after the start, so that a mistake in the settings shows early.
 const FIRST_AFTER: Duration = Duration::from_mins(1);
-
-/// The names of backups begin and end like this. Other files in the directory are left alone.
-const PREFIX: &str = "evermind-";
-const SUFFIX: &str = ".backup";
+/// A backup that takes longer, or longer than the interval, is reported as failed.
+const SAVE_TIMEOUT: Duration = Duration::from_mins(10);
+/// The time to find the newest backup at the start.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time between two backups.
 pub(crate) type Every = AtLeast<60>;
@@ -58,93 +58,105 @@ impl Schedule {
         }))
     }
 
-    /// Runs until the node ends. A failure is logged, and the next backup comes at its time.
+    /// Runs until the node ends. A failure is logged and counted, and the next backup comes at its time.
     pub(crate) async fn run(self, node: Node, gauges: Arc<Gauges>) {
+        let retention = Retention {
+            dir: self.dir.clone(),
+            cluster: node.cluster_id(),
+            keep: self.keep,
+        };
+        let worker = Worker::new();
+        let report = |failure: Failure| {
+            gauges.count_backup_failure();
+            tracing::warn!(
+                dir = %self.dir.display(), error = %failure.message,
+                "no backup was saved; hint: {}",
+                failure.hint.as_deref().unwrap_or("the next one is tried at its time")
+            );
+        };
+        // A restart must not silence the alert, and neither must a date in the future.
+        let (scanned, now) = (retention.clone(), SystemTime::now());
+        let last = worker.run(SCAN_TIMEOUT, move || Ok(scanned.last_saved()));
+        let last = last.await.map_err(report).ok().flatten();
+        gauges.set_backup(last.map_or(now, |last| last.min(now)), self.every);
         let mut pause = FIRST_AFTER.min(self.every);
-        gauges.set_backup(
-            self.last_saved().unwrap_or_else(SystemTime::now),
-            self.every,
-        );
         loop {
             sleep(pause).await;
             pause = self.every;
             if node.status().role != Role::Leader {
                 continue;
             }
-            match self.save(&node).await {
-                Ok(path) => {
-                    gauges.set_backup(SystemTime::now(), self.every);
-                    tracing::info!(path = %path.display(), "saved a backup");
-                }
-                Err(failure) => tracing::warn!(
-                    dir = %self.dir.display(), error = %failure.message,
-                    "no backup was saved; hint: {}",
-                    failure.hint.as_deref().unwrap_or("the next one is tried at its time")
-                ),
-            }
+            let saved = self.save(&node, retention.clone(), &worker, Arc::clone(&gauges));
+            saved.await.unwrap_or_else(report);
         }
     }
 
-    /// The time of the newest backup, or of the directory if it has none: a restart must not silence the alert.
-    fn last_saved(&self) -> Option<SystemTime> {
-        let files = std::fs::read_dir(&self.dir).ok()?.flatten();
-        let backups = files.filter(|file| {
-            let name = file.file_name();
-            name.to_str()
-                .is_some_and(|name| name.starts_with(PREFIX) && name.ends_with(SUFFIX))
-        });
-        let times = backups.filter_map(|file| file.metadata().ok()?.modified().ok());
-        times
-            .max()
-            .or_else(|| self.dir.metadata().ok()?.created().ok())
-    }
-
-    async fn save(&self, node: &Node) -> Result<PathBuf, Failure> {
+    async fn save(
+        &self,
+        node: &Node,
+        retention: Retention,
+        worker: &Worker,
+        gauges: Arc<Gauges>,
+    ) -> Result<(), Failure> {
         let backup = node.backup().await;
         let mut backup = backup.map_err(|error| Failure::new(error.to_string()))?;
-        let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
-        // As in the ISO 8601 basic format: some file systems allow no colons.
-        let time = time.replace([':', '-'], "");
-        let path = self.dir.join(format!("{PREFIX}{time}{SUFFIX}"));
-        let (schedule, runtime) = (self.clone(), Handle::current());
-        let saving = spawn_blocking(move || {
+        let (every, runtime) = (self.every, Handle::current());
+        let save = move || {
+            let now = SystemTime::now();
+            let path = retention.path(now);
             let mut file = NewFile::create(&path)?;
             while let Some(bytes) = runtime.block_on(backup.next()) {
                 file.write(&bytes)?;
             }
             file.finish()?;
-            schedule.delete_old().map_err(|error| {
+            retention.delete_old(&path).map_err(|error| {
                 Failure::new(format!("old backups cannot be deleted: {error}"))
                     .hint("the new backup is saved; delete old ones before the disk is full")
             })?;
-            Ok(path)
-        });
-        saving
-            .await
-            .map_err(|error| Failure::new(error.to_string()))?
+            // Here, so that a backup also counts if it finishes after its timeout.
+            gauges.set_backup(now, every);
+            tracing::info!(path = %path.display(), "saved a backup");
+            Ok(())
+        };
+        worker.run(SAVE_TIMEOUT.min(every), save).await
+    }
+}
+
+/// Runs the calls to the backup directory, which hang on a dead NFS mount or a frozen file system.
+/// A call cannot be cancelled, so at most one thread exists, and nothing joins it.
+struct Worker {
+    idle: Arc<Semaphore>,
+}
+
+impl Worker {
+    fn new() -> Self {
+        Self {
+            idle: Arc::new(Semaphore::new(1)),
+        }
     }
 
-    /// Deletes all but the newest, and what interrupted backups left.
-    fn delete_old(&self) -> io::Result<()> {
-        let mut names = Vec::new();
-        for entry in std::fs::read_dir(&self.dir)? {
-            let name = entry?.file_name().to_string_lossy().into_owned();
-            if !name.starts_with(PREFIX) {
-                continue;
-            }
-            if name.ends_with(&format!("{SUFFIX}{UNFINISHED}")) {
-                std::fs::remove_file(self.dir.join(name))?;
-            } else if name.ends_with(SUFFIX) {
-                names.push(name);
-            }
+    async fn run<T: Send + 'static>(
+        &self,
+        limit: Duration,
+        job: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let hangs = |what: String| {
+            Failure::new(what).hint("check whether the file system of --backup-dir hangs")
+        };
+        let permit = Arc::clone(&self.idle).try_acquire_owned();
+        let permit = permit.map_err(|_| hangs("an earlier attempt has not returned".to_owned()))?;
+        let (done, result) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("backup-file".to_owned());
+        let started = thread.spawn(move || {
+            let result = job();
+            drop(permit);
+            let _ = done.send(result);
+        });
+        started.map_err(|error| Failure::new(format!("cannot start a thread: {error}")))?;
+        match timeout(limit, result).await {
+            Ok(Ok(result)) => result,
+            _ => Err(hangs(format!("not finished after {limit:?}"))),
         }
-        // The names sort by their time.
-        names.sort();
-        let old = names.len().saturating_sub(self.keep);
-        for name in names.drain(..old) {
-            std::fs::remove_file(self.dir.join(name))?;
-        }
-        Ok(())
     }
 }
 
@@ -154,21 +166,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_old_backups_are_deleted() {
-        let dir = tempfile::tempdir().unwrap();
-        let at = |hour| format!("{PREFIX}20261223T{hour:02}0000Z{SUFFIX}");
-        let unfinished = at(4) + UNFINISHED;
-        let all = [at(1), at(2), at(3), unfinished, "other.backup".to_owned()];
-        for name in &all {
-            std::fs::write(dir.path().join(name), "").unwrap();
-        }
-        let keep = NonZeroU32::new(2);
-        let schedule = Schedule::new(Some(dir.path().into()), None, keep);
-        schedule.unwrap().unwrap().delete_old().unwrap();
-        let left = std::fs::read_dir(dir.path()).unwrap();
-        let mut left: Vec<_> = left.map(|e| e.unwrap().file_name()).collect();
-        left.sort();
-        assert_eq!(left, [&*at(2), &*at(3), "other.backup"]);
+    fn a_directory_that_hangs_takes_one_thread_and_delays_no_shutdown() {
+        let runtime = crate::cli::runtime::single_threaded().unwrap();
+        let (worker, long) = (Worker::new(), Duration::from_mins(1));
+        let (thaw, frozen) = std::sync::mpsc::channel::<()>();
+        let hangs = worker.run(Duration::from_millis(1), move || Ok(frozen.recv()));
+        let failure = runtime.block_on(hangs).unwrap_err();
+        assert!(failure.message.contains("not finished"), "{failure:?}");
+        let failure = runtime.block_on(worker.run(long, || Ok(()))).unwrap_err();
+        assert!(failure.message.contains("earlier attempt"), "{failure:?}");
+        // This would wait for a task of `spawn_blocking`.
+        drop(runtime);
+
+        drop(thaw);
+        let runtime = crate::cli::runtime::single_threaded().unwrap();
+        drop(runtime.block_on(worker.idle.acquire()));
+        assert_eq!(runtime.block_on(worker.run(long, || Ok(7))), Ok(7));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::page::Page;
-use super::table::{BACKUP_INTERVAL, BACKUP_LAST, CERTIFICATE_EXPIRY, DISK_FREE};
+use super::table::{BACKUP_FAILURES, BACKUP_INTERVAL, BACKUP_LAST, CERTIFICATE_EXPIRY, DISK_FREE};
 
 /// What the program knows of its surroundings. A value that was never set is left out.
 #[derive(Debug, Default)]
@@ -13,6 +13,7 @@ pub struct Gauges {
     certificate_expiry_s: AtomicU64,
     backup_last_s: AtomicU64,
     backup_interval_s: AtomicU64,
+    backup_failures: AtomicU64,
 }
 
 impl Gauges {
@@ -35,7 +36,14 @@ impl Gauges {
             .store(interval.as_secs(), Ordering::Relaxed);
     }
 
+    /// Counts a scheduled backup that failed or timed out.
+    pub fn count_backup_failure(&self) {
+        self.backup_failures.fetch_add(1, Ordering::Relaxed);
+    }
+
     pub(crate) fn write(&self, page: &mut Page) {
+        let failures = self.backup_failures.load(Ordering::Relaxed);
+        page.count(BACKUP_FAILURES, &[], failures);
         for (metric, value) in [
             (DISK_FREE, &self.disk_free_bytes),
             (CERTIFICATE_EXPIRY, &self.certificate_expiry_s),

@@ -56,6 +56,7 @@ metrics! {
     CERTIFICATE_EXPIRY = "evermind_tls_certificate_expiry_timestamp_seconds" Gauge [] "Earliest expiry in the TLS certificate chain of this node, including its CA, in seconds since 1970",
     BACKUP_LAST = "evermind_backup_last_success_timestamp_seconds" Gauge [] "When this node last saved a regular backup (until then, when their directory was made), in seconds since 1970",
     BACKUP_INTERVAL = "evermind_backup_interval_seconds" Gauge [] "The time between two regular backups",
+    BACKUP_FAILURES = "evermind_backup_failures" Counter [] "Scheduled backups that failed or timed out",
     BUILD_INFO = "evermind_build_info" Gauge ["version", "level"] "1; the labels say which program runs, and what the log may contain",
     CPU = "process_cpu_seconds" Counter [] "The CPU time of this process",
     MEMORY = "process_resident_memory_bytes" Gauge [] "The memory that this process uses",

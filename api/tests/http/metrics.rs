@@ -80,6 +80,7 @@ async fn requests_are_counted_by_what_they_were_for_and_how_they_ended() {
     gauges.set_disk_free(5);
     gauges.set_certificate_expiry(at(6));
     gauges.set_backup(at(7), Duration::from_secs(8));
+    gauges.count_backup_failure();
     let page = scrape_with(&server, "host: localhost").await;
     assert_eq!(
         page.header("content-type"),
@@ -94,6 +95,7 @@ async fn requests_are_counted_by_what_they_were_for_and_how_they_ended() {
         "evermind_tls_certificate_expiry_timestamp_seconds 6",
         "evermind_backup_last_success_timestamp_seconds 7",
         "evermind_backup_interval_seconds 8",
+        "evermind_backup_failures_total 1",
         "evermind_is_leader 1",
     ] {
         assert!(
