@@ -1,48 +1,188 @@
-//! Replaces a data directory, and keeps the old one beside it.
+//! Replaces the contents of a data directory, and keeps the old files in a subdirectory.
+//!
+//! Everything happens inside the directory: it may be a mount point, and its parent read-only.
+//!
+//! 1. The new files are written to `restore-in-place/new`.
+//! 2. The old files move to `restore-in-place`, the node file first. From then on no node starts.
+//! 3. The new files move up, the node file last. That rename commits the replacement.
+//! 4. `restore-in-place` is renamed to `aside-SECONDS`.
 
-use std::fs::File;
+use std::ffi::OsString;
+use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
-use rustix::io::Errno;
+use evermind_storage::data_dir::{IN_PLACE_DIR, NO_DATA};
 
 use crate::cli::exit::Failure;
+use crate::cli::file_owner::FileOwner;
 
-/// A new name beside the directory. First the new data is there, and after [`exchange`] the old one.
-pub(super) fn beside(dir: &Path) -> Result<PathBuf, Failure> {
-    let dir = dir.canonicalize().map_err(|error| failed(dir, &error))?;
-    let seconds = SystemTime::now().duration_since(UNIX_EPOCH);
-    let seconds = seconds.unwrap_or_default().as_secs();
-    let mut name = dir.as_os_str().to_owned();
-    name.push(format!(".aside-{seconds}"));
-    Ok(name.into())
+const NODE_FILE: &str = "node";
+const NEW: &str = "new";
+const ASIDE: &str = "aside-";
+
+/// Replaces the files in `dir` by those that `write` puts into an empty directory. Returns the
+/// directory of the old files. After a failure `dir` is as before.
+pub(super) fn replace(
+    dir: &Path,
+    write: impl FnOnce(&Path) -> Result<(), Failure>,
+) -> Result<PathBuf, Failure> {
+    let work = dir.join(IN_PLACE_DIR);
+    let io = |error| failed(dir, &error);
+    fs::DirBuilder::new()
+        .mode(0o700)
+        .create(&work)
+        .map_err(io)?;
+    let replaced = write(&work.join(NEW)).and_then(|()| {
+        if let Some(owner) = FileOwner::to_keep(&dir.join(NODE_FILE)) {
+            owner.give(&work).map_err(io)?;
+        }
+        let moves = moves(dir).map_err(io)?;
+        moves
+            .iter()
+            .try_for_each(|(from, to)| rename(from, to))
+            .map_err(io)
+    });
+    let kept = settle(dir);
+    replaced?;
+    kept?.ok_or_else(|| io(io::ErrorKind::NotFound.into()))
 }
 
-/// Exchanges the two directories in one step.
-pub(super) fn exchange(dir: &Path, aside: &Path) -> Result<(), Failure> {
-    let dir = dir.canonicalize().map_err(|error| failed(dir, &error))?;
-    let parent = dir.parent().unwrap_or(&dir);
-    let exchanged = match renameat_with(CWD, &dir, CWD, aside, RenameFlags::EXCHANGE) {
-        // Some file systems cannot. Between the two steps there is no data directory, and both are beside it.
-        Err(Errno::INVAL | Errno::NOSYS) => in_two_steps(&dir, aside),
-        exchanged => exchanged.map_err(io::Error::from),
+/// Returns the renames of steps 2 and 3, in order.
+fn moves(dir: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+    let work = dir.join(IN_PLACE_DIR);
+    let new = work.join(NEW);
+    let out = data(dir)?.into_iter().rev();
+    let out = out.map(|name| (dir.join(&name), work.join(name)));
+    let up = data(&new)?.into_iter();
+    let up = up.map(|name| (new.join(&name), dir.join(name)));
+    Ok(out.chain(up).collect())
+}
+
+/// Finishes a replacement that was committed, and returns the directory of its old files. Undoes
+/// one that was not. It can itself be interrupted and repeated.
+pub(super) fn settle(dir: &Path) -> Result<Option<PathBuf>, Failure> {
+    let work = dir.join(IN_PLACE_DIR);
+    let settle = || {
+        if !fs::exists(&work)? {
+            return Ok(None);
+        }
+        if !fs::exists(dir.join(NODE_FILE))? {
+            for name in data(&work)? {
+                // The old entry is here, so one with its name up there is new.
+                remove_tree(&dir.join(&name))?;
+                rename(&work.join(&name), &dir.join(name))?;
+            }
+        }
+        remove_tree(&work.join(NEW))?;
+        if !fs::exists(work.join(NODE_FILE))? {
+            return fs::remove_dir(&work).map(|()| None);
+        }
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let mut seconds = now.unwrap_or_default().as_secs();
+        while fs::exists(dir.join(format!("{ASIDE}{seconds}")))? {
+            seconds += 1;
+        }
+        let aside = dir.join(format!("{ASIDE}{seconds}"));
+        rename(&work, &aside).map(|()| Some(aside))
     };
-    let synced = exchanged.and_then(|()| File::open(parent)?.sync_all());
-    synced.map_err(|error| failed(&dir, &error))
+    settle().map_err(|error| failed(dir, &error))
 }
 
-fn in_two_steps(dir: &Path, aside: &Path) -> io::Result<()> {
-    let new = aside.with_extension("new");
-    std::fs::rename(aside, &new)?;
-    std::fs::rename(dir, aside)?;
-    std::fs::rename(&new, dir)
+/// Returns the names that belong to a node's state, with the node file last.
+fn data(dir: &Path) -> io::Result<Vec<OsString>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name();
+        let text = name.to_string_lossy();
+        let stays = NO_DATA.contains(&&*text) || [IN_PLACE_DIR, NEW].contains(&&*text);
+        if !stays && !text.starts_with(ASIDE) {
+            names.push(name);
+        }
+    }
+    names.sort_by_key(|name| name == NODE_FILE);
+    Ok(names)
+}
+
+/// Renames durably, so that the order of the steps survives a power cut.
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    let mut parents = [to, from].into_iter().filter_map(Path::parent);
+    parents.try_for_each(|parent| File::open(parent)?.sync_all())
+}
+
+fn remove_tree(dir: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }
 
 fn failed(dir: &Path, error: &io::Error) -> Failure {
-    Failure::new(format!("cannot replace {}: {error}", dir.display())).hint(
-        "the old data is unchanged. A directory that is a mount point cannot be replaced: copy its contents into a \
-         directory below it, and use that one",
-    )
+    Failure::new(format!(
+        "cannot replace the files in {}: {error}",
+        dir.display()
+    ))
+    .hint("the old data is not lost: fix the cause, and run the command again")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use evermind_storage::data_dir::{DataDir, DataDirError};
+    use evermind_storage::disk::RealDisk;
+
+    use super::*;
+
+    const FILES: [&str; 3] = ["log/1", "snapshot/1", NODE_FILE];
+
+    fn fill(dir: &Path, text: &str) {
+        for file in FILES.map(|name| dir.join(name)) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+        }
+    }
+
+    fn contents(dir: &Path) -> [String; 3] {
+        FILES.map(|name| fs::read_to_string(dir.join(name)).unwrap())
+    }
+
+    #[test]
+    fn an_interruption_at_any_step_leaves_the_old_or_the_new_files() {
+        let steps = 2 * FILES.len();
+        for done in 0..=steps {
+            let dir = tempfile::tempdir().unwrap();
+            let dir = dir.path();
+            fill(dir, "old");
+            fill(&dir.join(IN_PLACE_DIR).join(NEW), "new");
+            for (from, to) in &moves(dir).unwrap()[..done] {
+                rename(from, to).unwrap();
+            }
+            if (1..steps).contains(&done) {
+                let started = DataDir::open(&RealDisk, dir, Some(1), 1, 1, None);
+                let is_refused = matches!(started, Err(DataDirError::InterruptedInPlace { .. }));
+                assert!(is_refused, "after {done}: {started:?}");
+            }
+            let kept = settle(dir).unwrap();
+            assert_eq!(kept.is_some(), done == steps);
+            assert_eq!(contents(kept.as_deref().unwrap_or(dir)), ["old"; 3]);
+            assert!(kept.is_none() || contents(dir) == ["new"; 3]);
+            assert!(!dir.join(IN_PLACE_DIR).exists());
+        }
+    }
+
+    #[test]
+    fn a_failure_leaves_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        fill(dir.path(), "old");
+        let replaced = replace(dir.path(), |new| {
+            fill(new, "new");
+            Err(Failure::new("the disk is full"))
+        });
+        assert_eq!(replaced.unwrap_err().message, "the disk is full");
+        assert_eq!(contents(dir.path()), ["old"; 3]);
+        assert_eq!(dir.path().read_dir().unwrap().count(), FILES.len());
+    }
 }

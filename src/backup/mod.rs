@@ -4,24 +4,28 @@
 mod aside;
 mod new_file;
 mod recover;
+mod report;
 mod restore;
 mod retention;
 mod schedule;
 mod summary;
 mod terms;
 
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Subcommand;
 use evermind_client::Client;
-use evermind_storage::state_machine::BackupFile;
+use evermind_storage::state_machine::{BackupFile, SNAPSHOT_BYTES_MAX, SnapshotError};
 
 use crate::cli::admin_connection::AdminConnection;
 use crate::cli::exit::Failure;
 use crate::cli::output;
 use crate::cli::runtime::single_threaded;
-use new_file::NewFile;
+use crate::cli::stderr::say;
+use new_file::{NewFile, incomplete};
 use summary::Summary;
 
 pub(crate) use recover::{Args as RecoverArgs, run as recover};
@@ -43,10 +47,11 @@ pub(crate) struct Args {
 enum Command {
     /// Save a backup of the running cluster
     ///
-    /// The file appears under its name once it is complete and verified. It replaces an older one.
+    /// The file appears under its name once it is complete and verified. It replaces a regular file, and
+    /// nothing else. With - the backup is verified in memory, and then written to stdout.
     #[command(verbatim_doc_comment)]
     Save {
-        #[arg(help = FILE)]
+        /// File of the backup; - for stdout
         file: PathBuf,
         #[command(flatten)]
         connection: AdminConnection,
@@ -67,7 +72,7 @@ enum Command {
     },
 }
 
-const FILE: &str = "File of the backup";
+const FILE: &str = "File of the backup; - for stdin";
 const JSON: &str = "Print the result as JSON";
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -78,6 +83,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             json,
         } => {
             let client = connection.client()?;
+            if file.as_os_str() == "-" {
+                return single_threaded()?.block_on(save_to_stdout(&client, *json));
+            }
             single_threaded()?.block_on(save(&client, file))?;
             Summary::of_header(file, &open(file)?)?.print(*json)
         }
@@ -92,16 +100,50 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 }
 
 async fn save(client: &Client, path: &Path) -> Result<(), Failure> {
-    let mut backup = client.backup().await?;
     let mut file = NewFile::create(path)?;
+    let mut backup = client.backup().await?;
     while let Some(bytes) = backup.next().await? {
         file.write(&bytes)?;
     }
     file.finish()
 }
 
+async fn save_to_stdout(client: &Client, json: bool) -> Result<ExitCode, Failure> {
+    if json || io::stdout().is_terminal() {
+        return Err(
+            Failure::usage("a backup on stdout needs a pipe or a file, and no --json")
+                .hint("example: evermind backup save - > FILE; run `docker exec` without -t"),
+        );
+    }
+    let (mut backup, mut bytes) = (client.backup().await?, Vec::new());
+    while let Some(more) = backup.next().await? {
+        bytes.extend_from_slice(&more);
+        if bytes.len() as u64 > SNAPSHOT_BYTES_MAX {
+            return Err(incomplete(&io::Error::from(io::ErrorKind::FileTooLarge)));
+        }
+    }
+    let verified = BackupFile::from_bytes(bytes.clone()).and_then(|backup| backup.verify());
+    verified.map_err(|error| incomplete(&error))?;
+    output::unescaped(&bytes)?;
+    say!("wrote a verified backup of {} bytes to stdout", bytes.len());
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Opens a backup. One from a pipe is read into memory, because it is read more than once.
 fn open(path: &Path) -> Result<BackupFile, Failure> {
-    BackupFile::open(path).map_err(|error| damaged(path, &error))
+    fn from_stream(stream: impl Read) -> Result<BackupFile, SnapshotError> {
+        let mut bytes = Vec::new();
+        stream.take(SNAPSHOT_BYTES_MAX).read_to_end(&mut bytes)?;
+        BackupFile::from_bytes(bytes)
+    }
+    let opened = if path.as_os_str() == "-" {
+        from_stream(io::stdin())
+    } else if path.is_file() {
+        BackupFile::open(path)
+    } else {
+        File::open(path).map_err(Into::into).and_then(from_stream)
+    };
+    opened.map_err(|error| damaged(path, &error))
 }
 
 /// The failure of a file that cannot be used.

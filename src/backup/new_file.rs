@@ -5,8 +5,10 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use super::open;
+use evermind_storage::state_machine::BackupFile;
+
 use crate::cli::exit::Failure;
+use crate::cli::file_owner::FileOwner;
 
 /// Appended to the name until the file is complete.
 pub(super) const UNFINISHED: &str = ".unfinished";
@@ -29,6 +31,13 @@ impl NewFile {
         let mut unfinished = path.as_os_str().to_owned();
         unfinished.push(UNFINISHED);
         let unfinished = PathBuf::from(unfinished);
+        // A rename would replace a link, a pipe or a device such as /dev/stdout itself.
+        for path in [path, &unfinished] {
+            if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
+                let what = format!("{} exists, and is not a regular file", path.display());
+                return Err(Failure::usage(what).hint("name a file, or use - to write to stdout"));
+            }
+        }
         // An interrupted backup may have left one, with whatever mode.
         let file = match fs::remove_file(&unfinished) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -62,20 +71,24 @@ impl NewFile {
     pub(super) fn finish(mut self) -> Result<(), Failure> {
         let synced = self.file.sync_all();
         synced.map_err(|error| failed(&self.path, &error))?;
-        let verified = open(&self.unfinished)?.verify();
-        verified.map_err(|error| {
-            Failure::caused_by("the backup did not arrive complete", &error)
-                .hint("nothing was saved: try again, or ask another node with --url")
-        })?;
+        let verified = BackupFile::open(&self.unfinished).and_then(|backup| backup.verify());
+        verified.map_err(|error| incomplete(&error))?;
         self.rename().map_err(|error| failed(&self.path, &error))
     }
 
     fn rename(&mut self) -> io::Result<()> {
+        if let Some(owner) = FileOwner::to_keep(&self.path) {
+            owner.give(&self.unfinished)?;
+        }
         fs::rename(&self.unfinished, &self.path)?;
         self.is_finished = true;
         let parent = self.path.parent();
         let parent = parent.filter(|parent| !parent.as_os_str().is_empty());
-        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+        match File::open(parent.unwrap_or(Path::new(".")))?.sync_all() {
+            // Some network file systems cannot sync a directory: fsync(2), EINVAL.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+            synced => synced,
+        }
     }
 }
 
@@ -86,6 +99,12 @@ impl Drop for NewFile {
             let _ = fs::remove_file(&self.unfinished);
         }
     }
+}
+
+/// The failure of a backup that cannot be verified.
+pub(super) fn incomplete(error: &dyn std::error::Error) -> Failure {
+    Failure::caused_by("the backup did not arrive complete", error)
+        .hint("nothing was saved: try again, or ask another node with --url")
 }
 
 fn failed(path: &Path, error: &io::Error) -> Failure {

@@ -3,14 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use evermind_storage::restore::{self, OldState};
+use evermind_storage::restore::OldState;
 
-use super::restore::{failed, in_place, lock};
+use super::restore::{in_place, read_only};
 use super::summary::date;
 use super::terms::Terms;
 use crate::cli::exit::Failure;
 use crate::cli::output;
-use crate::cli::runtime::single_threaded;
 
 /// Make a new cluster from one node, after a majority was lost for good
 ///
@@ -22,7 +21,7 @@ use crate::cli::runtime::single_threaded;
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {
-    /// Data directory of the surviving node. It is replaced, and the old one is kept beside it
+    /// Data directory of the surviving node. Its files are replaced, and the old ones are kept in a subdirectory
     #[arg(long, value_name = "DIR", required_unless_present = "compare")]
     data_dir: Option<PathBuf>,
     /// Confirm that the lost nodes will not return
@@ -48,19 +47,22 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
              instead",
         ));
     }
-    in_place(dir, &args.terms)
+    in_place(dir, &args.terms, "recover-cluster")
 }
 
 fn compare(one: &Path, other: &Path) -> Result<ExitCode, Failure> {
-    let runtime = single_threaded()?;
     let mut states = Vec::new();
     for dir in [one, other] {
-        let lock = lock(dir)?;
-        let state = runtime.block_on(restore::read(dir));
-        let state = state.map_err(|error| failed(&error))?;
+        let state = read_only(dir)?;
         output::line(&format!("{}: {}", dir.display(), describe(&state)))?;
-        states.push(state.last);
-        drop(lock);
+        states.push((state.cluster, state.last));
+    }
+    if states[0].0 != states[1].0 {
+        return Err(
+            Failure::new("the directories belong to different clusters").hint(
+                "their logs cannot be compared; one may have been recovered or restored already",
+            ),
+        );
     }
     // The log with the later last entry has everything that was committed on the other one (Raft paper, section
     // 5.4.1).

@@ -3,21 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use data_encoding::HEXLOWER;
-use evermind_lock::command::NodeId;
-use evermind_storage::data_dir::{DataDir, DirLock};
-use evermind_storage::disk::RealDisk;
-use evermind_storage::restore::{self, NewCluster, OldState, RestoreError};
-use serde_json::json;
+use evermind_storage::data_dir::{DataDir, DirLock, IN_PLACE_DIR, NO_DATA};
+use evermind_storage::disk::DryRunDisk;
+use evermind_storage::restore::{self, OldState, RestoreError};
 
-use super::summary::date;
+use super::report::Report;
 use super::terms::Terms;
 use super::{aside, damaged, open};
-use crate::cli::duration::show;
 use crate::cli::exit::Failure;
-use crate::cli::output;
+use crate::cli::file_owner::FileOwner;
 use crate::cli::runtime::single_threaded;
-use crate::cli::stderr::say;
 
 /// Make a new cluster from a backup
 ///
@@ -28,14 +23,14 @@ use crate::cli::stderr::say;
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {
-    /// Backup to restore
+    /// Backup to restore; - for stdin
     #[arg(long, value_name = "FILE", required_unless_present = "in_place")]
     from: Option<PathBuf>,
     /// Empty data directory to write; created if missing
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
     /// Use the state in --data-dir itself: after all disks of the cluster were put back to an earlier time. The old
-    /// directory is kept beside the new one
+    /// files are kept in a subdirectory
     #[arg(long, conflicts_with = "from", verbatim_doc_comment)]
     in_place: bool,
     #[command(flatten)]
@@ -44,7 +39,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let Some(from) = &args.from else {
-        return in_place(&args.data_dir, &args.terms);
+        return in_place(&args.data_dir, &args.terms, "restore-in-place");
     };
     let backup = open(from)?;
     let table = backup.load().map_err(|error| damaged(from, &error))?;
@@ -53,6 +48,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Failure::new(format!("{} is empty", from.display())).hint("use a later backup")
     })?;
     let old = OldState {
+        cluster: header.cluster,
         last,
         table: table.freeze(),
     };
@@ -61,42 +57,88 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let new = args.terms.new_cluster(&old.table, header.wall_ms)?;
     let report = Report::new(&old, &new, header.wall_ms, &args.data_dir);
     if !args.terms.preview {
-        let lock = DirLock::take(&args.data_dir);
-        let _lock = lock.map_err(|error| failed(&error.into()))?;
-        let written = single_threaded()?.block_on(restore::write(&args.data_dir, old, new));
+        let dir = &args.data_dir;
+        let owner = FileOwner::to_keep(dir);
+        let _lock = lock(dir, owner)?;
+        let event = report.event("restore-backup");
+        let written = single_threaded()?.block_on(restore::write(dir, old, new, event));
         written.map_err(|error| failed(&error))?;
+        if let Some(owner) = owner {
+            give_contents(dir, owner).map_err(|error| not_given(dir, &error))?;
+        }
     }
     report.print(&args.terms)
 }
 
-/// Locks the data directory of a stopped node.
-pub(super) fn lock(dir: &Path) -> Result<DirLock, Failure> {
-    // The lock would create what does not exist.
-    let cluster = DataDir::cluster_of(&RealDisk, dir).map_err(|error| failed(&error.into()))?;
-    if cluster.is_none() {
-        return Err(failed(&RestoreError::NoData { path: dir.into() }));
-    }
-    DirLock::take(dir).map_err(|error| failed(&error.into()))
+/// Locks a data directory for writing. The lock file may be new.
+fn lock(dir: &Path, owner: Option<FileOwner>) -> Result<DirLock, Failure> {
+    let lock = DirLock::take(dir).map_err(|error| failed(&error.into()))?;
+    let given = owner.map_or(Ok(()), |owner| owner.give(&dir.join("lock")));
+    given.map_err(|error| not_given(dir, &error))?;
+    Ok(lock)
 }
 
-/// Makes a new cluster from the data directory of a stopped node.
-pub(super) fn in_place(dir: &Path, terms: &Terms) -> Result<ExitCode, Failure> {
-    let runtime = single_threaded()?;
-    let lock = lock(dir)?;
-    let old = runtime.block_on(restore::read(dir));
-    let old = old.map_err(|error| failed(&error))?;
-    let made_ms = old.table.wall_ms();
-    let new = terms.new_cluster(&old.table, made_ms)?;
-    let mut report = Report::new(&old, &new, made_ms, dir);
-    if !terms.preview {
-        // Complete before anything is renamed.
-        let aside = aside::beside(dir)?;
-        let written = runtime.block_on(restore::write(&aside, old, new));
-        written.map_err(|error| failed(&error))?;
-        aside::exchange(dir, &aside)?;
-        report.kept = Some(aside);
+fn give_contents(dir: &Path, owner: FileOwner) -> std::io::Result<()> {
+    for entry in dir.read_dir()? {
+        let entry = entry?;
+        if !NO_DATA.iter().any(|name| entry.file_name() == *name) {
+            owner.give(&entry.path())?;
+        }
     }
-    drop(lock);
+    Ok(())
+}
+
+fn not_given(dir: &Path, error: &std::io::Error) -> Failure {
+    Failure::new(format!(
+        "cannot set the owner of the files in {}: {error}",
+        dir.display()
+    ))
+    .hint("run `chown -R` on the directory for the user of the node")
+}
+
+/// Reads the data directory of a stopped node, and changes nothing in it.
+pub(super) fn read_only(dir: &Path) -> Result<OldState, Failure> {
+    let _lock = DirLock::take_for_reading(dir).map_err(|error| failed(&error.into()))?;
+    read(dir, &std::env::temp_dir())
+}
+
+/// `temp`: the parent of a temporary directory.
+fn read(dir: &Path, temp: &Path) -> Result<OldState, Failure> {
+    let scratch = tempfile::tempdir_in(temp).map_err(|error| {
+        Failure::new(format!("cannot create a temporary directory: {error}")).hint(
+            "free some space; for --preview and --compare, set TMPDIR to a writable directory",
+        )
+    })?;
+    let old = single_threaded()?.block_on(restore::read(dir, scratch.path()));
+    old.map_err(|error| failed(&error))
+}
+
+/// Makes a new cluster from the data directory of a stopped node. `action` is for the audit log.
+pub(super) fn in_place(dir: &Path, terms: &Terms, action: &str) -> Result<ExitCode, Failure> {
+    let plan = |old: &OldState| {
+        let made_ms = old.table.wall_ms();
+        let new = terms.new_cluster(&old.table, made_ms)?;
+        Ok::<_, Failure>((new, Report::new(old, &new, made_ms, dir)))
+    };
+    if terms.preview {
+        return plan(&read_only(dir)?)?.1.print(terms);
+    }
+    // The lock would create what does not exist.
+    let work = dir.join(IN_PLACE_DIR);
+    if !work.exists() {
+        let cluster =
+            DataDir::cluster_of(&DryRunDisk, dir).map_err(|error| failed(&error.into()))?;
+        cluster.ok_or_else(|| failed(&RestoreError::NoData { path: dir.into() }))?;
+    }
+    let _lock = lock(dir, FileOwner::to_keep(&dir.join("log")))?;
+    aside::settle(dir)?;
+    let old = read(dir, dir)?;
+    let (new, mut report) = plan(&old)?;
+    let event = report.event(action);
+    report.kept = Some(aside::replace(dir, |empty| {
+        let written = single_threaded()?.block_on(restore::write(empty, old, new, event));
+        written.map(drop).map_err(|error| failed(&error))
+    })?);
     report.print(terms)
 }
 
@@ -113,87 +155,4 @@ pub(super) fn failed(error: &RestoreError) -> Failure {
         "no cluster was made; fix the cause named above, and use an empty directory for the next attempt".to_owned()
     });
     Failure::caused_by("cannot restore", error).hint(hint)
-}
-
-/// What a restore does.
-struct Report {
-    node: NodeId,
-    cluster: String,
-    made_ms: u64,
-    log_index: u64,
-    locks: usize,
-    token_floor: u64,
-    hold_off_ms: u64,
-    data_dir: PathBuf,
-    /// Where the old directory is.
-    kept: Option<PathBuf>,
-}
-
-impl Report {
-    fn new(old: &OldState, new: &NewCluster, made_ms: u64, data_dir: &Path) -> Self {
-        Self {
-            node: old.table.restored_node(),
-            cluster: HEXLOWER.encode(&new.id),
-            made_ms,
-            log_index: old.last.index,
-            locks: old.table.held_locks(),
-            token_floor: new.restoration.token_floor,
-            hold_off_ms: new.restoration.hold_off_ms,
-            data_dir: data_dir.to_owned(),
-            kept: None,
-        }
-    }
-
-    fn print(&self, terms: &Terms) -> Result<ExitCode, Failure> {
-        let (node, made) = (self.node, date(self.made_ms));
-        let dir = self.data_dir.display();
-        if terms.json {
-            let kept = self.kept.as_ref().map(|path| path.display().to_string());
-            let report = json!({
-                "restored": !terms.preview,
-                "node": node,
-                "cluster": self.cluster,
-                "stateOf": made,
-                "logIndex": self.log_index,
-                "locks": self.locks,
-                "firstFencingToken": self.token_floor,
-                "holdOff": self.hold_off_ms,
-                "dataDir": dir.to_string(),
-                "oldDataDir": kept,
-            });
-            output::line(&report.to_string())?;
-        } else {
-            output::write(&format!(
-                "state                as of {made}, log index {}\n\
-                 new cluster          {}, with node {node} as its only member\n\
-                 data directory       {dir}\n\
-                 locks held           {}, each with its whole lease from the start of the node\n\
-                 first fencing token  {}\n\
-                 hold-off             {}, in which no new lock is granted\n",
-                self.log_index,
-                self.cluster,
-                self.locks,
-                self.token_floor,
-                show(self.hold_off_ms),
-            ))?;
-        }
-        if let Some(warning) = terms.warning(self.hold_off_ms) {
-            say!("warning: {warning}");
-        }
-        if let Some(kept) = &self.kept {
-            say!("the old data directory is kept as {}", kept.display());
-        }
-        if terms.preview {
-            say!("nothing was written");
-        } else {
-            say!(
-                "next: start the node with --node-id {node} --initial-cluster {node}=HOST:7610 --data-dir {dir}, then get a \
-                 token for the others with `evermind cluster token`"
-            );
-            say!(
-                "with TLS, first make its certificate: evermind tls sign --dir DIR --node {node}=HOST"
-            );
-        }
-        Ok(ExitCode::SUCCESS)
-    }
 }

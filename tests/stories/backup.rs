@@ -1,10 +1,13 @@
 //! A cluster that lost its disks continues from a backup. No fencing token is granted twice, and nothing new is
 //! granted while clients may still use locks that the backup does not know.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::{MetadataExt as _, lchown, symlink};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
+use std::process::{Command, Stdio};
+use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
@@ -109,6 +112,108 @@ fn try_once(client: &Client, key: &str, uuid: &str) -> crate::harness::http::Ans
     client.acquire(&json!({"key": key, "uuid": uuid, "lease": 10_000, "retryAttempts": 0}))
 }
 
+/// Returns the inode, the owner and the time of the last change of everything in a directory.
+fn tree(path: &Path) -> BTreeMap<PathBuf, (u64, u32, SystemTime)> {
+    let found = path.symlink_metadata().unwrap();
+    let entries = path.read_dir().into_iter().flatten();
+    let below = entries.flat_map(|entry| tree(&entry.unwrap().path()));
+    let itself = (found.ino(), found.uid(), found.modified().unwrap());
+    below.chain([(path.to_owned(), itself)]).collect()
+}
+
+/// Gives a directory to another user if the tests run as root. Returns its owner.
+fn give_away(dir: &Path) -> u32 {
+    for path in tree(dir).keys() {
+        let _ = lchown(path, Some(65_534), None);
+    }
+    dir.metadata().unwrap().uid()
+}
+
+#[track_caller]
+fn assert_owner(dir: &Path, owner: u32) {
+    let files = tree(dir);
+    assert!(
+        files.values().all(|(_, uid, _)| *uid == owner),
+        "{files:#?}"
+    );
+}
+
+/// Returns the newest event of a restored node's audit log.
+fn last_event(cluster: &TestCluster, client: &Client) -> Value {
+    let request = Request::get("/admin/audit?limit=1").bearer(&cluster.admin_token);
+    client.send(&request).json()["events"][0].take()
+}
+
+#[test]
+fn a_backup_goes_through_pipes_and_its_restore_is_reported() {
+    let cluster = TestCluster::start();
+    // It is in the audit log, so the cluster has one.
+    cluster.licence("team", &json!({}));
+    let link = cluster.dir().join("stdout");
+    symlink("/dev/stdout", &link).unwrap();
+    let mut to_link = admin(&cluster, "backup save", &cluster.urls());
+    to_link.arg(&link);
+    run(to_link, ENDS_WITHIN).failed(2, "not a regular file");
+    assert!(link.is_symlink());
+
+    let mut to_stdout = admin(&cluster, "backup save -", &cluster.urls());
+    let saved = to_stdout.current_dir(cluster.dir()).output().unwrap();
+    assert!(
+        saved.status.success() && !cluster.dir().join("-").exists(),
+        "{saved:?}"
+    );
+    let data_dir = cluster.dir().join("restored");
+    fs::create_dir(&data_dir).unwrap();
+    let owner = give_away(&data_dir);
+    for words in ["restore --from /dev/stdin --preview", "restore --from -"] {
+        let mut restore = command(words);
+        restore.arg("--data-dir").arg(&data_dir);
+        restore
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped());
+        let mut restore = restore.spawn().unwrap();
+        restore
+            .stdin
+            .take()
+            .unwrap()
+            .write_all(&saved.stdout)
+            .unwrap();
+        let ended = restore.wait_with_output().unwrap();
+        let said = String::from_utf8_lossy(&ended.stderr);
+        assert!(
+            ended.status.success() && said.contains("are valid again"),
+            "{said}"
+        );
+    }
+    assert_owner(&data_dir, owner);
+    let new = node(&cluster, 4, &data_dir, 0);
+    let client = start(&cluster, &new);
+    assert_eq!(last_event(&cluster, &client)["action"], "restore-backup");
+
+    // The old cluster still runs.
+    let urls = format!("{},http://{}", cluster.urls(), new.http);
+    for (words, code) in [("cluster", 69), ("cluster remove 1", 69), ("doctor", 2)] {
+        let mut command = command(words);
+        command
+            .env("EVERMIND_BASE_URL", &urls)
+            .env("EVERMIND_API_KEY", &cluster.api_key)
+            .env("EVERMIND_ADMIN_TOKEN", &cluster.admin_token);
+        let ended = run(command, ENDS_WITHIN);
+        assert_eq!(ended.status.code(), Some(code), "{ended:?}");
+        assert!(
+            (ended.stdout + &ended.stderr).contains("different clusters"),
+            "{words}"
+        );
+    }
+    let alone = admin(
+        &cluster,
+        "cluster transfer-leader",
+        &format!("http://{}", new.http),
+    );
+    run(alone, ENDS_WITHIN).failed(1, "no other node votes");
+}
+
 #[test]
 fn a_cluster_that_lost_all_disks_continues_from_a_backup() {
     let cluster = TestCluster::start();
@@ -204,13 +309,21 @@ fn one_survivor_of_a_lost_majority_makes_a_new_cluster() {
     let cluster = TestCluster::start();
     let held = cluster.client(1).take("k", "holder", 60_000);
     cluster.await_members_recorded();
+    // Node 3 has the audit log once it has answered a linearizable read of it.
+    cluster.licence("team", &json!({}));
+    last_event(&cluster, &cluster.client(3));
     for id in NODES {
         cluster.kill(id);
     }
     let data_dir = cluster.node(3).data_dir.clone();
-    let mut compare = command("cluster recover --compare");
-    compare.arg(&cluster.node(1).data_dir).arg(&data_dir);
-    let compared = succeeds(compare).stdout;
+    let owner = give_away(&data_dir);
+    let before = tree(cluster.dir());
+    let compare = || {
+        let mut compare = command("cluster recover --compare");
+        compare.arg(&cluster.node(1).data_dir).arg(&data_dir);
+        compare
+    };
+    let compared = succeeds(compare()).stdout;
     assert!(compared.contains("log up to index"), "{compared}");
 
     let recover = |more: &str| {
@@ -219,7 +332,29 @@ fn one_survivor_of_a_lost_majority_makes_a_new_cluster() {
         recover
     };
     run(recover(""), ENDS_WITHIN).failed(2, "--accept-data-loss");
-    let report = succeeds(recover("--accept-data-loss")).json();
+    succeeds(recover("--preview"));
+    assert_eq!(
+        tree(cluster.dir()),
+        before,
+        "--compare and --preview only read"
+    );
+    let recovered = succeeds(recover("--accept-data-loss"));
+    assert!(
+        recovered.stderr.contains("are valid again"),
+        "{recovered:?}"
+    );
+    let report = recovered.json();
+    // The directory may be a mount point: nothing outside it changes, and it stays the same inode.
+    let outside = |files: BTreeMap<PathBuf, _>| {
+        let files = files.into_iter();
+        files
+            .filter(|(path, _)| !path.starts_with(&data_dir))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(data_dir.metadata().unwrap().ino(), before[&data_dir].0);
+    assert_eq!(outside(tree(cluster.dir())), outside(before));
+    assert_owner(&data_dir, owner);
+    run(compare(), ENDS_WITHIN).failed(1, "different clusters");
     let old = PathBuf::from(report["oldDataDir"].as_str().unwrap());
     assert!(
         old.join("node").is_file(),
@@ -228,6 +363,7 @@ fn one_survivor_of_a_lost_majority_makes_a_new_cluster() {
 
     let new = node(&cluster, 4, &data_dir, 0);
     let client = start(&cluster, &new);
+    assert_eq!(last_event(&cluster, &client)["action"], "recover-cluster");
     assert_eq!(client.take("k", "holder", 60_000).token(), held.token());
     assert!(client.take("new", "other", 1_000).token() > held.token());
 

@@ -64,6 +64,12 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
+    /// A recovery or a restore in place was interrupted while it exchanged the files.
+    #[error("{path} holds an interrupted recovery")]
+    InterruptedInPlace {
+        /// The directory.
+        path: PathBuf,
+    },
     /// A restore needs an empty directory.
     #[error("{path} is not empty")]
     NotEmpty {
@@ -129,6 +135,10 @@ impl DataDirError {
             }
             Self::UnfinishedRestore { .. } => {
                 "delete everything in the directory, and run the same restore again"
+            }
+            Self::InterruptedInPlace { .. } => {
+                "delete nothing: run the same `evermind cluster recover` or `evermind restore \
+                 --in-place` again"
             }
             Self::NotEmpty { .. } => {
                 "nothing was changed: choose another --data-dir, or move its contents away first"

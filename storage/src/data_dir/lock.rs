@@ -46,6 +46,25 @@ impl DirLock {
             Err(TryLockError::Error(source)) => Err(io(source)),
         }
     }
+
+    /// Keeps a node out of the directory without writing to it. Returns `None` if the directory has
+    /// no lock file, so that no process uses it.
+    ///
+    /// # Errors
+    /// If a node holds the lock.
+    pub fn take_for_reading(dir: &Path) -> Result<Option<Self>, DataDirError> {
+        let path = dir.join(LOCK_FILE);
+        let file = match File::open(&path) {
+            Ok(file) => file,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            Err(source) => return Err(DataDirError::Io { path, source }),
+        };
+        match file.try_lock_shared() {
+            Ok(()) => Ok(Some(Self { _file: file })),
+            Err(TryLockError::WouldBlock) => Err(DataDirError::InUse { path: dir.into() }),
+            Err(TryLockError::Error(source)) => Err(DataDirError::Io { path, source }),
+        }
+    }
 }
 
 /// Checks the subdirectories at startup: the node may first write to some of them hours later.

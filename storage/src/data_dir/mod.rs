@@ -19,6 +19,7 @@ use crate::entry::LogIdRecord;
 
 pub use error::{DataDirError, REPLACE_OR_RESTORE};
 pub use lock::DirLock;
+pub use restored::{IN_PLACE_DIR, NO_DATA};
 pub use witness::{Contradiction, DiskHistory, Witness};
 
 const LOG_DIR: &str = "log";
@@ -105,6 +106,7 @@ impl DataDir {
             }
             node_file
         } else {
+            restored::check_not_in_place(disk, path)?;
             if restored::is_unfinished(disk, path)? {
                 return Err(DataDirError::UnfinishedRestore { path: path.into() });
             }
@@ -133,6 +135,9 @@ impl DataDir {
     /// Returns the cluster of a directory, without opening it; `None` if it was never used. Blocks.
     pub fn cluster_of(disk: &dyn Disk, path: &Path) -> Result<Option<ClusterId>, DataDirError> {
         let node_file = NodeFile::read(disk, path)?;
+        if node_file.is_none() {
+            restored::check_not_in_place(disk, path)?;
+        }
         Ok(node_file.and_then(|file| file.enrolment.settled()))
     }
 

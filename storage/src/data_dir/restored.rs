@@ -12,7 +12,18 @@ use crate::disk::Disk;
 /// Exists until the restore is complete.
 const MARKER: &str = "restore-unfinished";
 /// What an empty directory may have: the lock of the process that fills it, and what `mkfs` leaves.
-const NO_DATA: [&str; 2] = ["lock", "lost+found"];
+pub const NO_DATA: [&str; 2] = ["lock", "lost+found"];
+/// The subdirectory that holds the old and the new files while a restore in place exchanges them.
+pub const IN_PLACE_DIR: &str = "restore-in-place";
+
+/// Fails if a restore in place has moved the node file away. The directory may look empty then.
+pub(super) fn check_not_in_place(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
+    let work = path.join(IN_PLACE_DIR);
+    if disk.exists(&work).map_err(io_error(&work))? {
+        return Err(DataDirError::InterruptedInPlace { path: path.into() });
+    }
+    Ok(())
+}
 
 /// Returns whether a restore began and did not finish.
 pub(super) fn is_unfinished(disk: &dyn Disk, path: &Path) -> Result<bool, DataDirError> {

@@ -1,12 +1,15 @@
 //! The file system, behind a trait small enough to simulate: with torn writes, lost unsynced data,
 //! a full disk, I/O errors and stalls.
 
+mod dry_run;
 mod real;
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+pub use dry_run::DryRunDisk;
+pub(crate) use dry_run::MemoryFile;
 pub use real::{RealDisk, sync_times};
 
 /// A file system. Paths are absolute or relative to the working directory, as with [`std::fs`].

@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use evermind_lock::audit::{AuditEntry, AuditEvent};
+use evermind_lock::names::AuditText;
 use evermind_lock::table::{LockTable, Restoration};
 use evermind_storage::data_dir::{DataDir, DataDirError};
 use evermind_storage::disk::RealDisk;
@@ -92,12 +94,28 @@ async fn a_damaged_backup_is_refused() {
     verify(&write(&place, &whole)).unwrap();
 }
 
+fn event() -> AuditEvent {
+    let text = || AuditText::new("restore").unwrap();
+    AuditEvent {
+        at_ms: 1,
+        entry: AuditEntry {
+            by: text(),
+            address: text(),
+            request: text(),
+            action: text(),
+            details: text(),
+        },
+        outcome: None,
+    }
+}
+
 async fn old_state(entries: usize) -> OldState {
     let place = Place::without_sled();
     let mut node = place.start(0, 0).unwrap();
     node.apply(Log::new(33).take(entries)).await;
     let last = node.machine.handle().progress().last_applied.unwrap();
     OldState {
+        cluster: [7; 16],
         last: last.into(),
         table: node.machine.handle().read(LockTable::freeze),
     }
@@ -107,7 +125,7 @@ async fn old_state(entries: usize) -> OldState {
 async fn a_restored_directory_is_that_of_a_member() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("data");
-    let node = restore::write(&path, old_state(300).await, NEW).await;
+    let node = restore::write(&path, old_state(300).await, NEW, event()).await;
     let node = node.unwrap();
     let opened = DataDir::open(&RealDisk, &path, Some(node), 1, 1, None).unwrap();
     assert_eq!(opened.enrolment().settled(), Some(NEW.id));
@@ -115,12 +133,13 @@ async fn a_restored_directory_is_that_of_a_member() {
     assert!(!opened.is_fresh(), "a missing log would be noticed");
     drop(opened);
 
-    let read = restore::read(&path).await.unwrap();
+    let scratch = tempfile::tempdir().unwrap();
+    let read = restore::read(&path, scratch.path()).await.unwrap();
     assert_eq!(read.last.index, 300);
     assert_eq!(read.table.next_fencing_token(), 1_000_000);
     assert_eq!(read.table.restored_node(), node + 1);
 
-    let again = restore::write(&path, old_state(10).await, NEW).await;
+    let again = restore::write(&path, old_state(10).await, NEW, event()).await;
     assert!(
         matches!(
             again,
@@ -136,7 +155,7 @@ async fn an_interrupted_restore_is_refused_until_the_directory_is_empty() {
     let path = dir.path();
     DataDir::begin_restore(&RealDisk, path).unwrap();
     let started = DataDir::open(&RealDisk, path, Some(1), 1, 1, None);
-    let restored = restore::write(path, old_state(10).await, NEW).await;
+    let restored = restore::write(path, old_state(10).await, NEW, event()).await;
     for refused in [
         started.map(drop).unwrap_err(),
         match restored {
@@ -155,7 +174,7 @@ async fn an_interrupted_restore_is_refused_until_the_directory_is_empty() {
 #[tokio::test]
 async fn a_directory_without_a_cluster_has_nothing_to_recover() {
     let dir = tempfile::tempdir().unwrap();
-    let refused = restore::read(dir.path()).await;
+    let refused = restore::read(dir.path(), dir.path()).await;
     assert!(matches!(refused, Err(RestoreError::NoData { .. })));
     let left = std::fs::read_dir(dir.path()).unwrap().count();
     assert_eq!(left, 0, "the directory was changed");

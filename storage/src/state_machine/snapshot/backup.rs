@@ -16,7 +16,7 @@ use super::file;
 use super::format::{BACKUP, SnapshotError, SnapshotReader, SnapshotWriter};
 use crate::blocking::{BlockingExecutor, ThreadExecutor, offload};
 use crate::data_dir::ClusterId;
-use crate::disk::{DiskFile, RealDisk};
+use crate::disk::{DiskFile, MemoryFile, RealDisk};
 use crate::state_machine::meta::StateMeta;
 use crate::state_machine::record::RawRecord;
 use crate::state_machine::shared_table::{FrozenState, StateMachineHandle};
@@ -143,7 +143,18 @@ impl BackupFile {
     /// # Errors
     /// If it is no backup, its header is damaged, or this program is too old for it.
     pub fn open(path: &Path) -> Result<Self, SnapshotError> {
-        let file = RealDisk::open_for_reading(path)?;
+        Self::of(RealDisk::open_for_reading(path)?)
+    }
+
+    /// Reads the header of a backup in memory, such as one from a pipe.
+    ///
+    /// # Errors
+    /// If it is no backup, its header is damaged, or this program is too old for it.
+    pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, SnapshotError> {
+        Self::of(Arc::new(MemoryFile::new(bytes)))
+    }
+
+    fn of(file: Arc<dyn DiskFile>) -> Result<Self, SnapshotError> {
         let (header, _) = read(&*file)?;
         if header.level > LEVEL_MAX {
             let level = header.level;

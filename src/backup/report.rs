@@ -1,0 +1,135 @@
+//! The result of a restore or a recovery, for the operator and for the audit log.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use data_encoding::HEXLOWER;
+use evermind_lock::audit::{AuditEntry, AuditEvent};
+use evermind_lock::command::NodeId;
+use evermind_lock::names::AuditText;
+use evermind_storage::restore::{NewCluster, OldState};
+use serde_json::json;
+
+use super::summary::date;
+use super::terms::Terms;
+use crate::cli::duration::{as_ms, show};
+use crate::cli::exit::Failure;
+use crate::cli::file_owner::FileOwner;
+use crate::cli::output;
+use crate::cli::stderr::say;
+
+/// What a restore does.
+pub(super) struct Report {
+    node: NodeId,
+    cluster: String,
+    old_cluster: String,
+    made_ms: u64,
+    log_index: u64,
+    locks: usize,
+    token_floor: u64,
+    hold_off_ms: u64,
+    data_dir: PathBuf,
+    /// The directory of the old files.
+    pub(super) kept: Option<PathBuf>,
+}
+
+impl Report {
+    pub(super) fn new(old: &OldState, new: &NewCluster, made_ms: u64, data_dir: &Path) -> Self {
+        Self {
+            node: old.table.restored_node(),
+            cluster: HEXLOWER.encode(&new.id),
+            old_cluster: HEXLOWER.encode(&old.cluster),
+            made_ms,
+            log_index: old.last.index,
+            locks: old.table.held_locks(),
+            token_floor: new.restoration.token_floor,
+            hold_off_ms: new.restoration.hold_off_ms,
+            data_dir: data_dir.to_owned(),
+            kept: None,
+        }
+    }
+
+    /// Returns the event for the audit log of the new cluster.
+    pub(super) fn event(&self, action: &str) -> AuditEvent {
+        let text = |text: &str| AuditText::new(text).expect("short ASCII");
+        let (cluster, made, index) = (&self.old_cluster, date(self.made_ms), self.log_index);
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        AuditEvent {
+            at_ms: as_ms(now.unwrap_or_default()),
+            entry: AuditEntry {
+                by: text(&format!("uid-{}", rustix::process::getuid().as_raw())),
+                address: text("local"),
+                request: text(""),
+                action: text(action),
+                details: text(&format!("cluster={cluster} as_of={made} log_index={index}")),
+            },
+            outcome: Some(text("done")),
+        }
+    }
+
+    pub(super) fn print(&self, terms: &Terms) -> Result<ExitCode, Failure> {
+        let (node, made) = (self.node, date(self.made_ms));
+        let dir = self.data_dir.display();
+        if terms.json {
+            let kept = self.kept.as_ref().map(|path| path.display().to_string());
+            let report = json!({
+                "restored": !terms.preview,
+                "node": node,
+                "cluster": self.cluster,
+                "stateOf": made,
+                "logIndex": self.log_index,
+                "locks": self.locks,
+                "firstFencingToken": self.token_floor,
+                "holdOff": self.hold_off_ms,
+                "dataDir": dir.to_string(),
+                "oldDataDir": kept,
+            });
+            output::line(&report.to_string())?;
+        } else {
+            output::write(&format!(
+                "state                as of {made}, log index {}\n\
+                 new cluster          {}, with node {node} as its only member\n\
+                 data directory       {dir}\n\
+                 locks held           {}, each with its whole lease from the start of the node\n\
+                 first fencing token  {}\n\
+                 hold-off             {}, in which no new lock is granted\n",
+                self.log_index,
+                self.cluster,
+                self.locks,
+                self.token_floor,
+                show(self.hold_off_ms),
+            ))?;
+        }
+        if let Some(warning) = terms.warning(self.hold_off_ms) {
+            say!("warning: {warning}");
+        }
+        say!(
+            "warning: API keys that were deleted and licences that were revoked after {made} are valid again"
+        );
+        say!(
+            "hint: before clients connect, check `evermind licences list` and `show`, and delete or revoke them again; an --audit-log file of the old cluster lists them"
+        );
+        if let Some(kept) = &self.kept {
+            say!("the old files are kept in {}", kept.display());
+        }
+        if terms.preview {
+            say!("nothing was written");
+        } else {
+            let node_file = self.data_dir.join("node");
+            if rustix::process::geteuid().is_root() && FileOwner::to_keep(&node_file).is_none() {
+                say!(
+                    "the files belong to root: if the node runs as another user, run `chown -R` on {dir}"
+                );
+            }
+            say!(
+                "next: start the node with --node-id {node} --initial-cluster {node}=HOST:7610 --data-dir {dir}, then get a \
+                 token for the others with `evermind cluster token`"
+            );
+            say!(
+                "with TLS, first make its certificate: evermind tls sign --dir DIR --node {node}=HOST"
+            );
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
