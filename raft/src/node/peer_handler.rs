@@ -213,6 +213,9 @@ impl PeerHandler for Handler {
 
     fn read_index(&self, from: NodeId) -> BoxFuture<'_, Result<LogId, NotLeader>> {
         Box::pin(async move {
+            // `Node::responds` takes any reply as evidence that this node can be part of a majority.
+            let mut stalled = self.state.disk_stalled.subscribe();
+            let _ = stalled.wait_for(|is_stalled| !is_stalled).await;
             let endpoint = &self.endpoint;
             let entry = confirmed(&self.raft, &endpoint.heartbeats, endpoint.config.read_index);
             let entry = entry.await.ok_or_else(|| NotLeader {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_storage::log::LogStore;
+use openraft::async_runtime::WatchReceiver;
 use tokio::time::sleep;
 
 use crate::node::consensus::Raft;
@@ -55,10 +56,15 @@ pub(crate) async fn run(state: Arc<NodeState>, log: LogStore, witness: Arc<PeerW
 /// A separate task, because consensus may itself be waiting for the disk and not respond.
 pub(crate) async fn step_down(state: Arc<NodeState>, raft: Raft) {
     let mut stalled = state.disk_stalled.subscribe();
+    let mut handled_vote = None;
     while stalled.wait_for(|is_stalled| *is_stalled).await.is_ok() {
-        // A leader that has begun a transfer sends no more heartbeats, so the other nodes elect a
-        // leader even if the chosen successor cannot take over. The result therefore does not matter.
-        let _ = transfer(&raft, &state, None).await;
+        let vote = Some(raft.metrics().borrow_watched().vote);
+        if vote != handled_vote {
+            handled_vote = vote;
+            // A leader that has begun a transfer sends no more heartbeats, so the other nodes elect a
+            // leader even if the chosen successor cannot take over. One attempt is therefore enough.
+            let _ = transfer(&raft, &state, None).await;
+        }
         sleep(CHECK_EVERY).await;
     }
 }
