@@ -67,7 +67,8 @@ impl Quorum {
         let agree = if asked >= addresses.len() {
             let mut following: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
             for info in known.iter().filter(|info| voters.contains(&info.id)) {
-                if let Some(leader) = info.leader {
+                // A node with a stalled disk may still hear the leader, but it stores no entry.
+                if let Some(leader) = info.leader.filter(|_| !info.disk_stalled) {
                     following.entry(leader).or_default().insert(info.id);
                 }
             }
@@ -148,6 +149,14 @@ mod tests {
         assert_eq!(agree([None, None, None]), None);
         // Only two of three were queried: the third may be up.
         assert_eq!(Quorum::of(&[view(1, one), view(2, None)]), None);
+    }
+
+    #[test]
+    fn a_voter_with_a_stalled_disk_is_missing() {
+        let mut views: Vec<View> = (1..=3).map(|id| view(id, Some(1))).collect();
+        views[1].1.as_mut().unwrap().value.disk_stalled = true;
+        assert_eq!(Quorum::of(&views).unwrap().missing, [2]);
+        assert_eq!(views::stalled(&views), ["the disk of node 2 is stalled"]);
     }
 
     #[test]

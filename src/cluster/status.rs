@@ -54,6 +54,9 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     if let Some(failure) = views::mixed(views) {
         return Err(failure);
     }
+    for message in views::stalled(views) {
+        say!("warning: {message}");
+    }
     let Some(quorum) = Quorum::of(views) else {
         return Err(Failure::new(UNKNOWN).hint(LIST_ALL).code(UNAVAILABLE));
     };

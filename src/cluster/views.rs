@@ -1,5 +1,6 @@
 //! Asks the nodes for their views of the cluster.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use evermind_client::{Client, ClusterInfo, Endpoint, Error, Response};
@@ -21,7 +22,7 @@ pub(crate) type View = (Endpoint, Result<Response<ClusterInfo>, Error>);
 
 /// Queries all addresses at the same time, so that a frozen node delays the command only once.
 ///
-/// If only followers respond, an address may be a load balancer: it is asked again until the leader
+/// If no leader responds, an address may be a load balancer: it is asked again until the leader
 /// responds, and each further node adds a view. Addresses that the nodes advertise are not used,
 /// because the credentials must go only where the user has sent them.
 pub(crate) async fn query_all(client: &Client, is_operator: bool) -> Vec<View> {
@@ -34,7 +35,8 @@ pub(crate) async fn query_all(client: &Client, is_operator: bool) -> Vec<View> {
         (endpoint.clone(), view)
     };
     let mut views = join_all(client.endpoints().iter().map(&query)).await;
-    let follows = |view: &Response<ClusterInfo>| view.value.leader.is_some();
+    let follows =
+        |view: &Response<ClusterInfo>| view.value.leader.is_some() || view.value.disk_stalled;
     let followers = views
         .iter()
         .filter(|(_, view)| view.as_ref().is_ok_and(follows));
@@ -76,6 +78,14 @@ pub(crate) fn of_leader(views: &[View]) -> Option<&Response<ClusterInfo>> {
     responses.find(|Response { value: info, .. }| {
         info.role == "leader" && info.leader == Some(info.id) && info.term == term
     })
+}
+
+/// Returns a message for each node that reports a stalled disk.
+pub(crate) fn stalled(views: &[View]) -> Vec<String> {
+    let nodes = known(views).filter(|info| info.disk_stalled);
+    let ids: BTreeSet<u64> = nodes.map(|info| info.id).collect();
+    let message = |id| format!("the disk of node {id} is stalled");
+    ids.into_iter().map(message).collect()
 }
 
 /// Returns a failure if the nodes belong to different clusters.

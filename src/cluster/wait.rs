@@ -124,7 +124,7 @@ impl Goal {
 /// Returns whether a node has responded since the command `began`, to the command or to the leader.
 /// An earlier response proves nothing: the node may have been stopped just before the command.
 fn is_up(id: u64, views: &[View], began: Moment) -> bool {
-    views::known(views).any(|info| info.id == id && info.leader.is_some())
+    views::known(views).any(|info| info.id == id && info.leader.is_some() && !info.disk_stalled)
         || views::of_leader(views).is_some_and(|leader| {
             let mut members = leader.value.members.iter();
             members.any(|member| member.id == id && follows(member, leader.sent.since(began)))

@@ -32,6 +32,10 @@ pub(super) async fn check(connection: &Connection, is_node: bool) -> Vec<Finding
     }
     let mut findings = Vec::new();
     findings.extend(quorum(&views));
+    findings.extend(views::stalled(&views).into_iter().map(|message| {
+        let hint = "check the volume of its data directory, and whether the file system is frozen; the node recovers by itself when its write completes";
+        Finding::error("disk", message, hint)
+    }));
     let known = views::known(&views);
     findings.extend(restoring(known.clone()));
     if let Some(finding) = mixture::timings(known.clone()) {
