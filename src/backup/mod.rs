@@ -8,6 +8,7 @@ mod report;
 mod restore;
 mod retention;
 mod schedule;
+mod store;
 mod summary;
 mod terms;
 
@@ -70,6 +71,9 @@ enum Command {
         #[arg(help = FILE)]
         file: PathBuf,
     },
+    /// Save a node's scheduled backup from stdin
+    #[command(hide = true)]
+    Store { keep: usize, file: PathBuf },
 }
 
 const FILE: &str = "File of the backup; - for stdin";
@@ -89,6 +93,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             single_threaded()?.block_on(save(&client, file))?;
             Summary::of_header(file, &open(file)?)?.print(*json)
         }
+        Command::Store { keep, file } => store::run(file, *keep),
         Command::Inspect { file, json } => Summary::of_file(file)?.print(*json),
         Command::Verify { file } => {
             let backup = open(file)?;

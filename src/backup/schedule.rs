@@ -12,8 +12,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::new_file::NewFile;
 use super::retention::Retention;
+use super::store;
 use crate::cli::duration::AtLeast;
 use crate::cli::exit::Failure;
 
@@ -104,15 +104,8 @@ impl Schedule {
         let save = move || {
             let now = SystemTime::now();
             let path = retention.path(now);
-            let mut file = NewFile::create(&path)?;
-            while let Some(bytes) = runtime.block_on(backup.next()) {
-                file.write(&bytes)?;
-            }
-            file.finish()?;
-            retention.delete_old(&path).map_err(|error| {
-                Failure::new(format!("old backups cannot be deleted: {error}"))
-                    .hint("the new backup is saved; delete old ones before the disk is full")
-            })?;
+            let chunks = std::iter::from_fn(|| runtime.block_on(backup.next()));
+            store::in_child(&path, retention.keep, chunks)?;
             // Here, so that a backup also counts if it finishes after its timeout.
             gauges.set_backup(now, every);
             tracing::info!(path = %path.display(), "saved a backup");
