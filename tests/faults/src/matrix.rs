@@ -337,24 +337,6 @@ pub(crate) const ROWS: &[Row] = &[
         inject: damage::checkpoint,
     },
     Row {
-        number: 50,
-        fault: "frozen file system: leader",
-        setup: FROZEN,
-        inject: freeze::leader,
-    },
-    Row {
-        number: 51,
-        fault: "frozen file system: one follower",
-        setup: FROZEN,
-        inject: freeze::follower,
-    },
-    Row {
-        number: 52,
-        fault: "frozen file system: leader and follower",
-        setup: FROZEN,
-        inject: freeze::leader_and_follower,
-    },
-    Row {
         number: 36,
         fault: "leader transfer by SIGTERM",
         setup: Setup {
@@ -391,6 +373,24 @@ pub(crate) const ROWS: &[Row] = &[
         fault: "thousands of slow connections, malformed requests",
         setup: DEFAULT,
         inject: abuse::abuse,
+    },
+    Row {
+        number: 43,
+        fault: "frozen file system: leader",
+        setup: FROZEN,
+        inject: freeze::leader,
+    },
+    Row {
+        number: 44,
+        fault: "frozen file system: one follower",
+        setup: FROZEN,
+        inject: freeze::follower,
+    },
+    Row {
+        number: 45,
+        fault: "frozen file system: leader and follower",
+        setup: FROZEN,
+        inject: freeze::leader_and_follower,
     },
     Row {
         number: 50,
@@ -448,3 +448,17 @@ pub(crate) const ELSEWHERE: &[Elsewhere] = &[
         command: "cargo nextest run -p evermind tls::",
     },
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn row_numbers_are_unique() {
+        let mut seen = std::collections::BTreeSet::new();
+        let here = ROWS.iter().map(|row| row.number);
+        for number in here.chain(ELSEWHERE.iter().map(|row| row.number)) {
+            assert!(seen.insert(number), "row {number}");
+        }
+    }
+}
