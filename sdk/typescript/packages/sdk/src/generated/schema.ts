@@ -223,7 +223,7 @@ export interface paths {
         };
         /**
          * Check that this node can serve requests
-         * @description A node is ready when it knows a leader and has applied everything that was committed when it started.
+         * @description A node is ready when it knows a leader, has applied everything that was committed when it started, and its disk is not stalled.
          */
         get: operations["readyz"];
         put?: never;
@@ -1133,6 +1133,11 @@ export interface components {
              * @description After a restore from a backup, how long no new lock is granted, in ms; otherwise 0.
              */
             holdOffMs: number;
+            /**
+             * @description True if a write to this node's data directory has been pending for 3 s or longer. The node then is not ready,
+             *     and does not lead.
+             */
+            diskStalled: boolean;
             /**
              * @description Whether there is a leader, and every member keeps up with it and has its role. Null if another node
              *     leads: ask that one.
