@@ -166,9 +166,12 @@ fn choose(
     {
         return Ok((Some(checkpoint), true));
     }
-    let table = snapshot.load().map_err(|source| StateOpenError::Snapshot {
-        path: snapshot.path().into(),
-        source,
+    let table = snapshot.load().map_err(|source| {
+        let path = snapshot.path().into();
+        match source.kind() {
+            std::io::ErrorKind::InvalidData => StateOpenError::Snapshot { path, source },
+            _ => StateOpenError::Io { path, source },
+        }
     })?;
     let restored = RestoredTable {
         table,

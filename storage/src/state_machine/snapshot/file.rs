@@ -183,7 +183,7 @@ impl SnapshotFile {
 
     /// Loads the table from the snapshot. Blocks.
     pub(in crate::state_machine) fn load(&self) -> io::Result<LockTable> {
-        let (_, reader) = SnapshotReader::start(&*self.file).map_err(invalid)?;
+        let (_, reader) = SnapshotReader::start(&*self.file).map_err(unreadable)?;
         load(reader)
     }
 }
@@ -218,6 +218,14 @@ pub(super) fn check(file: &dyn DiskFile) -> Result<StateMeta, SnapshotError> {
     Ok(meta)
 }
 
+/// Keeps an error of the file system apart from invalid contents: it may be transient.
+fn unreadable(error: SnapshotError) -> io::Error {
+    match error {
+        SnapshotError::Io(error) => error,
+        error => invalid(error),
+    }
+}
+
 fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
@@ -235,7 +243,7 @@ impl Iterator for SnapshotRecords<'_> {
         let read = match self.reader.next() {
             Ok(None) => return None,
             Ok(Some((key, value))) => record::decode(key, value).map_err(invalid),
-            Err(error) => Err(invalid(error)),
+            Err(error) => Err(unreadable(error)),
         };
         read.map_err(|error| self.failure = Some(error)).ok()
     }
