@@ -62,15 +62,39 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 
 /// Decodes a value that takes up all of `bytes`.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+    // The decoder also counts what the parts of a list take in memory.
+    decode_within::<T, { 2 * VALUE_BYTES_MAX }>(bytes)
+}
+
+/// Like [`decode`], but the value may take at most `BYTES_MAX` bytes of memory. The decoder allocates
+/// what a length prefix announces before it reads the contents, so untrusted input needs a low limit.
+pub fn decode_within<T: DeserializeOwned, const BYTES_MAX: usize>(
+    bytes: &[u8],
+) -> Result<T, CodecError> {
     let (level, body) = bytes.split_first().ok_or(CodecError::Empty)?;
     if !(LEVEL_MIN..=LEVEL_MAX).contains(level) {
         return Err(CodecError::Level(*level));
     }
-    // The decoder also counts what the parts of a list take in memory.
-    let config = config::<{ 2 * VALUE_BYTES_MAX }>();
-    let (value, used) = bincode::serde::decode_from_slice(body, config)?;
+    let (value, used) = bincode::serde::decode_from_slice(body, config::<BYTES_MAX>())?;
     if used != body.len() {
         return Err(CodecError::Trailing(body.len() - used));
     }
     Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use bincode::error::DecodeError;
+
+    use super::*;
+
+    #[test]
+    fn a_length_prefix_above_the_limit_is_refused_before_it_is_allocated() {
+        let prefix_only = encode(&(1_u64 << 20));
+        let decoded = decode_within::<String, 4096>(&prefix_only);
+        assert!(matches!(
+            decoded,
+            Err(CodecError::Malformed(DecodeError::LimitExceeded))
+        ));
+    }
 }
