@@ -393,6 +393,15 @@ pub(crate) const ROWS: &[Row] = &[
         inject: freeze::leader_and_follower,
     },
     Row {
+        number: 46,
+        fault: "frozen file system: a voter is demoted",
+        setup: Setup {
+            ci_seconds: Some(3),
+            ..FROZEN
+        },
+        inject: freeze::demotion,
+    },
+    Row {
         number: 50,
         fault: "DNS slow, stale, down; the leader restarts",
         setup: Setup {

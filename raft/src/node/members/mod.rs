@@ -264,7 +264,10 @@ impl Leader<'_> {
                 let nodes = nodes.into_iter().map(|node| (node, EmptyNode::default()));
                 self.change(Change::AddNodes(nodes.collect())).await
             }
-            Step::SetVoters(nodes) => self.change(Change::ReplaceAllVoters(nodes)).await,
+            Step::SetVoters(nodes) => {
+                self.await_stored_by(&nodes).await?;
+                self.change(Change::ReplaceAllVoters(nodes)).await
+            }
             Step::RemoveNodes(nodes) => self.change(Change::RemoveNodes(nodes)).await,
             Step::HandOver(to) => transfer(self.raft, self.state, Some(to)).await,
             Step::Change(change) => self.propose(Action::ChangeMember(change)).await,
@@ -277,6 +280,26 @@ impl Leader<'_> {
             }
             Step::Forget(node) => self.propose(Action::RemoveMember(node)).await,
         }
+    }
+
+    /// Waits until a majority of `voters` has stored the log as it is now, including the request for the
+    /// change. A node whose disk has just stalled still looks live, and a change that needs such a node
+    /// can be neither committed nor undone.
+    async fn await_stored_by(&self, voters: &BTreeSet<NodeId>) -> Result<(), String> {
+        let last = self.raft.metrics().borrow_watched().last_log_index;
+        let is_stored = |now: &RaftMetrics<TypeConfig>| {
+            let stored = now.replication.iter().flatten().filter(|(node, matched)| {
+                voters.contains(node) && matched.map(|id| id.index) >= last
+            });
+            2 * stored.count() > voters.len()
+        };
+        let wait = self.raft.wait(Some(APPLIED_WITHIN));
+        let stored = wait
+            .metrics(is_stored, "the new voters store the log")
+            .await;
+        stored
+            .map(drop)
+            .map_err(|_| "no majority of the new voters has stored the log".to_owned())
     }
 
     /// Changes openraft's membership. Nodes that no longer vote still get the log.

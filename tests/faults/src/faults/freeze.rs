@@ -4,8 +4,10 @@ use std::time::{Duration, Instant};
 
 use evermind_harness::cluster::NODES;
 use evermind_harness::command::run;
+use evermind_harness::http::Request;
 use evermind_harness::process::evermind;
 use evermind_harness::until;
+use serde_json::json;
 
 use super::disk::images;
 use super::network::reset_connections;
@@ -108,5 +110,38 @@ fn check_reports(context: &Context<'_>, stalled: &[u64]) {
         context.require(metrics.contains("\nevermind_disk_stalled 1\n"), || {
             format!("node {id} has no metric for its stall")
         });
+    }
+}
+
+/// A healthy follower is demoted at the moment when the disk of the other follower stalls. The change must
+/// wait, because the cluster cannot do without the healthy one.
+pub(crate) fn demotion(context: &Context<'_>) {
+    let cluster = context.cluster;
+    while context.has_time() {
+        context.await_progress();
+        let leader = cluster.leader();
+        let (stalled, healthy) = (others(leader)[0], others(leader)[1]);
+        let set_role = |role| {
+            let path = format!("/admin/cluster/members/{healthy}");
+            let request = Request::json_by("PUT", path, &json!({ "role": role, "force": true }));
+            let reply = cluster
+                .client(leader)
+                .send(&request.bearer(&cluster.admin_token));
+            assert_eq!(reply.status, 204, "{reply}");
+        };
+        let reported = cluster.reports(stalled, DISK_STALLED);
+        let frozen = images(context).freeze(stalled);
+        context.record_fault();
+        set_role("learner");
+        until("the stall is logged", WITHIN, || {
+            (cluster.reports(stalled, DISK_STALLED) > reported).then_some(())
+        });
+        context.record_effect("stalls logged", 1);
+        until("the healthy majority grants", GRANTS_WITHIN, || {
+            context.serves(healthy).then_some(())
+        });
+        set_role("voter");
+        drop(frozen);
+        cluster.await_ready();
     }
 }
