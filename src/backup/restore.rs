@@ -11,7 +11,7 @@ use super::report::Report;
 use super::terms::Terms;
 use super::{aside, damaged, open};
 use crate::cli::exit::Failure;
-use crate::cli::file_owner::FileOwner;
+use crate::cli::file_owner::{FileOwner, foreign_link};
 use crate::cli::runtime::single_threaded;
 
 /// Make a new cluster from a backup
@@ -72,6 +72,14 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 
 /// Locks a data directory for writing. The lock file may be new.
 fn lock(dir: &Path, owner: Option<FileOwner>) -> Result<DirLock, Failure> {
+    // Through a link that the node's user has made, root would move and delete files anywhere.
+    if rustix::process::geteuid().is_root()
+        && let Some(link) = foreign_link(dir, 0)
+    {
+        let message = format!("{} is a symbolic link of another user", link.display());
+        return Err(Failure::new(message)
+            .hint("run this command as the node's user, for example with `sudo -u evermind`"));
+    }
     let lock = DirLock::take(dir).map_err(|error| failed(&error.into()))?;
     let given = owner.map_or(Ok(()), |owner| owner.give(&dir.join("lock")));
     given.map_err(|error| not_given(dir, &error))?;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The user and the group of a file.
 #[derive(Debug, Clone, Copy)]
@@ -33,6 +33,55 @@ impl FileOwner {
         if found.uid() == self.uid {
             return Ok(());
         }
+        if !found.is_dir() && found.nlink() > 1 {
+            let shown = path.display();
+            return Err(io::Error::other(format!("{shown} has another hard link")));
+        }
         lchown(path, Some(self.uid), Some(self.gid))
+    }
+}
+
+/// Returns a symbolic link below `dir` that does not belong to `uid`. Directories that cannot be read
+/// are skipped.
+pub(crate) fn foreign_link(dir: &Path, uid: u32) -> Option<PathBuf> {
+    fs::read_dir(dir).ok()?.flatten().find_map(|entry| {
+        // This does not follow links.
+        let found = entry.metadata().ok()?;
+        if found.is_dir() {
+            return foreign_link(&entry.path(), uid);
+        }
+        (found.is_symlink() && found.uid() != uid).then(|| entry.path())
+    })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_of_another_user_are_found_and_not_given_away() {
+        let dir = tempfile::tempdir().unwrap();
+        let uid = dir.path().metadata().unwrap().uid();
+        let link = dir.path().join("log/link");
+        fs::create_dir(dir.path().join("log")).unwrap();
+        std::os::unix::fs::symlink("/nowhere", &link).unwrap();
+        assert_eq!(foreign_link(dir.path(), uid), None);
+        assert_eq!(foreign_link(dir.path(), uid + 1), Some(link));
+
+        let [file, twin] = ["file", "twin"].map(|name| dir.path().join(name));
+        fs::write(&file, "").unwrap();
+        fs::hard_link(&file, &twin).unwrap();
+        let other = FileOwner {
+            uid: uid + 1,
+            gid: 0,
+        };
+        assert!(
+            other
+                .give(&twin)
+                .unwrap_err()
+                .to_string()
+                .contains("hard link")
+        );
     }
 }
