@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use evermind_client::{Client, ClusterInfo, Endpoint, Error, Response};
 use futures_util::future::join_all;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::cli::exit::{Failure, UNAVAILABLE};
 
@@ -22,9 +22,9 @@ pub(crate) type View = (Endpoint, Result<Response<ClusterInfo>, Error>);
 
 /// Queries all addresses at the same time, so that a frozen node delays the command only once.
 ///
-/// If no leader responds, an address may be a load balancer: it is asked again until the leader
-/// responds, and each further node adds a view. Addresses that the nodes advertise are not used,
-/// because the credentials must go only where the user has sent them.
+/// An address may be a load balancer if there are fewer addresses than members, or if no leader
+/// responds. It is then asked several times, and each further node adds a view. Addresses that the nodes
+/// advertise are not used, because the credentials must go only where the user has sent them.
 pub(crate) async fn query_all(client: &Client, is_operator: bool) -> Vec<View> {
     let query = async |endpoint: &Endpoint| {
         let view = if is_operator {
@@ -34,26 +34,37 @@ pub(crate) async fn query_all(client: &Client, is_operator: bool) -> Vec<View> {
         };
         (endpoint.clone(), view)
     };
+    let began = Instant::now();
     let mut views = join_all(client.endpoints().iter().map(&query)).await;
-    let follows =
-        |view: &Response<ClusterInfo>| view.value.leader.is_some() || view.value.disk_stalled;
-    let followers = views
-        .iter()
-        .filter(|(_, view)| view.as_ref().is_ok_and(follows));
-    let followers: Vec<_> = followers.map(|(endpoint, _)| endpoint.clone()).collect();
+    // A restored cluster has one member, and may share its address with the old cluster.
+    let members = known(&views)
+        .map(|info| info.members.len())
+        .fold(2, usize::max);
+    let are_too_few = views.len() < members;
+    if !are_too_few && of_leader(&views).is_some() {
+        return views;
+    }
+    // One dead backend fails at once. An address that is silent is not worth a second wait.
+    let retries_failures = are_too_few && began.elapsed() < SEARCH_TIME;
+    let suspects = views.iter().filter(|(_, view)| match view {
+        Ok(_) => true,
+        Err(error) => retries_failures && !matches!(error, Error::Refused(_)),
+    });
+    let suspects: Vec<_> = suspects.map(|(endpoint, _)| endpoint.clone()).collect();
     let search = async {
-        for endpoint in followers {
-            let before = views.len();
+        for endpoint in suspects {
+            let mut is_one_node = true;
             for attempt in 1..ATTEMPTS_MAX {
-                let is_one_node = attempt == SAME_NODE_MAX && views.len() == before;
-                if is_one_node || of_leader(&views).is_some() {
+                if attempt >= SAME_NODE_MAX && (is_one_node || of_leader(&views).is_some()) {
                     break;
                 }
                 let view = query(&endpoint).await;
                 let Ok(Response { value: new, .. }) = &view.1 else {
                     continue;
                 };
+                views.retain(|(other, view)| *other != endpoint || view.is_ok());
                 if !known(&views).any(|old| old.id == new.id && old.cluster_id == new.cluster_id) {
+                    is_one_node = false;
                     views.push(view);
                 }
             }

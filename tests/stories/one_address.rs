@@ -11,6 +11,7 @@ use crate::harness::command::{Ended, run};
 use crate::harness::http::Request;
 use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
+use crate::scripted_node::Node;
 
 const SOON: Duration = Duration::from_secs(20);
 const UNAVAILABLE: i32 = 69;
@@ -100,4 +101,35 @@ fn commands_use_the_view_of_the_leader_or_fail() {
     until("the forced change is recorded", SOON, || {
         cluster.members(leader).contains(&(up, false)).then_some(())
     });
+}
+
+#[test]
+fn one_address_shows_a_second_cluster_and_hides_a_dead_backend() {
+    let cluster = TestCluster::start();
+    let leader = cluster.node(cluster.leader()).http;
+    let show = |backends| {
+        let mut command = evermind();
+        command
+            .args([
+                "cluster",
+                "--url",
+                &format!("http://{}", balancer(backends)),
+            ])
+            .env("EVERMIND_API_KEY", &cluster.api_key);
+        run(command, SOON)
+    };
+    // It accepts a connection and closes it.
+    let dead = balancer(Vec::new());
+    let ended = show(vec![dead, leader]);
+    assert!(ended.status.success(), "{ended:?}");
+
+    let stranger = Node::new(|_, _| {
+        let status = json!({
+            "id": 4, "clusterId": "0badcafe", "role": "leader", "leader": 4, "term": 1,
+            "members": [], "appliedIndex": 1,
+        });
+        Some((200, status))
+    });
+    let stranger = stranger.url.trim_start_matches("http://").parse().unwrap();
+    show(vec![leader, stranger]).failed(UNAVAILABLE, "different clusters");
 }
