@@ -12,6 +12,7 @@ function normalized({ code, stdout, stderr }: Said): object {
       .replace(/fencing token \d+/g, 'fencing token N')
       .replace(/token {2}\d+/g, 'token  N')
       .replace(/"(fencingToken|expiresIn|waiting)":\d+/g, '"$1":N')
+      .replace(/for another \w+/g, 'for another T')
       .replace(/\S+ left/g, 'T left');
   return { code, stdout: blank(stdout), stderr: blank(stderr) };
 }
