@@ -213,7 +213,7 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
 
     fn stream_append<'s, I>(
         &'s mut self,
-        mut input: I,
+        input: I,
         option: RPCOption,
     ) -> BoxFuture<'s, RpcResult<AppendStream<'s>>>
     where
@@ -223,6 +223,8 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
+            // It may end during the backoff below, and openraft's stream panics if it is polled after that.
+            let mut input = input.fuse();
             let (connection, first) = match self.peer.append.ready(option.soft_ttl()).await {
                 Ok(connection) => (connection, None),
                 Err(reason) => {
