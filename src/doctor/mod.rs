@@ -18,7 +18,7 @@ use crate::cli::runtime::single_threaded;
 /// Check a cluster and this machine, and say what to do
 ///
 /// Asks every node in --url, and compares what they say. On the machine of a node, --data-dir also checks its disk, its
-/// limits and its certificate. Changes nothing, except that it writes a small file into --data-dir and removes it.
+/// limits, and with --tls-cert its certificate. Changes nothing, except that it writes a small file into --data-dir and removes it.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Exit codes, as of a monitoring plugin:\n  0  nothing is wrong\n  1  warnings\n  2  errors, or invalid arguments"
