@@ -18,7 +18,7 @@ use crate::{dist, previous, tidy};
 
 const CARGO_DENY: Need = Need {
     program: "cargo-deny",
-    install: "cargo install --locked cargo-deny@0.20.2",
+    install: "cargo install --locked cargo-deny@0.19.0",
 };
 const CHROMIUM: Need = Need {
     program: "chromium",
