@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// How long a client waits for the first answer for a name. glibc takes 5 s for each name server
+/// The longest wait for the first answer for a name. glibc takes 5 s for each name server
 /// that is down, and asks at most three.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long to wait for a newer answer before the previous one is used.
+/// The longest wait for a newer answer before the previous one is used.
 const REFRESH_WAIT: Duration = Duration::from_millis(100);
 /// An answer is used for this long without another look-up.
 const FRESH_FOR: Duration = Duration::from_secs(1);

@@ -22,7 +22,7 @@ use super::outbound::{ConnectionError, dial};
 use super::purpose::Purpose;
 use super::transport::{Listen, PeerStream, Side};
 
-/// Asks the node at `address`, whoever it is. After the handshake, it must reply `within` this time.
+/// Asks the node at `address`, whatever its id. After the handshake, it must reply `within` this time.
 pub(crate) async fn ask(
     endpoint: &PeerEndpoint,
     address: &str,

@@ -6,7 +6,7 @@ use super::*;
 use crate::resolver::Resolver;
 use crate::transport::Transport;
 
-/// A client like that of a command, for this node under a name.
+/// A client configured as in a command, for this node under a name.
 fn client_of(node: &Node, resolver: Resolver) -> Client {
     let url = node.url.replace("127.0.0.1", "n1.test");
     let mut client = Client::new([url], "evk_test").unwrap().fail_fast();
