@@ -101,7 +101,7 @@ pub fn offload<T: Send + 'static>(
 }
 
 /// The jobs that run in the background: no request for a lock waits for them.
-const BACKGROUND: [&str; 3] = ["checkpoint", "snapshot-build", "backup"];
+const BACKGROUND: [&str; 4] = ["checkpoint", "snapshot-build", "backup", "listing"];
 
 /// The niceness of background threads. On a saturated machine they still get about a tenth of a
 /// processor.

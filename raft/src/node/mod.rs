@@ -315,7 +315,7 @@ impl Node {
         let (done, page) = oneshot::channel();
         let executor = Arc::clone(&self.inner.executor);
         let list = move || {
-            // Listings that follow each other without a break take at most 33 % of a CPU core.
+            // The pause keeps back-to-back listings from occupying a CPU core.
             let mut pause = executor.throttle(3);
             let _ = done.send(list());
             pause();
