@@ -59,6 +59,8 @@ pub(super) struct Subscribers {
     /// Those of every identity, as an operator watches.
     all: Signals,
     pub(super) of_identity: HashMap<IdentityId, ByPrefix>,
+    /// The number of subscribers in `of_identity`.
+    with_key_count: usize,
 }
 
 /// Signals by the number of their subscriber.
@@ -87,8 +89,7 @@ impl Subscribers {
             return self.all.len() < OPERATORS_MAX;
         };
         let own = self.of_identity.get(identity).map_or(0, ByPrefix::len);
-        let all: usize = self.of_identity.values().map(ByPrefix::len).sum();
-        own < SUBSCRIBERS_PER_IDENTITY_MAX && all < SUBSCRIBERS_MAX
+        own < SUBSCRIBERS_PER_IDENTITY_MAX && self.with_key_count < SUBSCRIBERS_MAX
     }
 
     /// Adds a subscriber. Returns its number.
@@ -109,6 +110,7 @@ impl Subscribers {
         let signals = match identity {
             None => &mut self.all,
             Some(identity) => {
+                self.with_key_count += 1;
                 let by_prefix = self.of_identity.entry(identity.clone()).or_default();
                 let prefixes = by_prefix.0.entry(prefix.len()).or_default();
                 prefixes.entry(prefix.into()).or_default()
@@ -132,7 +134,7 @@ impl Subscribers {
         let Some(signals) = prefixes.get_mut(prefix) else {
             return;
         };
-        signals.remove(&number);
+        self.with_key_count -= usize::from(signals.remove(&number).is_some());
         if signals.is_empty() {
             prefixes.remove(prefix);
         }
