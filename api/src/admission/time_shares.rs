@@ -1,43 +1,42 @@
 //! Limits the time that a node spends on large reads: event streams, listings and statistics.
 //!
 //! Their responses are built on the threads that also serve lock operations and heartbeats. The
-//! work is split into short steps, and an identity that exceeds its share waits before its next
-//! step, however many requests it has open.
+//! work is split into short steps. Identities take turns, one step each, however many requests they
+//! have open, and all of them pause when the steps exceed their share of the time.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::names::IdentityId;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// One identity gets 25 % of one thread.
-const IDENTITY_DIVISOR: u32 = 4;
-/// All identities together get 50 % of one thread.
-const NODE_DIVISOR: u32 = 2;
+/// All steps together get 25 % of one thread. Writing their results takes about as much again.
+const DIVISOR: u32 = 4;
 /// Steps run without a pause until they are this far ahead of their share. Timers have a
 /// resolution of 1 ms, so a pause after every step would waste most of the share.
 const AHEAD_MAX: Duration = Duration::from_millis(8);
 /// Charged for each step in addition: its result is written to a socket afterwards.
 const WRITE_COST: Duration = Duration::from_micros(20);
+/// Charged for the first step of a request instead: the node has accepted a connection for it, and
+/// has read its head.
+const REQUEST_COST: Duration = Duration::from_micros(250);
 /// A step that takes longer was interrupted, for example by a pause of the process.
 const STEP_COST_MAX: Duration = Duration::from_millis(50);
 
 /// The time shares of all identities on one node.
 pub(crate) struct TimeShares {
-    node: Pacer,
-    /// `None` is the operator. Bounded by the number of licences.
-    identities: parking_lot::Mutex<HashMap<Option<IdentityId>, Arc<Pacer>>>,
+    /// The FIFO queue of all steps, and the time at which the earlier steps are paid for.
+    paid_at: Mutex<Instant>,
+    /// The FIFO queue of each identity; `None` is the operator. Bounded by the number of licences.
+    identities: parking_lot::Mutex<HashMap<Option<IdentityId>, Arc<Mutex<()>>>>,
 }
-
-/// A FIFO queue of steps, and the time at which the earlier steps are paid for.
-struct Pacer(Mutex<Instant>);
 
 impl TimeShares {
     pub(crate) fn new() -> Self {
         Self {
-            node: Pacer::new(),
+            paid_at: Mutex::new(Instant::now()),
             identities: parking_lot::Mutex::default(),
         }
     }
@@ -48,35 +47,38 @@ impl TimeShares {
         identity: Option<&IdentityId>,
         step: impl FnOnce() -> T,
     ) -> T {
-        let own = {
-            let mut identities = self.identities.lock();
-            let own = identities.entry(identity.cloned());
-            Arc::clone(own.or_insert_with(|| Arc::new(Pacer::new())))
-        };
+        self.charge(identity, WRITE_COST, step).await
+    }
+
+    /// Runs the first step of a request, so that an identity cannot escape its share by
+    /// reconnecting. Cancel-safe.
+    pub(crate) async fn begin<T>(
+        &self,
+        identity: Option<&IdentityId>,
+        step: impl FnOnce() -> T,
+    ) -> T {
+        self.charge(identity, REQUEST_COST, step).await
+    }
+
+    async fn charge<T>(
+        &self,
+        identity: Option<&IdentityId>,
+        fixed_cost: Duration,
+        step: impl FnOnce() -> T,
+    ) -> T {
+        let own = Arc::clone(self.identities.lock().entry(identity.cloned()).or_default());
         // An identity has at most one step in the node's queue, so identities take turns.
-        let mut own_paid_at = own.wait().await;
-        let mut node_paid_at = self.node.wait().await;
-        // The runtime's clock, which stands still during a step in the simulator.
-        let began = Instant::now();
-        let result = step();
-        let cost = began.elapsed().min(STEP_COST_MAX) + WRITE_COST;
-        *own_paid_at = began.max(*own_paid_at) + cost * IDENTITY_DIVISOR;
-        *node_paid_at = began.max(*node_paid_at) + cost * NODE_DIVISOR;
-        result
-    }
-}
-
-impl Pacer {
-    fn new() -> Self {
-        Self(Mutex::new(Instant::now()))
-    }
-
-    async fn wait(&self) -> MutexGuard<'_, Instant> {
-        let paid_at = self.0.lock().await;
+        let _turn = own.lock().await;
+        let mut paid_at = self.paid_at.lock().await;
         if *paid_at > Instant::now() + AHEAD_MAX {
             sleep_until(*paid_at - AHEAD_MAX).await;
         }
-        paid_at
+        // The runtime's clock, which stands still during a step in the simulator.
+        let began = Instant::now();
+        let result = step();
+        let cost = began.elapsed().min(STEP_COST_MAX) + fixed_cost;
+        *paid_at = began.max(*paid_at) + cost * DIVISOR;
+        result
     }
 }
 
@@ -108,7 +110,14 @@ mod tests {
         let one = elapsed((0..21).map(|_| "one".to_owned())).await;
         assert!(one + AHEAD_MAX >= 20 * STEP * 4, "{one:?}");
         let many = elapsed((0..21).map(|number| format!("id-{number}"))).await;
-        assert!(many + AHEAD_MAX >= 20 * STEP * 2, "{many:?}");
+        assert!(many + AHEAD_MAX >= 20 * STEP * 4, "{many:?}");
+    }
+
+    #[tokio::test]
+    async fn new_requests_are_charged_even_if_their_steps_take_no_time() {
+        let (shares, began) = (TimeShares::new(), Instant::now());
+        join_all((0..101).map(|_| shares.begin(None, || ()))).await;
+        assert!(began.elapsed() + AHEAD_MAX >= Duration::from_millis(100));
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use bytes::Bytes;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockEvent;
@@ -35,6 +35,7 @@ use crate::contract::events::{
 };
 use crate::contract::lock_replies::{json, json_bytes};
 use crate::contract::problem::{Facts, Problem};
+use crate::contract::query::Parameters as _;
 
 /// How often a quiet stream says how far it is. Proxies close connections that are quiet for longer than a minute.
 const MARK_EVERY: Duration = Duration::from_secs(15);
@@ -150,10 +151,13 @@ struct Feed<B> {
 pub(crate) async fn watch<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,
-    Query(query): Query<EventsQuery>,
+    RawQuery(query): RawQuery,
     browser: Option<Extension<Browser>>,
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
+    let identity = Some(&admitted.caller.identity);
+    let parse = move || EventsQuery::read(query.as_deref());
+    let query = state.time_shares.begin(identity, parse).await?;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
     let who = (Overseer::Key(Box::new(admitted)), browser);
     answer(state, who, query, &headers).await
