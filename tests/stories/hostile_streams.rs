@@ -6,10 +6,12 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::os::fd::AsFd as _;
 use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::json;
 
@@ -59,8 +61,17 @@ fn watch(client: &Client, cursor: &Mutex<String>, end: Instant) -> usize {
     let mut streams: Vec<_> = (0..sized(24, 256)).map(open).collect();
     let (mut bytes, mut accepted) = (vec![0; 1 << 20], 0);
     while Instant::now() < end {
+        // Reading every idle socket would take CPU time from the nodes, which share this machine.
+        let sockets = streams.iter().map(|stream| stream.socket.as_fd());
+        let mut polled: Vec<_> = sockets
+            .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
+            .collect();
+        poll(&mut polled, PollTimeout::ZERO).unwrap();
+        let is_readable: Vec<_> = polled.iter().map(|fd| fd.any() == Some(true)).collect();
         for (number, stream) in streams.iter_mut().enumerate() {
-            if let Ok(1..) = stream.socket.read(&mut bytes) {
+            if is_readable[number]
+                && let Ok(1..) = stream.socket.read(&mut bytes)
+            {
                 accepted += usize::from(!stream.has_response && bytes.starts_with(b"HTTP/1.1 200"));
                 stream.has_response = true;
             }
