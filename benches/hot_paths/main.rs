@@ -2,7 +2,7 @@
 //! and callgrind counts its instructions, which do not depend on the load of the machine.
 //!
 //! `cargo bench -p evermind-raft --bench hot_paths` measures time. `cargo xtask counts` counts
-//! instructions and compares them with benches/counts.toml. See docs/benchmarks.md.
+//! instructions and compares them with benches/counts.toml. See docs/internals/benchmarks.md.
 #![allow(clippy::unwrap_used, reason = "a bench may panic")]
 
 mod log;

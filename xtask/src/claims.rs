@@ -17,7 +17,7 @@ const PAGES_WITH_FIGURES: [&str; 5] = [
     "docs/optimization.md",
     "docs/performance.md",
     "docs/security.md",
-    "docs/verification.md",
+    "docs/internals/verification.md",
 ];
 
 /// What the figures are about.
@@ -53,7 +53,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<bool> {
 
 /// Every published page. Lab notes and decision records are dated, and describe the code of their day.
 fn pages(workspace: &Workspace) -> Result<String> {
-    let args = ["ls-files", "*.md", ":!docs/lab", ":!docs/adr"];
+    let args = ["ls-files", "*.md", ":!docs/internals/lab", ":!docs/adr"];
     process::output(workspace.program("git", &args))
 }
 

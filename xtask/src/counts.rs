@@ -161,7 +161,7 @@ fn read(file: &Path) -> Result<Recorded> {
 fn text(rustc: &str, host: &str, counted: &[(String, u64)]) -> String {
     let mut text = format!(
         "# How many instructions each case of benches/hot_paths takes for one batch of 64.\n\
-         # Written by `cargo xtask counts --update`; see docs/benchmarks.md.\n\
+         # Written by `cargo xtask counts --update`; see docs/internals/benchmarks.md.\n\
          rustc = \"{rustc}\"\nhost = \"{host}\"\n\n[instructions]\n"
     );
     for (name, count) in counted {

@@ -30,7 +30,7 @@ pub(super) fn references(workspace: &Workspace, _: Extent) -> Result<Found> {
             continue;
         };
         let names = if is_page(file) {
-            in_page(&text, &top, file.starts_with("docs/lab/"))
+            in_page(&text, &top, file.starts_with("docs/internals/lab/"))
         } else {
             in_comments(&text)
         };
