@@ -191,7 +191,7 @@ impl AcquireBody {
 
     pub(crate) fn fingerprint(&self) -> [u8; 16] {
         let terms = self.terms();
-        let terms = (terms != ClaimTerms::default()).then(|| format!("{terms:?}"));
+        let terms = (terms != ClaimTerms::default()).then(|| terms_text(&terms));
         let session = self.session.map(session_text);
         Fingerprint::new("acquire")
             .text(Some(self.key.as_str()))
@@ -346,6 +346,30 @@ fn key_or_keys<const N: usize>(fields: &Fields<'_, N>) -> Result<(Key, Option<Ke
     Ok((keys.first().clone(), Some(keys)))
 }
 
+/// Formats the options of an acquire for its fingerprint. Fingerprints are replicated, so this text
+/// must never change: a retry across a rolling upgrade would be rejected as a different request.
+fn terms_text(terms: &ClaimTerms) -> String {
+    let mode = match terms.share {
+        Share::Exclusive => "Exclusive".to_owned(),
+        Share::Shared => "Shared".to_owned(),
+        Share::Permits { permits, limit } => {
+            format!("Permits {{ permits: {permits}, limit: {limit} }}")
+        }
+    };
+    let optional = |text: Option<String>| text.map_or("None".to_owned(), |t| format!("Some({t})"));
+    let max_hold = optional(terms.max_hold_ms.map(|ms| ms.to_string()));
+    let session = optional(terms.session.map(|_| "SessionId(..)".to_owned()));
+    let keys = optional(terms.keys.as_ref().map(|keys| {
+        let keys = keys.iter().map(|key| format!("Key({:?})", key.as_str()));
+        format!("KeySet([{}])", keys.collect::<Vec<_>>().join(", "))
+    }));
+    format!(
+        "ClaimTerms {{ share: {mode}, max_hold_ms: {max_hold}, lock_delay_ms: {}, \
+         session: {session}, keys: {keys} }}",
+        terms.lock_delay_ms
+    )
+}
+
 /// The names of several locks as one text. No name has a line break.
 fn joined(keys: Option<&KeySet>) -> Option<String> {
     let names = keys?.iter().map(Key::as_str);
@@ -377,6 +401,70 @@ mod tests {
             fingerprint(r#"{"key":"a","uuid":null}"#),
             fingerprint(r#"{"key":"a"}"#)
         );
+    }
+
+    /// Nodes of different versions compare these values during a rolling upgrade.
+    #[test]
+    fn fingerprints_never_change() {
+        let hex = |digest: [u8; 16]| data_encoding::HEXLOWER.encode(&digest);
+        for (body, pinned) in [
+            (r#"{"key":"a"}"#, "896ea974573eb65dcbad71c242cc2a4b"),
+            (
+                r#"{"key":"a","owner":"o"}"#,
+                "9631c3b305479561f8ef43fa0252e566",
+            ),
+            (
+                r#"{"key":"a","mode":"shared"}"#,
+                "9c04e7ce123202033054c6cee8b10286",
+            ),
+            (
+                r#"{"key":"a","limit":3,"permits":2}"#,
+                "9c6caeff99fc86749c72c4e50b00624d",
+            ),
+            (
+                r#"{"key":"a","session":"evs_00000000000000000000000000000000"}"#,
+                "ccc6eb8a368f13eb8ebd58ca2790a347",
+            ),
+            (
+                r#"{"keys":["b\"\u00e9\u0301","a"]}"#,
+                "d99bcc8f91380fbd35240fc5aae8b786",
+            ),
+            (
+                r#"{"key":"a","maxHold":20000}"#,
+                "93f6a93565653b0186fe34c8e4ad2f7d",
+            ),
+            (
+                r#"{"key":"a","lockDelay":5000}"#,
+                "16eae99cff169b1ffdb36f7ab4d7f553",
+            ),
+        ] {
+            assert_eq!(hex(fingerprint(body)), pinned, "{body}");
+        }
+        for (keys, extend, release) in [
+            (
+                r#""key":"a""#,
+                "ecb5d353e833fe0bcc8da377401a8d20",
+                "1fbe7d89aa581adb090b3c74e518a911",
+            ),
+            (
+                r#""keys":["b","a"]"#,
+                "91c54f88d80ad88d29631928ff7a1141",
+                "773202a6e670ecb40709a7a145c2ffbc",
+            ),
+        ] {
+            let body = format!(r#"{{{keys},"uuid":"u","extendBy":5}}"#);
+            let fields = Fields::parse(body.as_bytes(), &ExtendBody::FIELDS).unwrap();
+            assert_eq!(
+                hex(ExtendBody::read(&fields).unwrap().fingerprint()),
+                extend
+            );
+            let body = format!(r#"{{{keys},"uuid":"u"}}"#);
+            let fields = Fields::parse(body.as_bytes(), &ReleaseBody::FIELDS).unwrap();
+            assert_eq!(
+                hex(ReleaseBody::read(&fields).unwrap().fingerprint()),
+                release
+            );
+        }
     }
 
     #[test]
