@@ -58,7 +58,8 @@ impl Default for ApplyBudget {
 /// The lock table: pure, deterministic, the same on every node that applied the same log.
 ///
 /// Invariants, all checked by [`LockTable::check_invariants`]:
-/// - a resource has at most one grant, with a fencing token of its own, lower than the next one;
+/// - a resource has one exclusive holder, or only shared holders, or only semaphore holders;
+/// - every grant has a unique fencing token, lower than the next token;
 /// - no free resource has an attached waiter, and no expired lease or wait is left, unless the
 ///   entry used up its budget: see [`ApplyBudget`];
 /// - every lease, window, expiring ticket and decided idempotency record has its deadline, and
