@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{Client, Resolver};
+use evermind_client::{Client, ConnectError, Resolver};
 
 use crate::cli::exit::{Failure, UNAVAILABLE};
 use crate::cli::runtime::single_threaded;
@@ -54,7 +54,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let url = (args.url.clone()).unwrap_or_else(|| local(args.ca_file.is_some()));
     let client = client(args, &url)?;
     let runtime = single_threaded()?;
-    let why = match runtime.block_on(is_ready(&client)) {
+    let (why, connect_error) = match runtime.block_on(is_ready(&client)) {
         Ok(true) => return Ok(ExitCode::SUCCESS),
         Ok(false) => {
             // The node may have its TLS settings from flags or a file, which this process does not see.
@@ -64,13 +64,13 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             {
                 return Ok(ExitCode::SUCCESS);
             }
-            String::new()
+            (String::new(), None)
         }
-        Err(why) => format!(": {why}"),
+        Err((why, connect_error)) => (format!(": {why}"), connect_error),
     };
     let hint = if url == DEFAULT_URL {
         "this is the first node of `evermind dev`; for one of `evermind serve`, set --url http://127.0.0.1:7600"
-    } else if why.contains("certificate") {
+    } else if connect_error.is_some_and(ConnectError::is_certificate) {
         "check the certificate with `evermind tls check`; --ca-file is the file of --tls-ca, and the host of --url must be in the certificate"
     } else {
         "the node has no leader yet or is unreachable: check its log and --url, which needs https:// for a node with TLS"
@@ -98,17 +98,17 @@ fn client(args: &Args, url: &str) -> Result<Client, Failure> {
 }
 
 /// Returns whether the node is ready, or why it does not answer.
-async fn is_ready(client: &Client) -> Result<bool, String> {
+async fn is_ready(client: &Client) -> Result<bool, (String, Option<ConnectError>)> {
     let endpoint = &client.endpoints()[0];
     // The client would wait longer for DNS than an orchestrator waits for this command.
     let found = Resolver::system()
         .resolve(&endpoint.host_and_port(), TIMEOUT)
         .await;
-    found.map_err(|error| error.to_string())?;
+    found.map_err(|error| (error.to_string(), Some(ConnectError::Dns)))?;
     client
         .is_ready(endpoint)
         .await
-        .map_err(|error| error.to_string())
+        .map_err(|error| (error.to_string(), error.connect_error()))
 }
 
 #[cfg(test)]

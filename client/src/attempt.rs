@@ -109,7 +109,7 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
 
 fn without_reply(error: &TransportError, endpoint: &Endpoint) -> FailedAttempt {
     let (weight, was_cut, timed_out) = match error {
-        TransportError::NotConnected(_) => (0, false, false),
+        TransportError::NotConnected(..) => (0, false, false),
         TransportError::Broken(_) => (1, true, false),
         TransportError::TimedOut => (2, false, true),
     };
@@ -136,6 +136,7 @@ mod tests {
             retry_after: Some(Duration::from_secs(7)),
             date: None,
             location: None,
+            is_admin_route: false,
             body: body.into(),
             endpoint: "http://a:1".to_owned(),
             sent: Moment::now(),

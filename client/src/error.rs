@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use crate::connect_error::ConnectError;
 use crate::oversight::LockHolder;
 
 /// Why an operation failed.
@@ -39,6 +40,8 @@ pub enum Error {
         endpoint: String,
         /// The problem with that endpoint.
         why: String,
+        /// The DNS or TLS failure at any of the endpoints, if there was one.
+        connect_error: Option<ConnectError>,
     },
     /// Every response within 30 s was an HTTP error without an Evermind error code, as a proxy
     /// sends it when it cannot reach its node. An operation that changes something may have been
@@ -61,6 +64,8 @@ pub enum Error {
         answered: Vec<String>,
         /// The others, each with the reason.
         silent: Vec<String>,
+        /// The DNS or TLS failure at any of the endpoints, if there was one.
+        connect_error: Option<ConnectError>,
     },
     /// An endpoint redirects. The client does not follow, because a redirected POST may become a
     /// GET, and the API key would be sent to another host.
@@ -119,23 +124,35 @@ impl Error {
         }
     }
 
-    /// The problem without the endpoint.
+    /// Returns the DNS or TLS failure at any of the endpoints that were tried, if there was one.
+    pub fn connect_error(&self) -> Option<ConnectError> {
+        match self {
+            Error::Unreachable { connect_error, .. } | Error::NoMajority { connect_error, .. } => {
+                *connect_error
+            }
+            Error::Refused(problem) => problem.connect_error,
+            _ => None,
+        }
+    }
+
+    /// Returns the message without the endpoint.
     pub(crate) fn cause(&self) -> String {
         match self {
             Error::Unreachable { why, .. } => why.clone(),
             other => other.to_string(),
         }
     }
-}
 
-impl Error {
-    /// Adds what went wrong at other endpoints: the one that is named may not be the one to look at.
-    pub(crate) fn beside(mut self, others: &[String]) -> Self {
-        let message = match &mut self {
-            Error::Refused(problem) => &mut problem.message,
-            Error::Unreachable { why, .. } => why,
+    /// Appends the failures of the other endpoints, which may be the actual cause.
+    pub(crate) fn with_others(mut self, others: &[String], theirs: Option<ConnectError>) -> Self {
+        let (message, connect_error) = match &mut self {
+            Error::Refused(problem) => (&mut problem.message, &mut problem.connect_error),
+            Error::Unreachable {
+                why, connect_error, ..
+            } => (why, connect_error),
             _ => return self,
         };
+        *connect_error = connect_error.iter().copied().chain(theirs).min();
         if !others.is_empty() {
             message.push_str("; other nodes: ");
             message.push_str(&others.join(", "));
@@ -180,6 +197,10 @@ pub struct Problem {
     pub holder: Option<LockHolder>,
     /// The body as the server sent it.
     pub body: String,
+    /// True if the request went to an admin route, which requires the admin token.
+    pub is_admin_route: bool,
+    /// The DNS or TLS failure at another endpoint, if there was one.
+    connect_error: Option<ConnectError>,
 }
 
 /// An error code of the API. Newer servers may send codes that are not listed here:
@@ -345,6 +366,13 @@ impl Problem {
         !matches!(&self.code, Code::Other(code) if code.is_empty() || code.starts_with("http_"))
     }
 
+    pub(crate) fn on_admin_route(self, is_admin_route: bool) -> Self {
+        Self {
+            is_admin_route,
+            ..self
+        }
+    }
+
     /// Parses an error response. One without a JSON body gets the code `http_` and its status.
     pub(crate) fn parse(status: u16, retry_after: Option<Duration>, body: &[u8]) -> Self {
         let text = String::from_utf8_lossy(body).into_owned();
@@ -365,6 +393,8 @@ impl Problem {
                 retry_after,
                 holder: None,
                 body: text,
+                is_admin_route: false,
+                connect_error: None,
             };
         };
         Self {
@@ -376,6 +406,8 @@ impl Problem {
             retry_after,
             holder: parsed.holder,
             body: text,
+            is_admin_route: false,
+            connect_error: None,
         }
     }
 }
@@ -401,10 +433,11 @@ mod tests {
         let last = Error::Unreachable {
             endpoint: "http://a:1".to_owned(),
             why: "timed out".to_owned(),
+            connect_error: None,
         };
         let other = "http://b:1 (the cluster has no leader)".to_owned();
         assert_eq!(
-            last.beside(&[other]).to_string(),
+            last.with_others(&[other], None).to_string(),
             "no node answered: http://a:1: timed out; other nodes: http://b:1 (the cluster has no leader)"
         );
     }

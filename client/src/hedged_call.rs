@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use crate::attempt::{Attempt, FailedAttempt, classify};
 use crate::backoff::Backoff;
 use crate::clock::Moment;
+use crate::connect_error::ConnectError;
 use crate::error::{Code, Error, Problem};
 use crate::node_pool::{NodePool, RELEASE};
 use crate::operations::Operation;
@@ -76,7 +77,7 @@ pub(crate) struct HedgedCall<'a> {
     /// The failure to report if the call is given up, with its endpoint, and when it happened.
     failure: Option<(Moment, usize, FailedAttempt)>,
     /// The last failure at each endpoint.
-    setbacks: BTreeMap<usize, (Moment, String)>,
+    setbacks: BTreeMap<usize, (Moment, String, Option<ConnectError>)>,
 }
 
 impl<'a> HedgedCall<'a> {
@@ -329,7 +330,8 @@ impl<'a> HedgedCall<'a> {
     /// Remembers the most informative recent failure: "no leader" from one node says more than
     /// another node that is down.
     fn remember(&mut self, now: Moment, endpoint: usize, failure: FailedAttempt) {
-        self.setbacks.insert(endpoint, (now, failure.error.cause()));
+        let setback = (now, failure.error.cause(), failure.error.connect_error());
+        self.setbacks.insert(endpoint, setback);
         let keeps_older = self.failure.as_ref().is_some_and(|(since, _, older)| {
             older.weight > failure.weight && now.since(*since) < RECENT
         });
@@ -347,10 +349,13 @@ impl<'a> HedgedCall<'a> {
         self.setbacks.remove(&endpoint);
         let now = Moment::now();
         let others = self.setbacks.iter();
-        let others = others.filter(|(_, (at, _))| now.since(*at) < SETBACK_MAX);
+        let others = others.filter(|(_, (at, ..))| now.since(*at) < SETBACK_MAX);
+        let connect_error = others.clone().filter_map(|(_, (.., error))| *error).min();
         let name = |endpoint: usize| &self.nodes.endpoints()[endpoint];
-        let others = others.map(|(endpoint, (_, why))| format!("{} ({why})", name(*endpoint)));
-        failure.error.beside(&others.collect::<Vec<_>>())
+        let others = others.map(|(endpoint, (_, why, _))| format!("{} ({why})", name(*endpoint)));
+        failure
+            .error
+            .with_others(&others.collect::<Vec<_>>(), connect_error)
     }
 }
 

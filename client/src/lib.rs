@@ -15,9 +15,10 @@
 //! ```
 //!
 //! The client connects to one of the given nodes, and to another when that one fails or is slow. It
-//! retries for up to 30 s. A retried operation keeps its uuid and `Idempotency-Key`, so the cluster
-//! carries it out only once. Requests that create an API key or a licence have no such key: they
-//! are retried only if nothing was created.
+//! retries for up to 30 s. A retried operation keeps its uuid and its operation number (the
+//! `Evermind-Client` and `Evermind-Operation` headers), so the cluster applies it only once.
+//! Requests that create an API key or a licence are not numbered: they are retried only if nothing
+//! was created.
 //!
 //! A lease can expire while the holder is paused. Stop using the resource at the
 //! [deadline](Response::deadline) of the grant, and let the resource reject fencing tokens that are
@@ -30,6 +31,7 @@ mod attempt;
 mod backoff;
 mod client;
 mod clock;
+mod connect_error;
 mod endpoint;
 mod error;
 mod events;
@@ -53,6 +55,7 @@ mod transport;
 
 pub use client::{Backup, Client, LockEvents, LockOf};
 pub use clock::{DRIFT_DIVISOR, Moment, deadline};
+pub use connect_error::ConnectError;
 pub use endpoint::Endpoint;
 pub use error::{Code, Error, Problem};
 pub use events::{LockEvent, Watch};

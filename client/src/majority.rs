@@ -30,7 +30,7 @@ enum Health {
     Usable,
     Unready,
     /// The reason why there is no answer.
-    Silent(String),
+    Silent(Error),
 }
 
 /// Resolves if no node is ready during the first seconds of a call. Otherwise it never does.
@@ -75,11 +75,14 @@ async fn watch(nodes: &NodePool, end: Moment) -> Result<(), Error> {
         });
     }
     let (mut answered, mut silent) = (Vec::new(), Vec::new());
+    let mut connect_error = None;
     while let Some(Ok((endpoint, health))) = watches.join_next().await {
         match health {
             Health::Usable => return Ok(()),
             Health::Unready => answered.push(endpoint),
-            Health::Silent(why) => {
+            Health::Silent(error) => {
+                connect_error = connect_error.into_iter().chain(error.connect_error()).min();
+                let why = error.cause();
                 // The number in "Connection refused (os error 111)" says nothing new.
                 let why = why.split(" (os error").next().unwrap_or_default();
                 silent.push(format!("{endpoint} ({why})"));
@@ -88,7 +91,11 @@ async fn watch(nodes: &NodePool, end: Moment) -> Result<(), Error> {
     }
     answered.sort();
     silent.sort();
-    Err(Error::NoMajority { answered, silent })
+    Err(Error::NoMajority {
+        answered,
+        silent,
+        connect_error,
+    })
 }
 
 /// Returns as soon as the endpoint is usable, or its last state before `end`.
@@ -118,6 +125,6 @@ async fn health(transport: &Transport, endpoint: &Endpoint, timeout: Duration) -
             Code::NotReady | Code::NoLeader | Code::Stopping => Health::Unready,
             _ => Health::Usable,
         },
-        error => Health::Silent(error.cause()),
+        error => Health::Silent(error),
     }
 }

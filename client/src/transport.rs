@@ -20,6 +20,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::ClientConfig;
 
 use crate::clock::Moment;
+use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::operations::Operation;
@@ -87,6 +88,7 @@ pub(crate) struct Reply {
     pub(crate) date: Option<SystemTime>,
     /// The target of a redirect.
     pub(crate) location: Option<String>,
+    pub(crate) is_admin_route: bool,
     pub(crate) body: Bytes,
     pub(crate) endpoint: String,
     pub(crate) sent: Moment,
@@ -109,7 +111,7 @@ pub(crate) struct Probe {
 /// Why there is no reply.
 pub(crate) enum TransportError {
     /// No connection was made, so nothing was sent.
-    NotConnected(String),
+    NotConnected(String, Option<ConnectError>),
     /// The connection broke later.
     Broken(String),
     TimedOut,
@@ -117,13 +119,15 @@ pub(crate) enum TransportError {
 
 impl TransportError {
     pub(crate) fn at(&self, endpoint: &Endpoint) -> Error {
-        let why = match self {
-            Self::NotConnected(why) | Self::Broken(why) => why,
-            Self::TimedOut => "no response in time",
+        let (why, connect_error) = match self {
+            Self::NotConnected(why, connect_error) => (why.as_str(), *connect_error),
+            Self::Broken(why) => (why.as_str(), None),
+            Self::TimedOut => ("no response in time", None),
         };
         Error::Unreachable {
             endpoint: endpoint.to_string(),
             why: why.to_owned(),
+            connect_error,
         }
     }
 }
@@ -198,9 +202,9 @@ impl Transport {
         }
         let address = endpoint.host_and_port();
         let found = self.resolver.resolve(&address, LOOKUP_TIMEOUT).await;
-        found
-            .map(drop)
-            .map_err(|error| TransportError::NotConnected(error.to_string()))
+        found.map(drop).map_err(|error| {
+            TransportError::NotConnected(error.to_string(), Some(ConnectError::Dns))
+        })
     }
 
     /// Sends a call once and waits for the reply. The outer error means that the call cannot be
@@ -218,7 +222,7 @@ impl Transport {
         let sent = Moment::now();
         let exchange = async {
             let response = self.exchange(request).await?;
-            read(response, endpoint, sent).await
+            read(response, endpoint, call, sent).await
         };
         Ok(match tokio::time::timeout(timeout, exchange).await {
             Ok(outcome) => outcome,
@@ -241,7 +245,7 @@ impl Transport {
         let begin = async {
             let response = self.exchange(request).await?;
             if response.status() != StatusCode::OK {
-                return read(response, endpoint, sent).await.map(Err);
+                return read(response, endpoint, call, sent).await.map(Err);
             }
             let body = response.into_body();
             let body = body.map_err(|error| TransportError::Broken(root_cause(&error)));
@@ -305,7 +309,7 @@ impl Transport {
             let why = root_cause(&error);
             // Nothing was sent, so even a call that creates something can be repeated.
             if error.is_connect() {
-                TransportError::NotConnected(why)
+                TransportError::NotConnected(why, ConnectError::find(&error))
             } else {
                 TransportError::Broken(why)
             }
@@ -317,6 +321,7 @@ impl Transport {
 async fn read(
     response: Response<Incoming>,
     endpoint: &Endpoint,
+    call: &Call,
     sent: Moment,
 ) -> Result<Reply, TransportError> {
     let (head, body) = response.into_parts();
@@ -329,6 +334,7 @@ async fn read(
         retry_after: retry_after(&head.headers),
         date: date(&head.headers),
         location: location(&head.headers),
+        is_admin_route: call.path.starts_with("/admin/"),
         body,
         endpoint: endpoint.to_string(),
         sent,

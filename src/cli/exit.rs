@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use evermind_client::{Code, Error};
+use evermind_client::{Code, ConnectError, Error};
 
 use super::duration;
 use super::stderr::say;
@@ -128,15 +128,15 @@ impl From<Error> for Failure {
                 USAGE,
                 "--ca-file or EVERMIND_CA_FILE names a PEM file, as `evermind tls init` writes it: ca.crt",
             ),
-            error if error.to_string().contains("UnknownIssuer") => (
+            error if error.connect_error() == Some(ConnectError::UnknownIssuer) => (
                 UNAVAILABLE,
                 "set --ca-file or EVERMIND_CA_FILE to the certificate authority of the cluster: ca.crt",
             ),
-            error if error.to_string().contains("InvalidContentType") => (
+            error if error.connect_error() == Some(ConnectError::NotTls) => (
                 UNAVAILABLE,
                 "the node does not use TLS: write http:// instead of https://",
             ),
-            error if error.to_string().contains("DNS look-up") => (
+            error if error.connect_error() == Some(ConnectError::Dns) => (
                 UNAVAILABLE,
                 "check the host names in --url or EVERMIND_BASE_URL, and the name servers in /etc/resolv.conf",
             ),
@@ -157,8 +157,7 @@ impl From<Error> for Failure {
             }
             Error::Request(_) => (OTHER, "see --help for the allowed values"),
             Error::Refused(problem)
-                if problem.code == Code::Unauthorized
-                    && error.to_string().contains("admin token") =>
+                if problem.code == Code::Unauthorized && problem.is_admin_route =>
             {
                 (
                     REFUSED,
@@ -385,10 +384,18 @@ mod tests {
                 Error::NoMajority {
                     answered: vec![endpoint.clone()],
                     silent: vec![],
+                    connect_error: None,
                 },
                 UNAVAILABLE,
             ),
-            (Error::Unreachable { endpoint, why }, UNAVAILABLE),
+            (
+                Error::Unreachable {
+                    endpoint,
+                    why,
+                    connect_error: None,
+                },
+                UNAVAILABLE,
+            ),
             (maybe_created, UNAVAILABLE),
         ] {
             let failure = Failure::from(error);

@@ -116,6 +116,7 @@ mod tests {
             ..MemberInfo::default()
         };
         let down = || Error::Unreachable {
+            connect_error: None,
             endpoint: endpoint.to_string(),
             why: "down".to_owned(),
         };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use evermind_client::{Client, ClusterInfo, Code, Endpoint, Error, MemberInfo};
+use evermind_client::{Client, ClusterInfo, Code, ConnectError, Endpoint, Error, MemberInfo};
 use evermind_client::{LOOKUP_TIMEOUT, Resolver};
 use evermind_lock::level::LEVEL_MAX;
 use futures_util::future::join_all;
@@ -77,7 +77,7 @@ fn silent((endpoint, view): View) -> Option<Finding> {
             "create another with `evermind keys create`, and set --api-key-file or EVERMIND_API_KEY to it",
         ));
     }
-    if text.contains("certificate expired") || text.contains("Expired") {
+    if error.connect_error() == Some(ConnectError::CertificateExpired) {
         return Some(Finding::error(
             "certificate",
             format!("that of {endpoint} has expired"),
@@ -85,8 +85,7 @@ fn silent((endpoint, view): View) -> Option<Finding> {
         ));
     }
     let is_down = matches!(error, Error::Unreachable { .. })
-        && !text.contains("certificate")
-        && !text.contains("DNS look-up");
+        && matches!(error.connect_error(), None | Some(ConnectError::NotTls));
     if !is_down {
         let failure = Failure::from(error);
         let mend = failure.hint.unwrap_or_default();

@@ -359,7 +359,7 @@ fn bearer(secret: &str) -> Option<HeaderValue> {
 
 fn refused(reply: &Reply) -> Error {
     let problem = Problem::parse(reply.status, reply.retry_after, &reply.body);
-    Error::Refused(Box::new(problem))
+    Error::Refused(Box::new(problem.on_admin_route(reply.is_admin_route)))
 }
 
 fn parse<T: DeserializeOwned>(reply: Reply) -> Result<Response<T>, Error> {

@@ -39,6 +39,7 @@ async fn the_error_names_dns() {
         Resolver::new(|_| Err(io::Error::other("no such name"))),
     );
     let error = client.is_ready(&client.endpoints()[0]).await.unwrap_err();
+    assert_eq!(error.connect_error(), Some(crate::ConnectError::Dns));
     let text = error.to_string();
     assert!(
         text.contains("DNS look-up of n1.test failed: no such name"),
