@@ -19,7 +19,7 @@ pub(crate) fn run_with_workers<T>(
     main: impl Future<Output = T>,
 ) -> Result<T, Failure> {
     // One worker has nobody to steal from. The simple scheduler does 15 % more cycles for 8 clients:
-    // docs/internals/lab/2026-12-25-peers-2.md.
+    // docs/internals/lab/experiments.md.
     let runtime = match worker_threads {
         1 => single_threaded()?,
         _ => build(Builder::new_multi_thread().worker_threads(worker_threads))?,
