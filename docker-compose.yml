@@ -3,18 +3,18 @@
 #   docker compose up --build --detach --wait    build, start, and wait until every node is ready
 #   docker compose run --rm keys show            print the API key (show admin-token: the admin token)
 #   docker compose run --rm keys show ca.crt > ca.crt
-#                                                the certificate authority, for EVERMIND_CA_FILE and curl --cacert
+#                                                the CA certificate, for EVERMIND_CA_FILE and curl --cacert
 #   docker compose exec n1 evermind licences list --url https://127.0.0.1:7600 --ca-file /keys/tls/ca.crt
 #                                                the licences, with n1's own admin token
 #   docker compose down                          stop; data and keys stay in their volumes
 #   docker compose down --volumes                stop, and delete all data
 #
-# One machine is one fate: three containers survive the loss of a process or of a volume, not of
-# their host. The ports are published on loopback only.
+# Three containers survive the loss of a process or a volume, but not of their host. The ports are
+# published on loopback only.
 
 x-evermind: &evermind
   image: evermind:local
-  # Built under `keys`, once for all; never looked for in a registry.
+  # Built once by the `keys` service; never pulled from a registry.
   pull_policy: never
   user: "10001:10001"
   read_only: true
@@ -29,10 +29,10 @@ x-node: &node
   depends_on:
     keys: { condition: service_completed_successfully }
   restart: unless-stopped
-  # A node that is stopped hands over its leadership and its open requests, within 10 s.
+  # A node that is stopped transfers leadership and hands over its open requests, within 10 s.
   stop_grace_period: 15s
   tmpfs: ["/tmp:size=16m,mode=1777,noexec,nosuid,nodev"]
-  # EVERMIND_LISTEN and EVERMIND_TLS_CA say where and how.
+  # The check reads the address from EVERMIND_LISTEN and the CA from EVERMIND_TLS_CA.
   healthcheck:
     test: ["CMD", "/usr/local/bin/evermind", "healthcheck"]
     interval: 5s
@@ -52,8 +52,8 @@ x-settings: &settings
   EVERMIND_LOG_FORMAT: json
 
 services:
-  # Makes the cluster's secret, its first API key and its admin token in a volume of their own, once, and new
-  # certificates each time. Then it ends.
+  # Creates the cluster secret, the first API key and the admin token once, in a separate volume.
+  # Issues new certificates on each start, then exits.
   keys:
     <<: *evermind
     build:
@@ -71,7 +71,7 @@ services:
     environment:
       <<: *settings
       EVERMIND_NODE_ID: "1"
-      # Said on one node. It has no effect once the cluster exists.
+      # Bootstraps the cluster. Set on one node only; it has no effect once the cluster exists.
       EVERMIND_FOUND: "true"
       EVERMIND_ADVERTISE_PEER: n1:7610
       EVERMIND_ADVERTISE_HTTP: https://127.0.0.1:7601

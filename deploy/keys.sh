@@ -16,14 +16,14 @@ make() {
     rm -f "$dir/.$1"
     bits=$(od -An -v -N32 -tx1 /dev/urandom | tr -d ' \n')
     if [ ${#bits} -ne 64 ]; then
-        echo "keys: /dev/urandom gave too little" >&2
+        echo "keys: /dev/urandom returned too few bytes" >&2
         exit 1
     fi
     printf '%s%s\n' "$2" "$bits" >"$dir/.$1"
     sync "$dir/.$1"
     mv "$dir/.$1" "$dir/$1"
     sync "$dir"
-    echo "keys: made $dir/$1" >&2
+    echo "keys: created $dir/$1" >&2
 }
 
 case "${1:-make}" in

@@ -3,7 +3,7 @@ rule_files:
   - alerts.yaml
 evaluation_interval: 15s
 tests:
-  # Two of three nodes are killed at 2 min, and return at 5 min. Another cluster is well.
+  # Two of three nodes are killed at 2 min, and return at 5 min. Another cluster is healthy.
   - interval: 15s
     input_series:
       - series: evermind_has_leader{job="evermind",instance="n1"}
@@ -31,7 +31,7 @@ tests:
       - eval_time: 7m
         alertname: EvermindNoLeader
 
-  # All nodes are killed: nothing can be read.
+  # All nodes are killed: no metrics can be scraped.
   - interval: 15s
     input_series:
       - series: evermind_has_leader{job="evermind",instance="n1"}
@@ -45,7 +45,7 @@ tests:
           - exp_labels: {severity: critical, job: evermind}
             exp_annotations: {summary: No node can serve lock requests}
 
-  # One node that is cut off is no reason to wake anybody.
+  # One partitioned node does not page.
   - interval: 15s
     input_series:
       - series: evermind_has_leader{instance="n1"}
@@ -67,7 +67,7 @@ tests:
           - exp_labels: {severity: warning, instance: n2}
             exp_annotations: {summary: The failure of one more node stops the cluster}
 
-  # A single node has no tolerance, and leads itself. The other cluster has a new leader every 3 minutes.
+  # A single node has no tolerance, and is its own leader. The other cluster has a new leader every 3 minutes.
   - interval: 15s
     input_series:
       - series: evermind_failure_tolerance{instance="alone"}
@@ -118,14 +118,14 @@ tests:
         alertname: EvermindNodeBehind
         exp_alerts:
           - exp_labels: {severity: warning, peer: "3"}
-            exp_annotations: {summary: Node 3 lacks 20k log entries}
+            exp_annotations: {summary: Node 3 is 20k log entries behind the leader}
       - eval_time: 20m
         alertname: EvermindLimitNear
         exp_alerts:
           - exp_labels: {severity: warning, limit: locks}
-            exp_annotations: {summary: 90% of the bound on locks is used}
+            exp_annotations: {summary: 90% of the limit on locks is used}
 
-  # Two of a hundred locks expire; then one of a thousand.
+  # 2 % of leases expire; then 0.1 %.
   - interval: 1m
     input_series:
       - series: evermind_grants_total{instance="n1"}
@@ -137,7 +137,7 @@ tests:
         alertname: EvermindLeasesExpire
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: More than 1 % of the locks end because their clients were too slow or have failed}
+            exp_annotations: {summary: More than 1 % of leases expire instead of being released}
       - eval_time: 75m
         alertname: EvermindLeasesExpire
 

@@ -1,12 +1,12 @@
-# Alerts for Prometheus. docs/alerts.md says what to do about each.
+# Alerts for Prometheus. docs/alerts.md has the runbook for each.
 # Each cluster needs a scrape job of its own, whose name begins with `evermind`.
 # `promtool test rules deploy/observe/alerts.test.yaml` shows when each one fires.
 groups:
   - name: evermind
     rules:
       - alert: EvermindNoLeader
-        # Over all nodes: one that is cut off has no leader, and the others go on. A node that is down has no metric, and
-        # `up` is 0.
+        # Aggregated over all nodes, because a partitioned node has no leader while the others keep
+        # serving. A node that is down exports no metric, and its `up` is 0.
         expr: max by (job) (evermind_has_leader or 0 * up{job=~"evermind.*"}) == 0
         for: 30s
         labels:
@@ -15,7 +15,7 @@ groups:
           summary: No node can serve lock requests
 
       - alert: EvermindNoFailureTolerance
-        # A cluster of one node never has any.
+        # A cluster of one node never tolerates a failure.
         expr: evermind_failure_tolerance == 0 and evermind_voters > 1
         for: 5m
         labels:
@@ -53,7 +53,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Node {{ $labels.peer }} lacks {{ $value | humanize }} log entries
+          summary: Node {{ $labels.peer }} is {{ $value | humanize }} log entries behind the leader
 
       - alert: EvermindLimitNear
         expr: max by (job, limit) (evermind_limit_usage_ratio) > 0.8
@@ -61,7 +61,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the bound on {{ $labels.limit }} is used"
+          summary: "{{ $value | humanizePercentage }} of the limit on {{ $labels.limit }} is used"
 
       - alert: EvermindLeasesExpire
         expr: >-
@@ -71,7 +71,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: More than 1 % of the locks end because their clients were too slow or have failed
+          summary: More than 1 % of leases expire instead of being released
 
       - alert: EvermindCertificateExpires
         expr: evermind_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -81,7 +81,7 @@ groups:
           summary: The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
 
       - alert: EvermindBackupOld
-        # Only the leader makes backups.
+        # Only the leader takes backups.
         expr: time() - max by (job) (evermind_backup_last_success_timestamp_seconds) > 2 * max by (job) (evermind_backup_interval_seconds)
         for: 5m
         labels:
