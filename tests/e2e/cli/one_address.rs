@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use crate::cli::scripted_node::Node;
 use crate::harness::command::{Ended, run};
 use crate::harness::http::Request;
 use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
-use crate::scripted_node::Node;
 
 const SOON: Duration = Duration::from_secs(20);
 const UNAVAILABLE: i32 = 69;

@@ -13,9 +13,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
 
+use crate::cli::scripted_node::{Node, granted, obliging};
 use crate::harness::process::evermind;
 use crate::harness::until::until_or;
-use crate::scripted_node::{Node, granted, obliging};
 
 const SOON: Duration = Duration::from_secs(20);
 const NOBODY: u32 = 65_534;

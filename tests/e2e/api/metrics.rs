@@ -9,7 +9,7 @@ use crate::harness::cluster::NODES;
 use crate::harness::{TestCluster, until};
 
 /// The table of the metrics.
-const DOCUMENTED: &str = include_str!("../../docs/metrics.md");
+const DOCUMENTED: &str = include_str!("../../../docs/metrics.md");
 /// What a cluster without certificates and backups does not have.
 const NOT_HERE: [&str; 3] = [
     "evermind_tls_certificate_expiry_timestamp_seconds",

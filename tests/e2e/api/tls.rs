@@ -165,7 +165,7 @@ fn the_health_check_of_the_image_passes_at_a_node_with_tls() {
         check(None).status.success().then_some(())
     });
     check(Some(&other)).failed(69, "certificate");
-    let image = include_str!("../../deploy/Dockerfile");
+    let image = include_str!("../../../deploy/Dockerfile");
     assert!(image.contains("evermind healthcheck\"]"), "it has no --url");
 }
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use crate::cli::scripted_node::{Node, granted, obliging};
 use crate::harness::command::{Ended, run};
 use crate::harness::process::evermind;
-use crate::scripted_node::{Node, granted, obliging};
 
 const ENDS_WITHIN: Duration = Duration::from_secs(40);
 const NOT_ACQUIRED: i32 = 75;

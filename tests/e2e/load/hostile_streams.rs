@@ -19,7 +19,7 @@ use crate::harness::TestCluster;
 use crate::harness::client::Client;
 use crate::harness::cluster::NODES;
 use crate::harness::http::Request;
-use crate::masses::{leaves_others_alone, sized};
+use crate::load::masses::{leaves_others_alone, sized};
 
 /// One connection, which is replaced when its time is up.
 struct Stream {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::cli::scripted_node::Node;
 use crate::harness::TestCluster;
 use crate::harness::cluster::NODES;
 use crate::harness::command::{Ended, run};
 use crate::harness::process::evermind;
-use crate::scripted_node::Node;
 
 fn with(mut command: Command, urls: &str, key: &str, arguments: &[&str]) -> Ended {
     command.arg("doctor").args(arguments);

@@ -1,0 +1,19 @@
+//! The subcommands of `evermind`.
+
+mod bench_command;
+mod dev;
+mod doctor;
+mod events;
+mod frozen_nodes;
+mod hostile_text;
+mod keys_command;
+mod lock_command;
+mod lock_run;
+mod one_address;
+mod optimize;
+#[cfg(target_os = "linux")]
+mod other_user;
+mod scripted_node;
+mod terminal;
+#[cfg(target_os = "linux")]
+mod top;

@@ -1,0 +1,10 @@
+//! Lock semantics on a real cluster: queues, sessions, shared locks and disconnects.
+
+#[cfg(target_os = "linux")]
+mod disconnected_clients;
+mod fifo_order;
+mod oversight;
+mod reattachment;
+mod sessions;
+mod sharing;
+mod waiting;

@@ -1,0 +1,18 @@
+//! End-to-end tests against real `evermind serve` processes.
+//!
+//! Each test has its own cluster and waits for conditions with a deadline. A test that fails prints
+//! the end of each node's log, keeps the data and logs, and prints the command that runs it again.
+//! `.config/nextest.toml` limits how many clusters run at once.
+
+#![allow(
+    clippy::unwrap_used,
+    reason = "a test reports an unexpected error by panicking"
+)]
+
+use evermind_harness as harness;
+
+mod api;
+mod cli;
+mod cluster;
+mod load;
+mod locks;
