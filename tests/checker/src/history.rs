@@ -2,14 +2,23 @@
 //!
 //! All times are from one monotonic clock: that of the process that records, or the simulator's.
 
+pub mod clocks;
+pub mod grants;
+pub mod mode;
+pub mod numbering;
+pub mod reply_format;
+#[cfg(test)]
+pub(crate) mod script;
+pub mod watched;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::mode::Mode;
-use crate::watched::Watched;
+use self::mode::Mode;
+use self::watched::Watched;
 
 /// A time on the history's clock, in nanoseconds since the history began.
 #[derive(

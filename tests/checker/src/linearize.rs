@@ -16,7 +16,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use crate::clocks::ClockBound;
+use crate::history::clocks::ClockBound;
 use crate::history::{History, Record};
 use crate::rules::counts;
 use crate::verdict::Verdict;

@@ -22,9 +22,9 @@ use evermind_lock::command::{LicenceId, NodeId};
 
 use self::events::Snapshots;
 use crate::check::Check;
-use crate::clocks::ClockBound;
 use crate::committed::Committed;
 use crate::health::Health;
+use crate::history::clocks::ClockBound;
 use crate::history::{History, Record, Reply};
 use crate::stored::TableState;
 use crate::verdict::{Verdict, Violation};

@@ -12,10 +12,10 @@ mod tests;
 mod token_order;
 mod token_unique;
 
-use crate::clocks::ClockBound;
-use crate::grants::grants;
+use crate::history::clocks::ClockBound;
+use crate::history::grants::grants;
+use crate::history::mode::Mode;
 use crate::history::{History, Record, Reply};
-use crate::mode::Mode;
 use crate::verdict::Verdict;
 
 /// Returns the log entry in which an acquire joined the queue, where that is known.

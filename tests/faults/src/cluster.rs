@@ -15,10 +15,10 @@ use evermind_harness::until::until;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::image::Images;
-use crate::lan::Lan;
-use crate::name_server::NameServer;
 use crate::setup::{Clocks, RATES, Setup};
+use crate::system::image::Images;
+use crate::system::lan::Lan;
+use crate::system::name_server::NameServer;
 
 const READY_WITHIN: Duration = Duration::from_secs(30);
 const LEADER_WITHIN: Duration = Duration::from_secs(20);

@@ -10,9 +10,9 @@ use evermind_harness::cluster::NODES;
 use evermind_harness::until;
 use fastrand::Rng;
 
-use crate::caller::{Caller, Operation};
 use crate::cluster::Cluster;
 use crate::load::Load;
+use crate::load::caller::{Caller, Operation};
 use crate::tally::Tally;
 
 /// Every node must serve again this long after the faults end.

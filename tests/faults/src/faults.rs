@@ -9,6 +9,7 @@ pub(crate) mod freeze;
 pub(crate) mod kill;
 pub(crate) mod lasting;
 pub(crate) mod machine;
+pub(crate) mod messages;
 pub(crate) mod network;
 pub(crate) mod pause;
 pub(crate) mod replay;

@@ -1,18 +1,25 @@
 //! The clients of a run, and the state that they share.
 
+pub(crate) mod caller;
+pub(crate) mod healthy;
+pub(crate) mod store;
+pub(crate) mod table_views;
+pub(crate) mod time;
+pub(crate) mod worker;
+
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
 use evermind_checker::history::Recorder;
-use evermind_checker::numbering::Numbering;
+use evermind_checker::history::numbering::Numbering;
 
+use self::healthy::HealthyPeriods;
+use self::store::FencedStores;
+use self::table_views::TableViews;
+use self::time::Timeline;
+use self::worker::Worker;
 use crate::cluster::Cluster;
-use crate::healthy::HealthyPeriods;
-use crate::store::FencedStores;
-use crate::table_views::TableViews;
-use crate::time::Timeline;
-use crate::worker::Worker;
 
 /// The running clients.
 #[derive(Debug)]

@@ -1,36 +1,19 @@
 //! The fault matrix: real `evermind serve` processes, real faults, and a check of every answer that
 //! their clients received.
 
-mod archive;
-mod budget;
-mod caller;
-mod checks;
-mod cleanup;
 mod cluster;
 mod context;
 mod faults;
-mod healthy;
-mod image;
-mod lan;
-mod link;
 mod load;
 mod matrix;
-mod messages;
-mod name_server;
 mod outcome;
 mod report;
 mod requirements;
-mod reset;
 mod run;
 mod selection;
 mod setup;
-mod store;
-mod table_views;
+mod system;
 mod tally;
-mod time;
-mod tool;
-mod trace;
-mod worker;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -39,10 +22,10 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 
-use crate::budget::Budget;
 use crate::matrix::Row;
 use crate::outcome::{Outcome, Status};
 use crate::report::Report;
+use crate::run::budget::Budget;
 use crate::selection::Shard;
 
 /// Inject faults into a real cluster and check every answer that its clients receive
@@ -106,7 +89,7 @@ fn main() -> ExitCode {
     }
     // A failing row panics. Its message is part of the report, so one line is enough here.
     std::panic::set_hook(Box::new(|panic| eprintln!("   {panic}")));
-    cleanup::on_signals();
+    system::cleanup::on_signals();
     fs::create_dir_all(&cli.dir).expect("a directory for the runs");
     let dir = fs::canonicalize(&cli.dir).expect("it exists");
     let rows = requirements::supported(rows, &dir, &mut report);

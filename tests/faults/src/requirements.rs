@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::matrix::Row;
 use crate::report::Report;
-use crate::tool::{self, Failure};
+use crate::system::tool::{self, Failure};
 
 /// The rows that this machine can run. Notes the others in the report.
 pub(crate) fn supported(rows: Vec<Row>, dir: &Path, report: &mut Report) -> Vec<Row> {
@@ -59,7 +59,7 @@ fn namespaces() -> Result<(), Failure> {
 /// Loop devices.
 fn disks(dir: &Path) -> Result<(), Failure> {
     let image = dir.join(format!("probe-{}", std::process::id()));
-    let path = crate::image::text(&image);
+    let path = crate::system::image::text(&image);
     let file = File::create(&image).expect("an image file");
     file.set_len(1 << 20).expect("room for an image");
     let device = tool::attempt("losetup", &["--find", "--show", &path]);

@@ -1,5 +1,9 @@
 //! One run of one row: a new cluster, its load, the faults, the recovery, the checks.
 
+pub(crate) mod archive;
+pub(crate) mod budget;
+pub(crate) mod checks;
+
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -10,8 +14,7 @@ use evermind_checker::{Check, Verdict, Violation};
 use evermind_harness::cluster::NODES;
 use evermind_harness::until;
 
-use crate::archive::Archive;
-use crate::checks;
+use self::archive::Archive;
 use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::load::Load;

@@ -238,7 +238,7 @@ impl Chaos {
     pub fn harms_clients(&self, world: &World) -> bool {
         let faults = self.under_way.iter();
         let cut = faults.map(|(_, fault)| fault).any(Fault::harms_clients);
-        let is_down = |place: &crate::place::Place| {
+        let is_down = |place: &crate::world::place::Place| {
             let seen = place.process.seen();
             !place.host.is_running() || seen.ended.is_some() || seen.node.is_none()
         };

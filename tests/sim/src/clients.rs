@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use evermind_checker::history::numbering::Numbering;
 use evermind_checker::history::{Moment, Recorder};
-use evermind_checker::numbering::Numbering;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

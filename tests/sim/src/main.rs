@@ -7,9 +7,10 @@ use std::thread;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Parser;
+use evermind_sim::run::regions;
+use evermind_sim::run::replacements;
 use evermind_sim::run::{self, Report};
 use evermind_sim::trace::Trace;
-use evermind_sim::{regions, replacements};
 use serde_json::json;
 
 /// Runs simulated clusters, one seed after another.

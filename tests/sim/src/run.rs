@@ -1,24 +1,30 @@
 //! One seed, from the first start to the verdict.
 
+pub mod coverage;
+pub mod healthy_periods;
+pub mod live_tables;
+pub mod regions;
+pub mod replacements;
+pub mod verdict;
+
 use std::collections::BTreeMap;
 
 use evermind_lock::limits::CLIENT_OPENING_MS;
 use evermind_raft::node::Node;
 use serde::Serialize;
 
+use self::healthy_periods::HealthyPeriods;
+use self::live_tables::LiveTables;
+use self::verdict::Outcome;
 use crate::chaos::{Chaos, Kind};
-use crate::coverage;
-use crate::healthy_periods::HealthyPeriods;
 use crate::invariants::short_joint::ShortJoint;
 use crate::invariants::stable_leader::StableLeader;
 use crate::invariants::{self, ClusterView, Invariant};
-use crate::live_tables::LiveTables;
 use crate::net::Effects;
 use crate::node::NODES;
 use crate::rng::Rng;
 use crate::trace;
 use crate::trace::Trace;
-use crate::verdict::{self, Outcome};
 use crate::world::World;
 
 /// How long there are faults, in simulated time.

@@ -1,5 +1,8 @@
 //! The simulated machines, their network, and the processes on them.
 
+pub mod clock_rates;
+pub mod place;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,15 +19,15 @@ use evermind_raft::peer::Replaces;
 use evermind_storage::testing::SimDisk;
 use tokio::time::Instant;
 
+use self::clock_rates::ClockRates;
+use self::place::Place;
 use crate::clients::{Clients, Stores};
 use crate::clock::HostClock;
-use crate::clock_rates::ClockRates;
 use crate::disk::{Archive, HostDisk};
 use crate::host::Host;
 use crate::invariants::ClusterView;
 use crate::net::{CLIENTS, HostId, Link, Net};
 use crate::node::{Ended, Machine, NODES, Process, TIMING, address};
-use crate::place::Place;
 use crate::rng::Rng;
 use crate::trace;
 use crate::trace::Trace;

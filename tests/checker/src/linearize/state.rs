@@ -4,8 +4,8 @@
 
 use std::collections::HashMap;
 
-use crate::clocks::ClockBound;
-use crate::grants::{may_have_granted, rest_of_lease};
+use crate::history::clocks::ClockBound;
+use crate::history::grants::{may_have_granted, rest_of_lease};
 use crate::history::{Forced, Moment, Op, Record, Reply};
 
 /// The holder of the lock.

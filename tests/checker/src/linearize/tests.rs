@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::check::Check;
+use crate::history::script::{ACQUIRE, Script, granted, refused};
 use crate::history::{Op, Reply};
-use crate::script::{ACQUIRE, Script, granted, refused};
 
 #[track_caller]
 fn passes(script: &Script) {

@@ -6,8 +6,8 @@ use std::fmt::Debug;
 use evermind_lock::command::Action;
 use evermind_lock::outcome::{Event, Outcome, Refusal};
 
-use crate::clocks::ClockBound;
-use crate::grants::{Grant, grants};
+use crate::history::clocks::ClockBound;
+use crate::history::grants::{Grant, grants};
 use crate::history::{History, Op, Reply};
 
 /// Counts by name.

@@ -13,8 +13,8 @@ use super::broken;
 use super::replay::Replay;
 use crate::check::Check;
 use crate::history::History;
+use crate::history::watched::Watched;
 use crate::verdict::Verdict;
-use crate::watched::Watched;
 
 pub(super) use self::snapshots::Snapshots;
 

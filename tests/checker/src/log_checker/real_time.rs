@@ -7,7 +7,7 @@
 use super::broken;
 use super::replay::Replay;
 use crate::check::Check;
-use crate::clocks::ClockBound;
+use crate::history::clocks::ClockBound;
 use crate::history::{History, Moment, Reply};
 use crate::rules::describe;
 use crate::verdict::Verdict;

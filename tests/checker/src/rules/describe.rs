@@ -1,6 +1,6 @@
 //! Grants, requests, writes and times as text, for failure messages.
 
-use crate::grants::Grant;
+use crate::history::grants::Grant;
 use crate::history::{Moment, Record, Write};
 
 /// Seconds since the history began, to the microsecond.

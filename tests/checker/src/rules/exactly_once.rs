@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use super::describe;
 use crate::check::Check;
-use crate::grants::{Grant, rest_of_lease};
+use crate::history::grants::{Grant, rest_of_lease};
 use crate::history::{Moment, Op, Record, Reply};
 use crate::verdict::Violation;
 

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use super::describe;
 use crate::check::Check;
-use crate::grants::Grant;
 use crate::history::Write;
+use crate::history::grants::Grant;
 use crate::verdict::Violation;
 
 pub(super) fn check(grants: &[Grant<'_>], writes: &[Write]) -> Vec<Violation> {

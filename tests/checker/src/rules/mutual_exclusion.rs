@@ -2,11 +2,11 @@
 
 use super::describe;
 use crate::check::Check;
-use crate::grants::Grant;
-use crate::mode::Mode;
+use crate::history::grants::Grant;
+use crate::history::mode::Mode;
 use crate::verdict::Violation;
 
-/// `grants` in the order of [`crate::grants::grants`]: by key, then by the time of the reply.
+/// `grants` in the order of [`crate::history::grants::grants`]: by key, then by the time of the reply.
 ///
 /// Two tokens for one uuid at the same time are two grants, and just as wrong.
 pub(super) fn check(grants: &[Grant<'_>]) -> Vec<Violation> {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::describe;
 use crate::check::Check;
-use crate::clocks::ClockBound;
+use crate::history::clocks::ClockBound;
 use crate::history::{Moment, Op, Record, Reply};
 use crate::verdict::Violation;
 

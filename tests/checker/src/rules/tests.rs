@@ -13,9 +13,9 @@ mod token_unique;
 
 use super::*;
 use crate::check::Check;
-use crate::grants::grants;
+use crate::history::grants::grants;
+use crate::history::script::{ACQUIRE, Script, granted, ms, refused};
 use crate::history::{LockView, Moment, Op, Reply};
-use crate::script::{ACQUIRE, Script, granted, ms, refused};
 
 const TEN_PERCENT: ClockBound<'_> = ClockBound {
     rate_per_mille: 100,

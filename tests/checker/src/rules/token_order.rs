@@ -3,9 +3,9 @@
 
 use super::describe;
 use crate::check::Check;
-use crate::grants::Grant;
+use crate::history::grants::Grant;
+use crate::history::mode::Mode;
 use crate::history::{Moment, Record, Reply};
-use crate::mode::Mode;
 use crate::verdict::Violation;
 
 /// A token that a client has seen, in its own grant or in a read.

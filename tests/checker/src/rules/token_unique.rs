@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use super::describe;
 use crate::check::Check;
-use crate::grants::Grant;
+use crate::history::grants::Grant;
+use crate::history::mode::Mode;
 use crate::history::{Record, Reply};
-use crate::mode::Mode;
 use crate::verdict::Violation;
 
 pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> {

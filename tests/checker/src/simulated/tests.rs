@@ -6,8 +6,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::check::Check;
-use crate::clocks::ClockBound;
 use crate::history::Record;
+use crate::history::clocks::ClockBound;
 use crate::verdict::Verdict;
 use crate::{WindowOptions, check_history, check_linearizability, check_queue_order_by_time};
 

@@ -2,7 +2,7 @@
 
 use evermind_checker::Check;
 use evermind_checker::history::Moment;
-use evermind_checker::watched::{WatchFilter, Watched};
+use evermind_checker::history::watched::{WatchFilter, Watched};
 use serde_json::{Value, json};
 
 use crate::story::{Story, queue_of_three};

@@ -13,8 +13,8 @@ use evermind_harness::until;
 use evermind_harness::until::until_or;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-use crate::caller::Operation;
 use crate::context::Context;
+use crate::load::caller::Operation;
 
 /// How many clients keep open, each sending a byte of its request at a time.
 const SLOW_CONNECTIONS: usize = 5_000;

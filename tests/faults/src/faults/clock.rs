@@ -7,9 +7,9 @@ use evermind_checker::history::{Op, Reply};
 use evermind_harness::cluster::NODES;
 use evermind_harness::until;
 
-use crate::caller::Operation;
 use crate::cluster::{Cluster, others};
 use crate::context::Context;
+use crate::load::caller::Operation;
 use crate::setup::RATES;
 
 const HOUR_S: i64 = 3_600;

@@ -9,7 +9,7 @@ use evermind_harness::until::until_or;
 
 use crate::context::Context;
 use crate::faults::disk::{last_segment, written_bytes};
-use crate::messages::{
+use crate::faults::messages::{
     CHECKPOINT_UNUSABLE, LOG_DAMAGED, NO_CLUSTER, NOT_FOUNDED, SNAPSHOT_DAMAGED,
 };
 

@@ -11,13 +11,13 @@ use evermind_harness::cluster::NODES;
 use evermind_harness::until;
 use evermind_harness::until::until_or;
 
-use crate::caller::Operation;
 use crate::context::Context;
 use crate::faults::kill;
 use crate::faults::lasting::{self, Events};
-use crate::image::Images;
-use crate::messages::{NO_SPACE, STOPPED, TORN_BATCH_CUT};
-use crate::trace::Trace;
+use crate::faults::messages::{NO_SPACE, STOPPED, TORN_BATCH_CUT};
+use crate::load::caller::Operation;
+use crate::system::image::Images;
+use crate::system::trace::Trace;
 
 /// The log's segments are allocated ahead: a node may run for a while on a full disk.
 const MEETS_FULL_DISK_WITHIN: Duration = Duration::from_mins(1);

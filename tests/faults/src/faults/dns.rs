@@ -8,8 +8,8 @@ use evermind_harness::until;
 
 use crate::cluster::others;
 use crate::context::Context;
-use crate::messages::{DNS_BYPASSED, DNS_FAILED};
-use crate::name_server::{Dns, STALE_ADDRESS};
+use crate::faults::messages::{DNS_BYPASSED, DNS_FAILED};
+use crate::system::name_server::{Dns, STALE_ADDRESS};
 
 /// Every node grants locks again this long after a restart or a reconnect.
 const RESUMES_WITHIN: Duration = Duration::from_secs(10);

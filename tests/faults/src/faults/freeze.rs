@@ -13,7 +13,7 @@ use super::disk::images;
 use super::network::reset_connections;
 use crate::cluster::others;
 use crate::context::Context;
-use crate::messages::DISK_STALLED;
+use crate::faults::messages::DISK_STALLED;
 
 /// With a healthy majority, grants resume within this time after the freeze.
 const GRANTS_WITHIN: Duration = Duration::from_secs(10);

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use evermind_checker::watched::{WatchFilter, Watched};
+use evermind_checker::history::watched::{WatchFilter, Watched};
 use evermind_harness::cluster::NODES;
 use evermind_harness::http::{Answer, Connection, Request};
 use serde_json::{Value, json};

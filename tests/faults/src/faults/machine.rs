@@ -11,8 +11,8 @@ use evermind_harness::until::until_or;
 
 use crate::cluster::others;
 use crate::context::Context;
-use crate::messages::TOO_MANY_FILES;
-use crate::tool;
+use crate::faults::messages::TOO_MANY_FILES;
+use crate::system::tool;
 
 /// The limit that docs/operations.md gives for SIGTERM.
 const STOPS_WITHIN: Duration = Duration::from_secs(15);

@@ -5,10 +5,10 @@ use std::time::Duration;
 use evermind_checker::history::Reply;
 use evermind_harness::cluster::NODES;
 
-use crate::caller::Operation;
 use crate::cluster::others;
 use crate::context::Context;
-use crate::lan::Lan;
+use crate::load::caller::Operation;
+use crate::system::lan::Lan;
 
 /// Longer than an election and than the shortest leases.
 const PARTITION_MS: u64 = 3_000;

@@ -12,10 +12,10 @@ use evermind_harness::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::caller::{Caller, Operation};
 use crate::cluster::others;
 use crate::context::Context;
 use crate::load::Load;
+use crate::load::caller::{Caller, Operation};
 
 /// Printed by the holding client for each write, followed by the token.
 const WRITES: &str = "write ";

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use evermind_checker::history::{Op, Reply};
 
-use crate::caller::{Caller, Operation};
 use crate::context::Context;
+use crate::load::caller::{Caller, Operation};
 
 /// First number of these rows' own clients.
 const NUMBER: u64 = 1_000;

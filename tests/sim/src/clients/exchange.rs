@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use evermind_checker::history::numbering::{Numbering, numbered};
+use evermind_checker::history::reply_format::{self, Sent};
 use evermind_checker::history::{Details, Moment, NoReply, Op, Record, Reply};
-use evermind_checker::numbering::{Numbering, numbered};
-use evermind_checker::reply_format::{self, Sent};
 use http::{HeaderName, Method, Request, Response, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use evermind_checker::history::Hold;
-use evermind_checker::mode::Mode;
+use evermind_checker::history::mode::Mode;
 use http::Method;
 use serde_json::{Value, json};
 use tokio::time::sleep;

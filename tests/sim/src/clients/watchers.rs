@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use evermind_checker::watched::{WatchFilter, Watched};
+use evermind_checker::history::watched::{WatchFilter, Watched};
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use evermind_checker::history::numbering::numbered;
 use evermind_checker::history::{Op, Reply};
-use evermind_checker::numbering::numbered;
 use tokio::time::sleep;
 
 use super::Clients;

@@ -7,9 +7,9 @@ use evermind_checker::FastPeriod;
 use evermind_checker::history::Moment;
 use evermind_raft::node::Clocks as _;
 use evermind_sim::clock::HostClock;
-use evermind_sim::clock_rates::ClockRates;
 use evermind_sim::host::Host;
 use evermind_sim::rng::Rng;
+use evermind_sim::world::clock_rates::ClockRates;
 use tokio::time::{Instant, advance};
 
 const HOUR: Duration = Duration::from_hours(1);

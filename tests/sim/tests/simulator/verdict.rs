@@ -1,7 +1,7 @@
 //! The names of the findings of a run.
 
 use evermind_checker::{Check, Verdict, Violation};
-use evermind_sim::verdict::Outcome;
+use evermind_sim::run::verdict::Outcome;
 
 fn broken(why: &str) -> Outcome {
     Outcome {

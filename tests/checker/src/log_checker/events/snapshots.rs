@@ -7,9 +7,9 @@ use evermind_lock::names::Resource;
 
 use super::text::cursor;
 use super::{Place, behind};
+use crate::history::watched::Watched;
 use crate::history::{History, Moment};
 use crate::spec::Model;
-use crate::watched::Watched;
 
 struct Snapshot<'a> {
     /// Its place in the history.

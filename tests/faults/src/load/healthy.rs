@@ -8,7 +8,7 @@ use evermind_checker::health::check_served;
 use evermind_checker::history::{History, Moment};
 use evermind_checker::{Health, HealthyPeriod, Violation};
 
-use crate::time::Timeline;
+use crate::load::time::Timeline;
 
 /// A period counts from this long after the last fault.
 const QUIET: Duration = Duration::from_secs(2);

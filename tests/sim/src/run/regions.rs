@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 use evermind_checker::history::{Op, Reply};
 use evermind_raft::node::Timing;
 
-use crate::healthy_periods::HealthyPeriods;
 use crate::invariants::{self, Invariant};
 use crate::net::{CLIENTS, HostId};
 use crate::node::NODES;
-use crate::place::Place;
 use crate::rng::Rng;
 use crate::run::Report;
+use crate::run::healthy_periods::HealthyPeriods;
+use crate::run::verdict;
 use crate::trace;
 use crate::trace::Trace;
-use crate::verdict;
 use crate::world::World;
+use crate::world::place::Place;
 
 const SECOND_US: u64 = 1_000_000;
 /// The region with the clients and the preferred leader.

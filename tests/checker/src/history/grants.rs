@@ -6,9 +6,9 @@
 
 use std::collections::HashMap;
 
-use crate::clocks::ClockBound;
+use crate::history::clocks::ClockBound;
+use crate::history::mode::Mode;
 use crate::history::{Forced, History, Moment, Op, Record, Reply};
-use crate::mode::Mode;
 
 /// One grant as its holder saw it: a lock, a uuid and a token.
 ///

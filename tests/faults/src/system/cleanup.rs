@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::tool;
+use crate::system::tool;
 
 type Undo = (String, Vec<String>);
 static LIST: Mutex<Vec<Undo>> = Mutex::new(Vec::new());

@@ -17,9 +17,9 @@ use serde::Serialize;
 
 use crate::clients::TENANT;
 use crate::disk::{Archive, DATA_DIR};
-use crate::healthy_periods::HealthyPeriods;
 use crate::net::HostId;
 use crate::node::NODES;
+use crate::run::healthy_periods::HealthyPeriods;
 use crate::world::World;
 
 /// Where the checker finds log segments that the node has removed.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 
-use crate::reset;
+use crate::system::reset;
 
 /// Packets that a link can delay at once. More are lost, as in a real network.
 const HELD_MAX: usize = 4096;

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use evermind_checker::history::numbering::{Numbering, numbered};
 use evermind_checker::history::{Details, NoReply, Op, Record, Reply};
-use evermind_checker::numbering::{Numbering, numbered};
 use evermind_harness::history::reply;
 use evermind_harness::http::{Connection, Request};
 use serde_json::json;

@@ -16,9 +16,9 @@ use evermind_storage::blocking::ThreadExecutor;
 use evermind_storage::disk::RealDisk;
 use evermind_storage::state_machine::SledTables;
 
-use crate::archive;
 use crate::cluster::Cluster;
 use crate::load::Load;
+use crate::run::archive;
 use crate::setup::{Expect, Setup};
 
 /// The general search covers only some windows of each lock's history: a row has tens of thousands of

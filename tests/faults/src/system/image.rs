@@ -9,8 +9,8 @@ use std::sync::Mutex;
 
 use evermind_harness::cluster::NODES;
 
-use crate::cleanup;
-use crate::tool;
+use crate::system::cleanup;
+use crate::system::tool;
 
 /// `ioctl(EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH)` from linux/fs/ext4: `_IOR('X', 125, u32)`
 /// and 2. Perl is part of every Debian, and this crate forbids unsafe code.

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use evermind_checker::history::{Recorder, Write};
 
-use crate::time::Timeline;
+use crate::load::time::Timeline;
 
 /// Rejects each write whose token is below the highest so far.
 #[derive(Debug, Default)]

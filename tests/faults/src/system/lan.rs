@@ -13,9 +13,9 @@ use std::thread::{self, JoinHandle};
 use evermind_harness::cluster::NODES;
 use tun_rs::{DeviceBuilder, SyncDevice};
 
-use crate::cleanup;
-use crate::link::{Delivery, Link};
-use crate::tool;
+use crate::system::cleanup;
+use crate::system::link::{Delivery, Link};
+use crate::system::tool;
 
 const HTTP_PORT: u16 = 7600;
 const PEER_PORT: u16 = 7610;

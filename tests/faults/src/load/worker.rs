@@ -3,13 +3,13 @@
 use std::thread;
 use std::time::Duration;
 
+use evermind_checker::history::numbering::numbered;
 use evermind_checker::history::{Op, Reply};
-use evermind_checker::numbering::numbered;
 use fastrand::Rng;
 
-use crate::caller::{Caller, Operation};
 use crate::cluster::Cluster;
 use crate::load::Load;
+use crate::load::caller::{Caller, Operation};
 
 /// Locks that all clients compete for. Each client also has one of its own.
 const SHARED_KEYS: u64 = 8;

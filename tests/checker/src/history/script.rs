@@ -1,7 +1,7 @@
 //! Histories written by hand, for tests. Times are in milliseconds.
 
+use crate::history::mode::Mode;
 use crate::history::{Details, History, Hold, LockView, Moment, Op, Record, Reply, Write};
-use crate::mode::Mode;
 
 /// A history under construction. Each method adds one record.
 #[derive(Debug, Default)]

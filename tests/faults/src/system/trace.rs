@@ -9,7 +9,7 @@ use evermind_harness::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::cleanup;
+use crate::system::cleanup;
 
 /// A tracer that is attached to a node until it is dropped.
 #[derive(Debug)]
