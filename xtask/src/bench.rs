@@ -1,4 +1,4 @@
-//! `cargo xtask bench --peers` and `--own`: builds the server and the benchmark, and runs the benchmark.
+//! `cargo xtask bench --compare` and `--own`: builds the server and the benchmark, and runs the benchmark.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ pub(crate) struct Bench {
     /// Compare Evermind with its limit and with other lock services (`evermind bench` measures a
     /// running cluster)
     #[arg(long, required_unless_present = "own", conflicts_with = "own")]
-    peers: bool,
+    compare: bool,
     /// Measure Evermind alone: hand-off, failover, many leases, many keys, idling
     #[arg(long)]
     own: bool,
@@ -63,15 +63,15 @@ pub(crate) fn run(workspace: &Workspace, bench: &Bench) -> Result<bool> {
     }
     let target_dir = workspace.target_dir()?;
     // A workspace of its own has a target directory of its own.
-    let peers = target_dir.join("peers");
+    let compare = target_dir.join("compare");
     let mut build = workspace.cargo(&["build", "--locked", "--release", "--manifest-path"]);
     build
-        .arg("benches/peers/Cargo.toml")
+        .arg("benches/compare/Cargo.toml")
         .arg("--target-dir")
-        .arg(&peers);
+        .arg(&compare);
     process::run(build)?;
 
-    let program = peers.join("release/evermind-bench-peers");
+    let program = compare.join("release/evermind-bench-compare");
     let program = program.to_string_lossy();
     let mut command = workspace.program(&program, &[]);
     if bench.redraw {

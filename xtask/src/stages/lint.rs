@@ -27,7 +27,7 @@ pub(super) fn clippy(workspace: &Workspace, _: Extent) -> Result<Found> {
 /// directory, and with it the dependencies that clippy has checked.
 pub(super) fn apart(workspace: &Workspace, _: Extent) -> Result<Found> {
     let target_dir = workspace.target_dir()?;
-    for name in ["fuzz", "benches/peers"] {
+    for name in ["fuzz", "benches/compare"] {
         let mut command = workspace.cargo(&["check", "--locked", "--all-targets"]);
         command
             .args(["--manifest-path", &format!("{name}/Cargo.toml")])
@@ -35,7 +35,7 @@ pub(super) fn apart(workspace: &Workspace, _: Extent) -> Result<Found> {
             .arg(&target_dir);
         process::run(command)?;
     }
-    Ok(Found::Well("fuzz, benches/peers".into()))
+    Ok(Found::Well("fuzz, benches/compare".into()))
 }
 
 /// Builds the documentation with private items, because no crate is published and contributors are its

@@ -142,7 +142,7 @@ impl Kind {
             }
             Self::Evermind | Self::EvermindLeader | Self::EvermindRaw => (
                 evermind,
-                "--evermind names a release build; `cargo xtask bench --peers` makes it".to_owned(),
+                "--evermind names a release build; `cargo xtask bench --compare` makes it".to_owned(),
             ),
         };
         let found = program.is_file();

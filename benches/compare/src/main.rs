@@ -2,7 +2,7 @@
 //! processes on this machine, one system at a time, under the same load: acquire a key without
 //! contention, release it.
 //!
-//! `cargo xtask bench --peers` builds and starts this program; `cargo xtask bench --own` measures
+//! `cargo xtask bench --compare` builds and starts this program; `cargo xtask bench --own` measures
 //! Evermind alone.
 
 mod bench;
