@@ -2,19 +2,14 @@
 
 mod bench;
 mod claims;
-mod client_mutants;
 mod counts;
 mod dist;
 mod faults;
 mod fuzz;
-mod lexer;
 mod mutants;
 mod pgo;
-mod previous;
 mod process;
-mod report;
 mod sim;
-mod stage;
 mod stages;
 mod tidy;
 mod workspace;
@@ -122,7 +117,7 @@ fn run(cli: &Cli) -> Result<bool> {
         Command::Counts(asked) => counts::run(&workspace, asked),
         Command::Claims => claims::run(&workspace),
         Command::Previous => {
-            println!("{}", previous::build(&workspace)?.display());
+            println!("{}", stages::upgrade::build(&workspace)?.display());
             Ok(true)
         }
         Command::Pgo => {

@@ -3,6 +3,8 @@
 //! The seed that found a bug is recorded and tried first the next time. If it no longer finds the
 //! bug, which any change of the server or the simulator can cause, the search starts at seed 1.
 
+mod client_mutants;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 use std::fs;
@@ -15,7 +17,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde::Deserialize;
 
-use crate::client_mutants::{self, Patch};
+use self::client_mutants::Patch;
 use crate::process;
 use crate::sim;
 use crate::workspace::Workspace;

@@ -1,20 +1,23 @@
 //! The stages of `cargo xtask test`. To add one, add it to [`STAGES`].
 
 mod lint;
+mod report;
 mod sdk;
+mod stage;
 mod supply;
 mod testing;
 mod text;
+pub(crate) mod upgrade;
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 
-use crate::report::{Report, Verdict};
-pub(crate) use crate::stage::{Extent, Part};
-use crate::stage::{Found, Need, Stage};
+use self::report::{Report, Verdict};
+pub(crate) use self::stage::{Extent, Part};
+use self::stage::{Found, Need, Stage};
 use crate::workspace::Workspace;
-use crate::{dist, previous, tidy};
+use crate::{dist, tidy};
 
 const CARGO_DENY: Need = Need {
     program: "cargo-deny",
@@ -97,7 +100,7 @@ const STAGES: &[Stage] = &[
     Stage::new("doctests", Part::Test, Extent::Usual, &[], testing::doc),
     Stage::new("prometheus", Part::Test, Extent::Usual, &[PROMETHEUS], testing::prometheus),
     Stage::new("sdk", Part::Clients, Extent::Usual, &[NODE, NPM, CHROMIUM, POSTGRESQL], sdk::all),
-    Stage::new("upgrade", Part::Upgrade, Extent::All, &[GIT, TAR], previous::stage),
+    Stage::new("upgrade", Part::Upgrade, Extent::All, &[GIT, TAR], upgrade::stage),
     Stage::new("loom", Part::Sim, Extent::All, &[], testing::interleavings),
     Stage::new("advice", Part::Sim, Extent::All, &[], testing::advice),
     Stage::new("apart", Part::Lint, Extent::All, &[], lint::apart),

@@ -4,6 +4,7 @@
 mod cycles;
 mod direction;
 mod features;
+mod lexer;
 mod mutants;
 mod sources;
 mod tree;

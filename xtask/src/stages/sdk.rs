@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 use crate::process;
-use crate::stage::{Extent, Found};
+use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 
 /// The npm workspace.

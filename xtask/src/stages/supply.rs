@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 
 use super::well;
 use crate::process;
-use crate::stage::{Extent, Found};
+use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 
 pub(super) fn deny(workspace: &Workspace, _: Extent) -> Result<Found> {

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use super::well;
-use crate::stage::{Extent, Found};
+use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 use crate::{process, sim};
 

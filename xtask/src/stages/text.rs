@@ -7,7 +7,7 @@ use anyhow::{Result, bail, ensure};
 
 use super::well;
 use crate::process;
-use crate::stage::{Extent, Found};
+use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 
 pub(super) fn spelling(workspace: &Workspace, _: Extent) -> Result<Found> {
@@ -110,7 +110,7 @@ mod tests {
     fn a_file_that_does_not_exist_is_missing() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         assert!(exists(root, "src/main.rs", "Cargo.toml"));
-        assert!(exists(root, "src/main.rs", "stage.rs"));
+        assert!(exists(root, "src/main.rs", "stages.rs"));
         assert!(!exists(root, "src/main.rs", "src/gone.rs"));
     }
 }

@@ -10,7 +10,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 
 use super::sources::{is_test, read, rust_files, test_files};
-use crate::lexer::{Token, tokens, without_tests};
+use crate::tidy::lexer::{Token, tokens, without_tests};
 use crate::workspace::Workspace;
 
 const SOURCES: [&str; 6] = [

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::lexer::{tokens, without_tests};
+use crate::tidy::lexer::{tokens, without_tests};
 
 /// The modules that are compiled only for tests, as paths without extension.
 pub(super) fn test_files(files: &[PathBuf]) -> Result<Vec<PathBuf>> {

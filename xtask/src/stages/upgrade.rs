@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 
 use crate::process;
-use crate::stage::{Extent, Found};
+use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 
 /// The commit of version 0.1.0.
