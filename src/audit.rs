@@ -1,4 +1,4 @@
-//! `evermind audit`: who changed what in the cluster.
+//! `evermind audit`: prints the audit log.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -12,30 +12,31 @@ use crate::cli::output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::runtime::single_threaded;
 
-/// How often `--follow` asks for new events.
+/// Poll interval of `--follow`.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// Show the administrative changes: who, what and when
+/// Show the audit log of administrative changes
 ///
-/// An event is written before its change, and its outcome after it. `unknown` is the outcome of a change
-/// that may have taken effect, because the connection or the node failed. The cluster keeps the newest
-/// 65,536 events; `evermind serve --audit-log` writes them to a file as well.
+/// Each event is logged before the change is made, and its outcome is added afterwards. The outcome
+/// `unknown` means that the connection or the node failed, and the change may have taken effect.
+/// The cluster keeps the last 65,536 events; `evermind serve --audit-log` also writes them to a
+/// file.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {
-    /// Largest number of events to show; with --follow, at first
+    /// Maximum number of events to show; with --follow, per request
     #[arg(long, short = 'n', value_name = "N", default_value_t = 100)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=1000))]
     limit: u16,
-    /// Show only events after the one with this id [default: the newest events]
+    /// Show only events after this event id [default: the latest events]
     #[arg(long, value_name = "ID")]
     after: Option<u64>,
-    /// Show new events until interrupted
+    /// Keep printing new events until interrupted
     #[arg(long, short)]
     follow: bool,
     #[command(flatten)]
     connection: AdminConnection,
-    /// Print a JSON object for each event
+    /// Print one JSON object per event
     #[arg(long)]
     json: bool,
 }
@@ -48,7 +49,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 
 async fn show(args: &Args, client: &Client) -> Result<(), Failure> {
     let mut after = args.after;
-    // The change of this event was still under way at the last look.
+    // The event that had no outcome yet at the last poll.
     let mut pending = None;
     loop {
         let reading = client.audit_events(after, args.limit);

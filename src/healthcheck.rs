@@ -15,8 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Check that a node is ready
 ///
-/// Exits with code 0 if GET /readyz returns 200 within 3 s, else with code 69. Without --url it checks the node on
-/// this machine, with TLS or without, and accepts any host name in its certificate.
+/// Exits with code 0 if GET /readyz returns 200 within 3 s, and with code 69 otherwise. Without
+/// --url, checks the local node over HTTP or HTTPS and does not verify its host name.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[arg(
@@ -26,7 +26,7 @@ pub(crate) struct Args {
                 http://127.0.0.1:7601]"
     )]
     url: Option<String>,
-    /// Certificate authority of an https:// node, in PEM
+    /// CA certificate (PEM) for verifying an https:// node
     #[arg(long, env = "EVERMIND_TLS_CA", value_name = "FILE")]
     ca_file: Option<PathBuf>,
 }
@@ -34,7 +34,7 @@ pub(crate) struct Args {
 /// The first node of `evermind dev`.
 const DEFAULT_URL: &str = "http://127.0.0.1:7601";
 
-/// The address of a node that was started with this `--listen`, with TLS or without.
+/// Returns the local URL of a node that was started with this `--listen`.
 fn local_url(listen: Option<&str>, uses_tls: bool) -> String {
     let Some((host, port)) = listen.and_then(|listen| listen.trim().rsplit_once(':')) else {
         return DEFAULT_URL.to_owned();
@@ -57,7 +57,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (why, connect_error) = match runtime.block_on(is_ready(&client)) {
         Ok(true) => return Ok(ExitCode::SUCCESS),
         Ok(false) => {
-            // The node may have its TLS settings from flags or a file, which this process does not see.
+            // The node may use TLS through flags or a file that this process cannot see.
             if args.url.is_none()
                 && url != local(true)
                 && runtime.block_on(is_ready(&self::client(args, &local(true))?)) == Ok(true)
@@ -69,11 +69,11 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Err((why, connect_error)) => (format!(": {why}"), connect_error),
     };
     let hint = if url == DEFAULT_URL {
-        "this is the first node of `evermind dev`; for one of `evermind serve`, set --url http://127.0.0.1:7600"
+        "the default URL is node 1 of `evermind dev`; for `evermind serve`, set --url http://127.0.0.1:7600"
     } else if connect_error.is_some_and(ConnectError::is_certificate) {
-        "check the certificate with `evermind tls check`; --ca-file is the file of --tls-ca, and the host of --url must be in the certificate"
+        "run `evermind tls check`; --ca-file must match the node's --tls-ca, and the certificate must list the host of --url"
     } else {
-        "the node has no leader yet or is unreachable: check its log and --url, which needs https:// for a node with TLS"
+        "the node is unreachable or has no leader yet: check its log and --url, which must use https:// if the node has TLS"
     };
     Err(Failure::new(format!("{url} is not ready{why}"))
         .hint(hint)
@@ -82,7 +82,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 
 fn client(args: &Args, url: &str) -> Result<Client, Failure> {
     let unusable = |why: String| {
-        Failure::usage(format!("cannot read --ca-file: {why}")).hint("it is the file of --tls-ca")
+        Failure::usage(format!("cannot read --ca-file: {why}")).hint("use the node's --tls-ca")
     };
     let read = |file: &PathBuf| {
         std::fs::read(file).map_err(|error| unusable(format!("{}: {error}", file.display())))
@@ -97,7 +97,7 @@ fn client(args: &Args, url: &str) -> Result<Client, Failure> {
     })
 }
 
-/// Returns whether the node is ready, or why it does not answer.
+/// Returns whether the node is ready, or the error if it is unreachable.
 async fn is_ready(client: &Client) -> Result<bool, (String, Option<ConnectError>)> {
     let endpoint = &client.endpoints()[0];
     // The client would wait longer for DNS than an orchestrator waits for this command.

@@ -16,7 +16,7 @@ use crate::cli::runtime::single_threaded;
 use crate::cli::stderr::say;
 use crate::licences::key_table;
 
-/// More than any key has.
+/// Longer than any API key.
 const STDIN_BYTES_MAX: u64 = 4096;
 
 /// Create, list and delete API keys
@@ -38,39 +38,40 @@ enum Command {
         #[command(flatten)]
         common: TeamArgs,
     },
-    /// Show the API keys of the licence, without their texts, and its usage
+    /// List the licence's API keys (without their secrets)
     List {
         #[command(flatten)]
         common: TeamArgs,
     },
     /// Delete an API key
     ///
-    /// Every node rejects the key from then on, and its waiting requests end. Locks that it holds
-    /// expire with their leases; another key of the same identity can release them earlier.
-    /// Deleting a key twice is not an error.
+    /// All nodes reject the key immediately, and its waiting requests fail. Its locks expire with
+    /// their leases, unless another key of the same identity releases them first. Deleting a key
+    /// twice is not an error.
     #[command(verbatim_doc_comment)]
     Delete {
-        /// API key to delete; - reads it from stdin, because other users can see a command line
+        /// API key to delete, or - to read it from stdin and keep it out of the process list
         api_key: String,
         #[command(flatten)]
         common: TeamArgs,
     },
 }
 
-/// What the key may do: by default acquire and read every lock of its licence.
+/// The name and restrictions of a new key. By default it can acquire and read all locks.
 #[derive(Debug, clap::Args)]
 struct Terms {
-    /// Name of the key, for people
+    /// Display name of the key
     #[arg(long, value_name = "TEXT")]
     name: Option<String>,
-    /// When the key expires, for example 2027-12-31 [default: never]
+    /// Expiry date, for example 2027-12-31 [default: never]
     #[arg(long, value_name = "DATE")]
     expires: Option<String>,
-    /// Open only locks whose keys begin with this
+    /// Restrict the key to locks whose names start with this prefix
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
-    /// Allow only this; repeatable: acquire (also extend and release), read, force (end the locks and waits of others)
-    #[arg(long, value_name = "WHAT", value_parser = ["acquire", "read", "force"])]
+    /// Permission to grant (repeatable): acquire (includes extend and release), read, or force
+    /// (break locks and evict waiters) [default: acquire and read]
+    #[arg(long, value_name = "PERMISSION", value_parser = ["acquire", "read", "force"])]
     allow: Vec<String>,
 }
 
@@ -194,7 +195,7 @@ fn failure(error: Error) -> Failure {
         Some(Code::LicenceInactive) => {
             "ask the cluster's operator for an active licence; `evermind licences list` shows their status"
         }
-        // Only a deletion ends like this: a creation is not retried when its outcome is unknown.
+        // Only a deletion fails this way: a creation with an unknown outcome is not retried.
         Some(Code::OutcomeUnknown) => "run the command again: deleting a key twice is harmless",
         _ => return error.into(),
     };

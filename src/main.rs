@@ -1,7 +1,6 @@
 //! `evermind`: a replicated lock server and its command-line tools.
 
-// These macros panic when the reader of a pipe has exited or the disk is full. `cli::output` and
-// `cli::stderr` do not.
+// These macros panic on a closed pipe or a full disk. `cli::output` and `cli::stderr` do not.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 #[cfg(windows)]
@@ -94,8 +93,7 @@ fn main() -> ExitCode {
     outcome.unwrap_or_else(|failure| failure.report())
 }
 
-/// Ends the process at any panic. A panic is a broken invariant, and by default only the task that
-/// panicked would end.
+/// Aborts on any panic. A panic is a broken invariant, and by default would stop only one task.
 fn abort_on_panic() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -19,9 +19,10 @@ use crate::cli::runtime::single_threaded;
 use crate::cli::stderr::say;
 use crate::lock::owner;
 
-/// Keep many locks alive with one request
+/// Manage sessions, which keep many locks alive with one keep-alive
 ///
-/// `evermind lock acquire --session ID` gets locks that last as long as the session.
+/// Locks acquired with `evermind lock acquire --session ID` are held until the session expires or
+/// is closed.
 #[derive(Debug, clap::Args)]
 #[command(after_help = format!("In a script:\n  \
     session=$(evermind session open)\n  \
@@ -39,28 +40,28 @@ pub(crate) struct Args {
 enum Command {
     /// Open a session and print its id
     Open {
-        /// Time after which the session ends unless it is kept alive, from 1s to 24h
+        /// Time after which the session expires without a keep-alive, 1s to 24h
         #[arg(long, value_parser = parse_ttl, value_name = "TIME", default_value = "15s")]
         ttl: Duration,
-        /// Who uses its locks, for others who want them; by default user@host:pid
+        /// Owner label shown to other clients for the session's locks [default: user@host:pid]
         #[arg(long, value_name = "TEXT")]
         owner: Option<String>,
         #[command(flatten)]
         common: ClientArgs,
     },
-    /// Keep a session alive until this command, or the script that started it, ends
+    /// Send keep-alives until this command or its parent process exits
     Keep {
-        /// The id that `open` printed
+        /// Session id, as printed by `session open`
         id: String,
-        /// Give one sign of life and exit
+        /// Send one keep-alive and exit
         #[arg(long)]
         once: bool,
         #[command(flatten)]
         common: ClientArgs,
     },
-    /// End a session and release its locks
+    /// Close a session and release its locks
     Close {
-        /// The id that `open` printed
+        /// Session id, as printed by `session open`
         id: String,
         #[command(flatten)]
         common: ClientArgs,
@@ -73,7 +74,7 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
     if bounds.contains(&duration::as_ms(ttl)) {
         return Ok(ttl);
     }
-    Err("it must be from 1s to 24h".to_owned())
+    Err("must be between 1s and 24h".to_owned())
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -116,8 +117,8 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             let was_open = progress::wait_for(client, NO_RESPONSE_YET, closing).await?;
             if !was_open {
                 say!(
-                    "evermind: no such session is open: it was over already, or the id is wrong; its locks are free \
-                     only in the first case"
+                    "evermind: no such session: it has already expired or been closed, or the id \
+                     is wrong; if the id is wrong, your locks are still held"
                 );
             }
             let text = if was_open { "closed\n" } else { "" };
@@ -133,8 +134,8 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
     })
 }
 
-/// Gives signs of life until the session is over. Returns `None` if the process that started this one has ended: its
-/// locks must not be held for ever.
+/// Sends keep-alives until one fails, and returns the error. Returns `None` if the parent process
+/// has exited, so that its locks are not held forever.
 async fn keep(client: &Client, id: &str) -> Option<Error> {
     let parent = parent_id();
     loop {

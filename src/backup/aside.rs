@@ -23,8 +23,8 @@ const NODE_FILE: &str = "node";
 const NEW: &str = "new";
 const ASIDE: &str = "aside-";
 
-/// Replaces the files in `dir` by those that `write` puts into an empty directory. Returns the
-/// directory of the old files. After a failure `dir` is as before.
+/// Replaces the files in `dir` with the files that `write` creates in an empty directory. Returns
+/// the directory that holds the old files. On failure, `dir` is unchanged.
 pub(super) fn replace(
     dir: &Path,
     write: impl FnOnce(&Path) -> Result<(), Failure>,
@@ -61,8 +61,8 @@ fn moves(dir: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     Ok(out.chain(up).collect())
 }
 
-/// Finishes a replacement that was committed, and returns the directory of its old files. Undoes
-/// one that was not. It can itself be interrupted and repeated.
+/// Completes a committed replacement and returns the directory that holds the old files, or rolls
+/// back an uncommitted one. Safe to interrupt and repeat.
 pub(super) fn settle(dir: &Path) -> Result<Option<PathBuf>, Failure> {
     let work = dir.join(IN_PLACE_DIR);
     let settle = || {
@@ -71,7 +71,7 @@ pub(super) fn settle(dir: &Path) -> Result<Option<PathBuf>, Failure> {
         }
         if !fs::exists(dir.join(NODE_FILE))? {
             for name in data(&work)? {
-                // The old entry is here, so one with its name up there is new.
+                // The old entry was moved out, so an entry of that name in `dir` is new.
                 remove_tree(&dir.join(&name))?;
                 rename(&work.join(&name), &dir.join(name))?;
             }
@@ -91,7 +91,7 @@ pub(super) fn settle(dir: &Path) -> Result<Option<PathBuf>, Failure> {
     settle().map_err(|error| failed(dir, &error))
 }
 
-/// Returns the names that belong to a node's state, with the node file last.
+/// Lists the entries of `dir` that hold node state, with the node file last.
 fn data(dir: &Path) -> io::Result<Vec<OsString>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -125,7 +125,7 @@ fn failed(dir: &Path, error: &io::Error) -> Failure {
         "cannot replace the files in {}: {error}",
         dir.display()
     ))
-    .hint("the old data is not lost: fix the cause, and run the command again")
+    .hint("the old data is intact: fix the cause and run the command again")
 }
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! Backups: `evermind backup`, `evermind restore`, `evermind cluster recover`, and those that a node makes
-//! regularly.
+//! `evermind backup`, `evermind restore`, `evermind cluster recover`, and scheduled backups.
 
 mod aside;
 mod new_file;
@@ -33,10 +32,10 @@ pub(crate) use recover::{Args as RecoverArgs, run as recover};
 pub(crate) use restore::{Args as RestoreArgs, run as restore};
 pub(crate) use schedule::{Every, Schedule};
 
-/// Save the whole state of a cluster in a file, and check such files
+/// Save, inspect and verify cluster backups
 ///
-/// A backup has all locks, licences and key hashes as of one moment. Keep it where only the operator can read
-/// it. `evermind restore` makes a new cluster from it.
+/// A backup is a point-in-time copy of all locks, licences and key hashes. Store it where only
+/// operators can read it. `evermind restore` creates a new cluster from a backup.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {
@@ -48,25 +47,26 @@ pub(crate) struct Args {
 enum Command {
     /// Save a backup of the running cluster
     ///
-    /// The file appears under its name once it is complete and verified. It replaces a regular file, and
-    /// nothing else. With - the backup is verified in memory, and then written to stdout.
+    /// The backup is written to a temporary file, verified, and then renamed to FILE. An existing
+    /// FILE is replaced only if it is a regular file. If FILE is -, the backup is verified in
+    /// memory and then written to stdout.
     #[command(verbatim_doc_comment)]
     Save {
-        /// File of the backup; - for stdout
+        /// Output file, or - for stdout
         file: PathBuf,
         #[command(flatten)]
         connection: AdminConnection,
         #[arg(long, help = JSON)]
         json: bool,
     },
-    /// Show what a backup has
+    /// Show a summary of a backup
     Inspect {
         #[arg(help = FILE)]
         file: PathBuf,
         #[arg(long, help = JSON)]
         json: bool,
     },
-    /// Check every byte of a backup
+    /// Verify the integrity of a backup
     Verify {
         #[arg(help = FILE)]
         file: PathBuf,
@@ -76,7 +76,7 @@ enum Command {
     Store { keep: usize, file: PathBuf },
 }
 
-const FILE: &str = "File of the backup; - for stdin";
+const FILE: &str = "Backup file, or - for stdin";
 const JSON: &str = "Print the result as JSON";
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -115,10 +115,10 @@ async fn save(client: &Client, path: &Path) -> Result<(), Failure> {
 
 async fn save_to_stdout(client: &Client, json: bool) -> Result<ExitCode, Failure> {
     if json || io::stdout().is_terminal() {
-        return Err(
-            Failure::usage("a backup on stdout needs a pipe or a file, and no --json")
-                .hint("example: evermind backup save - > FILE; run `docker exec` without -t"),
-        );
+        return Err(Failure::usage(
+            "cannot write a backup to a terminal, or to stdout with --json",
+        )
+        .hint("example: evermind backup save - > FILE; run `docker exec` without -t"));
     }
     let (mut backup, mut bytes) = (client.backup().await?, Vec::new());
     while let Some(more) = backup.next().await? {
@@ -134,7 +134,7 @@ async fn save_to_stdout(client: &Client, json: bool) -> Result<ExitCode, Failure
     Ok(ExitCode::SUCCESS)
 }
 
-/// Opens a backup. One from a pipe is read into memory, because it is read more than once.
+/// Opens a backup. A pipe is buffered in memory, because a backup is read more than once.
 fn open(path: &Path) -> Result<BackupFile, Failure> {
     fn from_stream(stream: impl Read) -> Result<BackupFile, SnapshotError> {
         let mut bytes = Vec::new();
@@ -151,11 +151,10 @@ fn open(path: &Path) -> Result<BackupFile, Failure> {
     opened.map_err(|error| damaged(path, &error))
 }
 
-/// The failure of a file that cannot be used.
 fn damaged(path: &Path, error: &dyn std::error::Error) -> Failure {
-    let what = format!("{} cannot be used", path.display());
+    let what = format!("cannot use backup {}", path.display());
     Failure::caused_by(&what, error).hint(
-        "use another backup; a damaged or incomplete one is never restored in part. If a later version wrote it, use \
-         that version",
+        "use another backup: a damaged or incomplete backup cannot be partially restored. If a \
+         newer version of evermind wrote it, use that version",
     )
 }

@@ -13,10 +13,10 @@ use crate::cli::file_owner::FileOwner;
 /// Appended to the name until the file is complete.
 pub(super) const UNFINISHED: &str = ".unfinished";
 
-/// The file is synced in steps, so that a sync of a log on the same disk never waits for all of it.
+/// Bytes between two syncs, so that a log sync on the same disk never waits for the whole backup.
 const SYNC_EVERY_BYTES: usize = 2 << 20;
 
-/// A file that appears under its name once it is complete. Until then it is deleted when this is dropped.
+/// A temporary file that is renamed to its final path when complete, or deleted on drop.
 pub(super) struct NewFile {
     path: PathBuf,
     unfinished: PathBuf,
@@ -26,7 +26,7 @@ pub(super) struct NewFile {
 }
 
 impl NewFile {
-    /// Creates a file that only this user can read: a backup has the hashes of all keys.
+    /// Creates the file with mode 0600, because a backup contains the hashes of all keys.
     pub(super) fn create(path: &Path) -> Result<Self, Failure> {
         let mut unfinished = path.as_os_str().to_owned();
         unfinished.push(UNFINISHED);
@@ -34,11 +34,11 @@ impl NewFile {
         // A rename would replace a link, a pipe or a device such as /dev/stdout itself.
         for path in [path, &unfinished] {
             if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
-                let what = format!("{} exists, and is not a regular file", path.display());
-                return Err(Failure::usage(what).hint("name a file, or use - to write to stdout"));
+                let what = format!("{} exists and is not a regular file", path.display());
+                return Err(Failure::usage(what).hint("specify a regular file, or - for stdout"));
             }
         }
-        // An interrupted backup may have left one, with whatever mode.
+        // An interrupted backup may have left this file, with any mode.
         let file = match fs::remove_file(&unfinished) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => File::options()
@@ -67,7 +67,7 @@ impl NewFile {
         written.map_err(|error| failed(&self.path, &error))
     }
 
-    /// Syncs and verifies the file, and gives it its name.
+    /// Syncs and verifies the file, then renames it to its final path.
     pub(super) fn finish(mut self) -> Result<(), Failure> {
         let synced = self.file.sync_all();
         synced.map_err(|error| failed(&self.path, &error))?;
@@ -101,13 +101,13 @@ impl Drop for NewFile {
     }
 }
 
-/// The failure of a backup that cannot be verified.
+/// Returns the error for a downloaded backup that fails verification.
 pub(super) fn incomplete(error: &dyn std::error::Error) -> Failure {
-    Failure::caused_by("the backup did not arrive complete", error)
-        .hint("nothing was saved: try again, or ask another node with --url")
+    Failure::caused_by("the downloaded backup is incomplete", error)
+        .hint("nothing was saved: try again, or select another node with --url")
 }
 
 fn failed(path: &Path, error: &io::Error) -> Failure {
     Failure::new(format!("cannot write {}: {error}", path.display()))
-        .hint("the directory must exist, have room, and belong to this user")
+        .hint("check that the directory exists, is writable and has free space")
 }

@@ -11,23 +11,23 @@ use super::terms::Terms;
 use crate::cli::exit::Failure;
 use crate::cli::output;
 
-/// Make a new cluster from one node, after a majority was lost for good
+/// Create a new cluster from a surviving node after permanent loss of quorum
 ///
-/// Changes that the lost nodes had and this one did not are lost, also those that clients were told of. If a
-/// majority can come back, let it: then nothing is lost.
+/// Changes that were not replicated to this node are lost, even if they were acknowledged to
+/// clients. If a majority of the nodes can be restarted, do that instead: it loses no data.
 ///
-/// Stop the surviving nodes first. Use the one with the longest log, which --compare shows. The others then join
-/// with empty data directories.
+/// Stop all surviving nodes first, and recover the node with the most recent log (see --compare).
+/// The other nodes then join with empty data directories.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {
-    /// Data directory of the surviving node. Its files are replaced, and the old ones are kept in a subdirectory
+    /// Data directory of the surviving node; its current files are moved to a subdirectory
     #[arg(long, value_name = "DIR", required_unless_present = "compare")]
     data_dir: Option<PathBuf>,
     /// Confirm that the lost nodes will not return
     #[arg(long)]
     accept_data_loss: bool,
-    /// Show which of two data directories has more
+    /// Show which of two data directories has the more recent log
     #[arg(long, value_names = ["DIR", "DIR"], num_args = 2, conflicts_with_all = ["data_dir", "accept_data_loss"])]
     compare: Option<Vec<PathBuf>>,
     #[command(flatten)]
@@ -43,8 +43,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     };
     if !args.accept_data_loss && !args.terms.preview {
         return Err(Failure::usage("--accept-data-loss is required").hint(
-            "what only the lost nodes had is lost; --preview shows what would be done. If they can return, start them \
-             instead",
+            "changes stored only on the lost nodes will be lost; use --preview for a dry run. If \
+             those nodes can be restarted, do that instead",
         ));
     }
     in_place(dir, &args.terms, "recover-cluster")
@@ -64,12 +64,12 @@ fn compare(one: &Path, other: &Path) -> Result<ExitCode, Failure> {
             ),
         );
     }
-    // The log with the later last entry has everything that was committed on the other one (Raft paper, section
-    // 5.4.1).
+    // The log with the later last entry contains every committed entry of the other log (Raft
+    // paper, section 5.4.1).
     output::line(&match states[0].cmp(&states[1]) {
-        std::cmp::Ordering::Greater => format!("{} has more", one.display()),
-        std::cmp::Ordering::Less => format!("{} has more", other.display()),
-        std::cmp::Ordering::Equal => "both have the same".to_owned(),
+        std::cmp::Ordering::Greater => format!("{} has the more recent log", one.display()),
+        std::cmp::Ordering::Less => format!("{} has the more recent log", other.display()),
+        std::cmp::Ordering::Equal => "both logs end at the same entry".to_owned(),
     })?;
     Ok(ExitCode::SUCCESS)
 }

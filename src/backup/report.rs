@@ -19,7 +19,7 @@ use crate::cli::file_owner::FileOwner;
 use crate::cli::output;
 use crate::cli::stderr::say;
 
-/// What a restore does.
+/// The summary of a restore.
 pub(super) struct Report {
     node: NodeId,
     cluster: String,
@@ -30,7 +30,7 @@ pub(super) struct Report {
     token_floor: u64,
     hold_off_ms: u64,
     data_dir: PathBuf,
-    /// The directory of the old files.
+    /// The directory that the old files were moved to.
     pub(super) kept: Option<PathBuf>,
 }
 
@@ -91,9 +91,9 @@ impl Report {
                 "state                as of {made}, log index {}\n\
                  new cluster          {}, with node {node} as its only member\n\
                  data directory       {dir}\n\
-                 locks held           {}, each with its whole lease from the start of the node\n\
+                 locks held           {}, whose leases restart when the node starts\n\
                  first fencing token  {}\n\
-                 hold-off             {}, in which no new lock is granted\n",
+                 hold-off             {}, during which no new locks are granted\n",
                 self.log_index,
                 self.cluster,
                 self.locks,
@@ -104,11 +104,9 @@ impl Report {
         if let Some(warning) = terms.warning(self.hold_off_ms) {
             say!("warning: {warning}");
         }
+        say!("warning: API keys deleted and licences revoked after {made} are valid again");
         say!(
-            "warning: API keys that were deleted and licences that were revoked after {made} are valid again"
-        );
-        say!(
-            "hint: before clients connect, check `evermind licences list` and `show`, and delete or revoke them again; an --audit-log file of the old cluster lists them"
+            "hint: before clients connect, review `evermind licences list` and `show`, and delete or revoke them again; the old cluster's --audit-log file lists them"
         );
         if let Some(kept) = &self.kept {
             say!("the old files are kept in {}", kept.display());
@@ -119,15 +117,15 @@ impl Report {
             let node_file = self.data_dir.join("node");
             if rustix::process::geteuid().is_root() && FileOwner::to_keep(&node_file).is_none() {
                 say!(
-                    "the files belong to root: if the node runs as another user, run `chown -R` on {dir}"
+                    "the files are owned by root: if the node runs as another user, run `chown -R` on {dir}"
                 );
             }
             say!(
-                "next: start the node with --node-id {node} --initial-cluster {node}=HOST:7610 --data-dir {dir}, then get a \
-                 token for the others with `evermind cluster token`"
+                "next: start the node with --node-id {node} --initial-cluster {node}=HOST:7610 --data-dir \
+                 {dir}, then create a join token for the other nodes with `evermind cluster token`"
             );
             say!(
-                "with TLS, first make its certificate: evermind tls sign --dir DIR --node {node}=HOST"
+                "with TLS, first create the node's certificate: evermind tls sign --dir DIR --node {node}=HOST"
             );
         }
         Ok(ExitCode::SUCCESS)

@@ -14,23 +14,24 @@ use crate::cli::exit::Failure;
 use crate::cli::file_owner::{FileOwner, foreign_link};
 use crate::cli::runtime::single_threaded;
 
-/// Make a new cluster from a backup
+/// Create a new cluster from a backup
 ///
-/// Writes the data directory of one node, which is the only member of the new cluster. Start it, then let the
-/// other nodes join with empty data directories. Run this once: a second restore makes another cluster.
+/// Writes the data directory of a new single-node cluster. Start that node, then join the other
+/// nodes with empty data directories. Run this command only once: each restore creates a separate
+/// cluster.
 ///
-/// Stop every node of the old cluster first. Nodes of the old cluster and of the new one refuse each other.
+/// Stop all nodes of the old cluster first. Old and new nodes reject each other's connections.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {
-    /// Backup to restore; - for stdin
+    /// Backup file, or - for stdin
     #[arg(long, value_name = "FILE", required_unless_present = "in_place")]
     from: Option<PathBuf>,
     /// Empty data directory to write; created if missing
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Use the state in --data-dir itself: after all disks of the cluster were put back to an earlier time. The old
-    /// files are kept in a subdirectory
+    /// Restore from the state in --data-dir, after all disks of the cluster were rolled back to an
+    /// earlier time; the current files are moved to a subdirectory
     #[arg(long, conflicts_with = "from", verbatim_doc_comment)]
     in_place: bool,
     #[command(flatten)]
@@ -52,7 +53,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         last,
         table: table.freeze(),
     };
-    // The frozen view keeps what it needs.
+    // The frozen view does not depend on the table.
     drop(table);
     let new = args.terms.new_cluster(&old.table, header.wall_ms)?;
     let report = Report::new(&old, &new, header.wall_ms, &args.data_dir);
@@ -70,13 +71,17 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     report.print(&args.terms)
 }
 
-/// Locks a data directory for writing. The lock file may be new.
+/// Locks a data directory for writing, creating the lock file if necessary.
 fn lock(dir: &Path, owner: Option<FileOwner>) -> Result<DirLock, Failure> {
-    // Through a link that the node's user has made, root would move and delete files anywhere.
+    // Root must not follow a symbolic link that the node's user created: it could be made to move
+    // or delete any file.
     if rustix::process::geteuid().is_root()
         && let Some(link) = foreign_link(dir, 0)
     {
-        let message = format!("{} is a symbolic link of another user", link.display());
+        let message = format!(
+            "{} is a symbolic link owned by another user",
+            link.display()
+        );
         return Err(Failure::new(message)
             .hint("run this command as the node's user, for example with `sudo -u evermind`"));
     }
@@ -101,16 +106,16 @@ fn not_given(dir: &Path, error: &std::io::Error) -> Failure {
         "cannot set the owner of the files in {}: {error}",
         dir.display()
     ))
-    .hint("run `chown -R` on the directory for the user of the node")
+    .hint("run `chown -R` on the directory to make the node's user its owner")
 }
 
-/// Reads the data directory of a stopped node, and changes nothing in it.
+/// Reads the data directory of a stopped node without modifying it.
 pub(super) fn read_only(dir: &Path) -> Result<OldState, Failure> {
     let _lock = DirLock::take_for_reading(dir).map_err(|error| failed(&error.into()))?;
     read(dir, &std::env::temp_dir())
 }
 
-/// `temp`: the parent of a temporary directory.
+/// Reads a data directory, using a scratch directory under `temp`.
 fn read(dir: &Path, temp: &Path) -> Result<OldState, Failure> {
     let scratch = tempfile::tempdir_in(temp).map_err(|error| {
         Failure::new(format!("cannot create a temporary directory: {error}")).hint(
@@ -121,7 +126,7 @@ fn read(dir: &Path, temp: &Path) -> Result<OldState, Failure> {
     old.map_err(|error| failed(&error))
 }
 
-/// Makes a new cluster from the data directory of a stopped node. `action` is for the audit log.
+/// Creates a new cluster from a stopped node's data directory. `action` is for the audit log.
 pub(super) fn in_place(dir: &Path, terms: &Terms, action: &str) -> Result<ExitCode, Failure> {
     let plan = |old: &OldState| {
         let made_ms = old.table.wall_ms();
@@ -131,7 +136,7 @@ pub(super) fn in_place(dir: &Path, terms: &Terms, action: &str) -> Result<ExitCo
     if terms.preview {
         return plan(&read_only(dir)?)?.1.print(terms);
     }
-    // The lock would create what does not exist.
+    // Check first, because locking would create a missing directory.
     let work = dir.join(IN_PLACE_DIR);
     if !work.exists() {
         let cluster =
@@ -160,7 +165,7 @@ pub(super) fn failed(error: &RestoreError) -> Failure {
         RestoreError::Log(_) | RestoreError::Io { .. } => None,
     };
     let hint = hint.unwrap_or_else(|| {
-        "no cluster was made; fix the cause named above, and use an empty directory for the next attempt".to_owned()
+        "no cluster was created; fix the error above and retry with an empty directory".to_owned()
     });
     Failure::caused_by("cannot restore", error).hint(hint)
 }

@@ -1,4 +1,4 @@
-//! The scheduled backups of one cluster in a directory, which other clusters may share.
+//! Retention of scheduled backups. Several clusters may share a backup directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,10 +12,10 @@ use super::new_file::UNFINISHED;
 
 const PREFIX: &str = "evermind-";
 const SUFFIX: &str = ".backup";
-/// The time in a name, in the ISO 8601 basic format: some file systems allow no colons.
+/// The timestamp pattern in file names: ISO 8601 basic, because some file systems forbid colons.
 const TIME: &str = "00000000T000000Z";
 
-/// Names, finds and deletes the scheduled backups of one cluster. Every other file is left alone.
+/// Names, lists and deletes the scheduled backups of one cluster. Ignores all other files.
 #[derive(Debug, Clone)]
 pub(super) struct Retention {
     pub(super) dir: PathBuf,
@@ -31,12 +31,12 @@ impl Retention {
         self.dir.join(format!("{PREFIX}{time}{}", self.ending()))
     }
 
-    /// The cluster is in the name, so that two clusters never choose the same one.
+    /// Returns the file name suffix. It contains the cluster id, so that names never collide.
     fn ending(&self) -> String {
         format!("-{}{SUFFIX}", HEXLOWER.encode(&self.cluster[..4]))
     }
 
-    /// Returns the time of the newest backup, or of the directory if it has none. Blocks.
+    /// Returns the time of the newest backup, or else the directory's creation time. Blocks.
     pub(super) fn last_saved(&self) -> Option<SystemTime> {
         let backups = self.backups().ok()?;
         match backups.last() {
@@ -45,7 +45,7 @@ impl Retention {
         }
     }
 
-    /// Deletes unfinished backups, and all but the newest complete ones. Keeps `saved`. Blocks.
+    /// Deletes unfinished backups and all but the newest `keep`. Never deletes `saved`. Blocks.
     pub(super) fn delete_old(&self, saved: &Path) -> io::Result<()> {
         let mut old = self.backups()?;
         old.retain(|path| path != saved);
@@ -54,10 +54,9 @@ impl Retention {
         old.iter().try_for_each(std::fs::remove_file)
     }
 
-    /// Returns the backups whose header names this cluster, oldest first. The log index decides,
-    /// because a clock may have been wrong.
+    /// Lists this cluster's backups, oldest first. Sorts by log index, as clocks can be wrong.
     fn backups(&self) -> io::Result<Vec<PathBuf>> {
-        // Version 0.1.0 has no cluster in its names.
+        // Version 0.1.0 did not put the cluster id in file names.
         let files = self.files(&[&self.ending(), SUFFIX])?;
         let own = files.into_iter().filter_map(|path| {
             let backup = BackupFile::open(&path).ok()?;
@@ -70,7 +69,7 @@ impl Retention {
         Ok(own.into_iter().map(|(_, path)| path).collect())
     }
 
-    /// Returns the regular files whose name is the prefix, a time, and one of the endings.
+    /// Lists the regular files named `PREFIX`, a timestamp, and one of `endings`.
     fn files(&self, endings: &[&str]) -> io::Result<Vec<PathBuf>> {
         let mut files = Vec::new();
         for entry in std::fs::read_dir(&self.dir)? {

@@ -1,4 +1,4 @@
-//! The backups that a node makes by itself while it leads.
+//! Scheduled backups, which the leader writes.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -19,17 +19,17 @@ use crate::cli::exit::Failure;
 
 const EVERY: Duration = Duration::from_hours(1);
 const KEEP: u32 = 48;
-/// The first backup comes this soon after the start, so that a mistake in the settings shows early.
+/// Delay before the first backup. It is short, so that a misconfiguration shows up early.
 const FIRST_AFTER: Duration = Duration::from_mins(1);
-/// A backup that takes longer, or longer than the interval, is reported as failed.
+/// Timeout of one backup, unless the backup interval is shorter.
 const SAVE_TIMEOUT: Duration = Duration::from_mins(10);
-/// The time to find the newest backup at the start.
+/// Timeout for finding the newest backup at startup.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The time between two backups.
+/// The backup interval: at least 60 s.
 pub(crate) type Every = AtLeast<60>;
 
-/// Where and how often a node makes backups.
+/// The directory, interval and retention count of scheduled backups.
 #[derive(Debug, Clone)]
 pub(crate) struct Schedule {
     dir: PathBuf,
@@ -58,7 +58,7 @@ impl Schedule {
         }))
     }
 
-    /// Runs until the node ends. A failure is logged and counted, and the next backup comes at its time.
+    /// Runs until the node stops. A failed backup is logged and counted, but not retried early.
     pub(crate) async fn run(self, node: Node, gauges: Arc<Gauges>) {
         let retention = Retention {
             dir: self.dir.clone(),
@@ -70,11 +70,11 @@ impl Schedule {
             gauges.count_backup_failure();
             tracing::warn!(
                 dir = %self.dir.display(), error = %failure.message,
-                "no backup was saved; hint: {}",
-                failure.hint.as_deref().unwrap_or("the next one is tried at its time")
+                "scheduled backup failed; hint: {}",
+                failure.hint.as_deref().unwrap_or("the next backup runs as scheduled")
             );
         };
-        // A restart must not silence the alert, and neither must a date in the future.
+        // Neither a restart nor a file dated in the future may silence the stale-backup alert.
         let (scanned, now) = (retention.clone(), SystemTime::now());
         let last = worker.run(SCAN_TIMEOUT, move || Ok(scanned.last_saved()));
         let last = last.await.map_err(report).ok().flatten();
@@ -106,7 +106,7 @@ impl Schedule {
             let path = retention.path(now);
             let chunks = std::iter::from_fn(|| runtime.block_on(backup.next()));
             store::in_child(&path, retention.keep, chunks)?;
-            // Here, so that a backup also counts if it finishes after its timeout.
+            // Set in the job, so that a backup that finishes after its timeout still counts.
             gauges.set_backup(now, every);
             tracing::info!(path = %path.display(), "saved a backup");
             Ok(())
@@ -115,8 +115,8 @@ impl Schedule {
     }
 }
 
-/// Runs the calls to the backup directory, which hang on a dead NFS mount or a frozen file system.
-/// A call cannot be cancelled, so at most one thread exists, and nothing joins it.
+/// Runs I/O on the backup directory, which can hang on a dead NFS mount or a frozen file system.
+/// Such a call cannot be cancelled, so there is at most one thread, and it is never joined.
 struct Worker {
     idle: Arc<Semaphore>,
 }
@@ -134,10 +134,10 @@ impl Worker {
         job: impl FnOnce() -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
         let hangs = |what: String| {
-            Failure::new(what).hint("check whether the file system of --backup-dir hangs")
+            Failure::new(what).hint("check whether the file system of --backup-dir is responding")
         };
         let permit = Arc::clone(&self.idle).try_acquire_owned();
-        let permit = permit.map_err(|_| hangs("an earlier attempt has not returned".to_owned()))?;
+        let permit = permit.map_err(|_| hangs("an earlier attempt is still running".to_owned()))?;
         let (done, result) = oneshot::channel();
         let thread = std::thread::Builder::new().name("backup-file".to_owned());
         let started = thread.spawn(move || {

@@ -13,14 +13,14 @@ use super::new_file::{NewFile, incomplete};
 use super::retention::Retention;
 use crate::cli::exit::Failure;
 
-/// Passes a backup to a child process, which saves it as `path` and keeps `keep` backups. Blocks.
+/// Pipes a backup to a child process, which saves it as `path` and retains `keep` backups. Blocks.
 pub(super) fn in_child(
     path: &Path,
     keep: usize,
     mut chunks: impl Iterator<Item = impl AsRef<[u8]>>,
 ) -> Result<(), Failure> {
     let failed = |error: io::Error| Failure::new(format!("cannot run the backup process: {error}"));
-    // The link still names this version after an upgrade has replaced the binary.
+    // This link points to the running binary even after an upgrade has replaced the file.
     let mut binary = PathBuf::from("/proc/self/exe");
     if !binary.exists() {
         binary = std::env::current_exe().map_err(failed)?;
@@ -70,8 +70,8 @@ pub(super) fn run(path: &Path, keep: usize) -> Result<ExitCode, Failure> {
         keep,
     };
     retention.delete_old(path).map_err(|error| {
-        Failure::new(format!("old backups cannot be deleted: {error}"))
-            .hint("the new backup is saved; delete old ones before the disk is full")
+        Failure::new(format!("cannot delete old backups: {error}"))
+            .hint("the new backup was saved; delete old backups manually before the disk fills up")
     })?;
     Ok(ExitCode::SUCCESS)
 }

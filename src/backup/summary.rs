@@ -1,4 +1,4 @@
-//! What a state has, for people and programs.
+//! The summary of a backup, as text and as JSON.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -14,21 +14,20 @@ use crate::cli::duration::show;
 use crate::cli::exit::Failure;
 use crate::cli::output;
 
-/// What a backup has.
 pub(super) struct Summary {
     json: serde_json::Value,
     text: String,
 }
 
-/// A date as in `2026-12-23T18:00:00Z`.
+/// Formats Unix milliseconds as RFC 3339, for example `2026-12-23T18:00:00Z`.
 pub(super) fn date(wall_ms: u64) -> String {
-    // Years after 9999 have no such text.
+    // RFC 3339 cannot represent years after 9999.
     let time = UNIX_EPOCH + Duration::from_millis(wall_ms.min(253_402_300_799_000));
     humantime::format_rfc3339_seconds(time).to_string()
 }
 
 impl Summary {
-    /// What is known without loading the locks, which takes as much memory as a node does.
+    /// Summarises only the header. Loading the locks would take as much memory as a node uses.
     pub(super) fn of_header(path: &Path, backup: &BackupFile) -> Result<Self, Failure> {
         let bytes = backup.bytes().map_err(|error| damaged(path, &error))?;
         let header = backup.header();
@@ -50,8 +49,8 @@ impl Summary {
             }),
             text: format!(
                 "file                {} ({bytes} bytes)\n\
-                 made                {made}, by version {version}\n\
-                 cluster             {cluster} (level {level}, {members} nodes)\n\
+                 created             {made}, by version {version}\n\
+                 cluster             {cluster} (cluster version {level}, {members} nodes)\n\
                  log                 up to index {index}, term {term}\n",
                 path.display(),
             ),
@@ -75,7 +74,7 @@ impl Summary {
              locks held          {leases}\n\
              licences            {licences}, with {keys} API keys\n\
              next fencing token  {next_token}\n\
-             longest lease       {} on the day before\n",
+             longest lease       {} in the day before the backup\n",
             show(longest_ms),
         );
         Ok(Self { json, text })

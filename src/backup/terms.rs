@@ -1,4 +1,4 @@
-//! What a restore decides beyond the old state: the first fencing token and the hold-off.
+//! The parameters of a restore: the first fencing token and the hold-off period.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,29 +11,29 @@ use crate::cli::duration::as_ms;
 use crate::cli::exit::Failure;
 use crate::cli::runtime::no_randomness;
 
-/// The shortest hold-off that is chosen by default.
+/// Lower bound of the default hold-off.
 const HOLD_OFF_MS_MIN: u64 = 30_000;
-/// No cluster grants more fencing tokens in a second.
+/// Upper bound on the fencing tokens that a cluster can grant per second.
 const TOKENS_PER_SECOND: u64 = 1 << 20;
-/// Added to the date. Makes up for a clock that is an hour behind that of an earlier restore.
+/// Offset of the time-based floor. Tolerates a clock one hour behind an earlier restore's clock.
 const TOKENS_SKIPPED: u64 = 1 << 32;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Terms {
-    /// How long the new cluster grants no new lock, up to 24h [default: the longest lease of the day before, and
-    /// at least 30s]
+    /// Period during which the new cluster grants no new locks, up to 24h
+    /// [default: the longest lease in the day before the backup, at least 30s]
     ///
-    /// Clients may still hold locks that the old state does not know. The default is a guess: only 24h is
-    /// certain.
+    /// Clients may still hold locks that were granted after the backup. The default is an estimate:
+    /// only 24h guarantees that those leases have expired.
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, verbatim_doc_comment)]
     hold_off: Option<Duration>,
-    /// The lowest fencing token of the new cluster [default: from the time, above all earlier ones]
+    /// First fencing token of the new cluster [default: derived from the current time]
     ///
-    /// Needed only if this machine's clock is behind. It must be above every token that the old cluster has
-    /// granted, also after the backup, and another one for each restore.
+    /// Needed only if this machine's clock is behind. It must exceed every token that the old
+    /// cluster granted, even after the backup. Use a different value for each restore.
     #[arg(long, value_name = "TOKEN", verbatim_doc_comment)]
     floor: Option<u64>,
-    /// Only print what would be done
+    /// Dry run: print the result without writing anything
     #[arg(long)]
     pub(super) preview: bool,
     /// Print the result as JSON
@@ -42,7 +42,7 @@ pub(super) struct Terms {
 }
 
 impl Terms {
-    /// Draws and computes everything that is new. `made_ms` is the date of the old state.
+    /// Generates the ids, token floor and hold-off. `made_ms` is the old state's Unix time.
     pub(super) fn new_cluster(&self, old: &Frozen, made_ms: u64) -> Result<NewCluster, Failure> {
         let mut random = [0; 36];
         getrandom::fill(&mut random).map_err(no_randomness)?;
@@ -72,20 +72,20 @@ impl Terms {
             None => Ok(old.longest_lease_ms().clamp(HOLD_OFF_MS_MIN, LEASE_MS_MAX)),
             Some(hold_off_ms) if hold_off_ms <= LEASE_MS_MAX => Ok(hold_off_ms),
             Some(_) => Err(Failure::usage("--hold-off can be at most 24h")
-                .hint("no lease is longer, so nothing is gained by waiting longer")),
+                .hint("no lease lasts longer than 24h, so a longer hold-off has no benefit")),
         }
     }
 
-    /// What to say about the hold-off; `None` if it is certain.
+    /// Returns a warning if a lease could outlast the hold-off.
     pub(super) fn warning(&self, hold_off_ms: u64) -> Option<&'static str> {
         if hold_off_ms >= LEASE_MS_MAX {
             return None;
         }
         Some(if self.hold_off.is_some() {
-            "a lease that the old state does not know may outlast this hold-off; only --hold-off 24h is certain"
+            "a lease granted after the restored state was saved may outlast this hold-off; only --hold-off 24h rules that out"
         } else {
-            "the hold-off is a guess: the longest lease of the day before the old state was saved. A later lease may be \
-             longer; only --hold-off 24h is certain"
+            "the hold-off is an estimate: the longest lease in the day before the restored state was \
+             saved. A later lease may be longer; only --hold-off 24h rules that out"
         })
     }
 }
@@ -97,22 +97,22 @@ fn given_floor(floor: u64, next_token: u64) -> Result<u64, Failure> {
     Err(Failure::usage(format!(
         "--floor must be {next_token} or more, and less than {FENCING_TOKEN_MAX}"
     ))
-    .hint("fencing tokens must rise for ever: use one above every token that the old cluster has granted"))
+    .hint("fencing tokens must never decrease: use a value above every token that the old cluster granted"))
 }
 
-/// The first fencing token. It is above those that the old cluster granted after `made_ms`, and the ranges of two
-/// restores of the same state do not meet if they are at least 2 s apart: both bounds rise by more tokens in a second
-/// than a cluster can grant.
+/// Computes the first fencing token, above any that the old cluster granted after `made_ms`. Two
+/// restores of one state get disjoint ranges if they run at least 2 s apart, because both lower
+/// bounds grow faster than a cluster can grant tokens.
 fn floor(next_token: u64, made_ms: u64, now_ms: u64, random: u64) -> Result<u64, Failure> {
     let Some(age_ms) = now_ms.checked_sub(made_ms) else {
         return Err(Failure::new(format!(
-            "this machine's clock says {}, and the old state is from {}",
+            "this machine's clock reads {}, but the restored state is from {}",
             date(now_ms),
             date(made_ms)
         ))
         .hint(
-            "correct the clock: fencing tokens depend on it. Otherwise set --floor to a number above every token that was \
-             ever granted",
+            "correct the clock, because fencing tokens are derived from it; or set --floor above \
+             every token that was ever granted",
         ));
     };
     let by_age = next_token + age_ms / 1_000 * TOKENS_PER_SECOND;
@@ -122,9 +122,9 @@ fn floor(next_token: u64, made_ms: u64, now_ms: u64, random: u64) -> Result<u64,
         return Ok(floor);
     }
     Err(Failure::new(format!(
-        "the fencing tokens would begin at {floor}, and none is higher than {FENCING_TOKEN_MAX}"
+        "fencing tokens would start at {floor}, too close to the maximum of {FENCING_TOKEN_MAX}"
     ))
-    .hint("this machine's clock may be far ahead; otherwise set --floor"))
+    .hint("check whether this machine's clock is far ahead, or set --floor"))
 }
 
 #[cfg(test)]
@@ -136,34 +136,34 @@ mod tests {
 
     #[test]
     fn restores_of_one_state_have_tokens_of_their_own() {
-        // A cluster that was never restored, and one whose tokens come from a restore an hour before.
+        // A cluster that was never restored, and a cluster that was just restored.
         for next_token in [1, floor(1, MADE_MS, MADE_MS, 0).unwrap()] {
             for second in 0..10_000 {
                 let at_ms = MADE_MS + second * 1_000;
                 let first = floor(next_token, MADE_MS, at_ms, u64::MAX).unwrap();
                 let next = floor(next_token, MADE_MS, at_ms + 2_000, 0).unwrap();
-                // What the first one can grant within the 2 s.
+                // Above every token that the first restored cluster can grant in 2 s.
                 assert!(first + TOKENS_PER_SECOND <= next, "after {second} s");
-                // What the old cluster can have granted since.
+                // Above every token that the old cluster can have granted since.
                 assert!(first > next_token + second * TOKENS_PER_SECOND);
             }
         }
     }
 
-    /// An operator restores one backup after the other, old and new ones, and every cluster grants locks.
+    /// Restores old and new backups in turn. Every restored cluster grants locks.
     #[test]
     fn tokens_rise_whichever_backup_is_restored() {
         // Next token and date of each backup.
         let mut backups = vec![(1, MADE_MS)];
         let (mut now_ms, mut highest) = (MADE_MS, 0);
         for round in 0..2_000_u64 {
-            // Neither the choice nor the random part of the floor follows a simple pattern.
+            // A cheap hash picks the backup and the random part of the floor.
             let random = (round + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20;
             let which = usize::try_from(random).unwrap() % backups.len();
             let (next_token, made_ms) = backups[which];
             let first = floor(next_token, made_ms, now_ms, random).unwrap();
             assert!(first > highest, "round {round}, backup {which}");
-            // It serves for 1 to 9 s, at more than any measured rate.
+            // The cluster runs for 1 to 9 s, faster than any measured rate.
             let seconds = 1 + random % 9;
             highest = first + seconds * 100_000;
             now_ms += seconds * 1_000;

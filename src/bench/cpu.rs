@@ -1,12 +1,11 @@
-//! The CPU time of the benchmark itself, which competes with the nodes if they run on the same
-//! machine.
+//! The benchmark's own CPU time. The benchmark competes with nodes on the same machine.
 
 use std::time::Duration;
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 
-/// The CPU time that this process has used, user and system.
+/// Returns the user and system CPU time of this process.
 pub(super) fn used() -> Duration {
     getrusage(UsageWho::RUSAGE_SELF).map_or(Duration::ZERO, |usage| {
         span(usage.user_time()) + span(usage.system_time())

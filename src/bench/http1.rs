@@ -1,5 +1,5 @@
-//! The part of HTTP/1.1 that the benchmark needs: one request at a time on a connection, and
-//! responses with a Content-Length. A full client would take up much of the measured time.
+//! A minimal HTTP/1.1 client: one request at a time, and only responses with a Content-Length. A
+//! full client would account for much of the measured time.
 
 use std::io::{self, ErrorKind, Write as _};
 
@@ -8,7 +8,6 @@ use tokio::net::TcpStream;
 
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-/// A connection to one node.
 pub(super) struct HttpConnection<S = TcpStream> {
     stream: S,
     head: String,
@@ -20,7 +19,7 @@ pub(super) struct HttpConnection<S = TcpStream> {
 pub(super) struct HttpResponse<'a> {
     pub(super) status: u16,
     pub(super) body: &'a [u8],
-    /// The server closes the connection behind it, because it stops.
+    /// True if the server closes the connection after this response, because it is shutting down.
     #[allow(
         dead_code,
         reason = "the comparison with other servers keeps its connections"
@@ -28,13 +27,12 @@ pub(super) struct HttpResponse<'a> {
     pub(super) closes: bool,
 }
 
-/// The head of a response.
+/// The parsed status line and headers.
 #[derive(Debug, PartialEq, Eq)]
 struct Head {
     status: u16,
-    /// The start of the body.
+    /// Offset of the body in the response.
     start: usize,
-    /// The length of the body.
     length: usize,
     closes: bool,
 }
@@ -49,7 +47,6 @@ impl HttpConnection {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> HttpConnection<S> {
-    /// A connection over an open stream.
     pub(super) fn over(stream: S, target: &str, api_key: &str) -> Self {
         let head = format!(
             "host: {target}\r\nauthorization: Bearer {api_key}\r\n\
@@ -63,7 +60,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> HttpConnection<S> {
         }
     }
 
-    /// Sends a body and waits for the response. `headers`: more header lines. After an error the connection must be closed.
+    /// Sends a POST with the extra header lines in `headers`. Drop the connection after an error.
     pub(super) async fn post(
         &mut self,
         path: &str,
@@ -106,7 +103,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> HttpConnection<S> {
             if self.response.len() > RESPONSE_BYTES_MAX {
                 return Err(io::Error::new(
                     ErrorKind::InvalidData,
-                    "the response's head is too large",
+                    "the response headers are too large",
                 ));
             }
         }

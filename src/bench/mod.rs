@@ -27,18 +27,18 @@ use results::Results;
 use target::Target;
 use worker::{Benchmark, Once, Worker};
 
-/// A request that was sent in time may take this much longer. Then it is cancelled.
+/// Grace period for requests in flight at the end of the run, after which they are cancelled.
 const OVERTIME_MAX: Duration = Duration::from_secs(20);
 
-/// A shorter run would measure only its start.
+/// A shorter run would measure only the warm-up.
 const DURATION_MIN: Duration = Duration::from_millis(100);
-/// The leases of `hold` and `extend` have to outlast the run, and a lease lasts a day at most.
+/// The leases of `hold` and `extend` must outlast the run, and a lease is at most 24 hours.
 const DURATION_MAX: Duration = Duration::from_hours(1);
 
 /// Measure the throughput and latency of a cluster
 ///
-/// Runs a closed loop: each client has one connection and one request in flight, and sends the next
-/// request when the response has arrived. The figures include the work of this program.
+/// Runs a closed loop: each client has one connection and sends its next request when the previous
+/// response arrives. The results include the overhead of the benchmark client.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 #[allow(clippy::struct_excessive_bools, reason = "they are flags")]
@@ -55,19 +55,19 @@ pub(crate) struct Args {
     /// [default: 10000 for cycle and extend, 1 for contended and fifo, 100000 for hold]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=4_000_000))]
     keys: Option<u64>,
-    /// Operations that the clients perform
+    /// Workload to run
     #[arg(long, value_enum, default_value_t = Workload::Cycle)]
     workload: Workload,
     /// Connect all clients to the leader instead of spreading them over the nodes
     #[arg(long)]
     leader_only: bool,
-    /// Send requests that the cluster would carry out again if they were repeated
+    /// Send requests without deduplication headers, so that a retry would be applied again
     #[arg(long)]
     raw: bool,
-    /// Send an Idempotency-Key with each operation instead of numbering them
+    /// Deduplicate requests by Idempotency-Key instead of by operation number
     #[arg(long, conflicts_with = "raw")]
     idempotency_key: bool,
-    /// Also draw the run as SVG: cycles per second over time, and latencies
+    /// Also write an SVG chart of throughput over time and latency percentiles
     #[arg(long, value_name = "FILE.svg")]
     plot: Option<PathBuf>,
     /// Print JSON, with times in microseconds, and show no progress
@@ -75,14 +75,13 @@ pub(crate) struct Args {
     json: bool,
 }
 
-/// The operations of the clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Workload {
     /// Acquire and release locks without contention
     Cycle,
-    /// The same with a new client each time, as commands and functions that live for a moment do
+    /// Like cycle, but with a new client id per cycle, as with short-lived processes
     ShortClients,
-    /// Acquire and release a few shared locks, waiting for each
+    /// Acquire and release a few contended locks, waiting for each
     Contended,
     /// Like contended, in FIFO order
     Fifo,
@@ -90,7 +89,7 @@ pub(crate) enum Workload {
     Hold,
     /// Acquire locks before the measurement, then extend them repeatedly and let them expire
     Extend,
-    /// Keep a session for each client alive, with one request a second
+    /// Open one session per client, and send one keep-alive per second
     Sessions,
 }
 
@@ -118,7 +117,7 @@ impl Workload {
     }
 }
 
-/// Fails if any request failed, because the figures do not include it.
+/// Runs the benchmark. Fails if any request failed, because the results exclude failed requests.
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     raise_open_file_limit();
     let results = single_threaded()?.block_on(measure(args))?;
@@ -143,7 +142,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The failure of a run without a single cycle. `why` is the most frequent error.
+/// Returns the error for a run that completed no cycle. `why` is the most frequent error.
 fn no_success(why: Option<&str>) -> Failure {
     let Some(why) = why else {
         return Failure::new("no request completed in time")
@@ -156,13 +155,15 @@ fn no_success(why: Option<&str>) -> Failure {
         .code(code)
 }
 
-/// The failure of a run in which some requests failed. `why` is the most frequent error.
+/// Returns the error for a run in which some requests failed. `why` is the most frequent error.
 fn some_failed(failed: u64, why: Option<&str>) -> Failure {
     let why = why.unwrap_or_default();
     let (code, hint) = advice(why);
-    Failure::new(format!("{failed} requests failed, most often with: {why}"))
-        .hint(hint)
-        .code(code)
+    Failure::new(format!(
+        "{failed} requests failed; most frequent error: {why}"
+    ))
+    .hint(hint)
+    .code(code)
 }
 
 fn advice(why: &str) -> (u8, &'static str) {
@@ -186,7 +187,6 @@ fn advice(why: &str) -> (u8, &'static str) {
     }
 }
 
-/// Parses a duration that is long enough to measure.
 fn parse_duration(text: &str) -> Result<Duration, String> {
     let duration = humantime::parse_duration(text).map_err(|error| error.to_string())?;
     if (DURATION_MIN..=DURATION_MAX).contains(&duration) {
@@ -231,7 +231,7 @@ async fn measure(args: &Args) -> Result<Results, Failure> {
     Ok(results)
 }
 
-/// Prepares every client, then runs all of them at the same time.
+/// Prepares all clients, then runs them concurrently.
 async fn work(benchmark: &Rc<Benchmark>, results: &Rc<RefCell<Results>>, progress: &Progress) {
     progress.prepare(match benchmark.workload {
         Workload::Extend => "acquiring the locks",

@@ -1,4 +1,4 @@
-//! The picture of a run: cycles per second over time, and the distribution of latencies.
+//! The chart of a run: cycles per second over time, and the latency distribution.
 
 use hdrhistogram::Histogram;
 use plotters::coord::Shift;
@@ -15,15 +15,15 @@ const COLORS: [RGBColor; 5] = [
     RGBColor(204, 121, 167),
     RGBColor(86, 180, 233),
 ];
-/// Percentiles up to 99.99 %: beyond it, a run of some seconds has no figures.
+/// Plot up to the 99.99th percentile: a short run has too few samples beyond it.
 const TAIL_MAX: f64 = 1e4;
 
-/// The figures in it.
+/// The data to plot.
 pub(super) struct Picture<'a> {
     pub(super) title: &'a str,
     /// Seconds since the start, and cycles per second.
     pub(super) rates: &'a [(f64, f64)],
-    /// Kinds of requests, with latencies in microseconds.
+    /// A latency histogram in microseconds for each request type.
     pub(super) latencies: &'a [(&'static str, &'a Histogram<u64>)],
 }
 
@@ -31,7 +31,6 @@ type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 type Drawn = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
 impl Picture<'_> {
-    /// Returns it as SVG.
     pub(super) fn svg(&self) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
         let mut text = String::new();
         {
@@ -71,7 +70,7 @@ impl Picture<'_> {
         Ok(())
     }
 
-    /// The horizontal axis shows how many requests were slower: one in 10, in 100 and so on.
+    /// Plots latency by percentile, on a logarithmic axis: 90 %, 99 %, 99.9 % and so on.
     fn distribution(&self, area: &Area<'_>) -> Drawn {
         let maxima = self.latencies.iter().map(|(_, all)| ms(all.max()));
         let slowest = maxima.fold(1.0, f64::max);
@@ -121,12 +120,12 @@ impl Picture<'_> {
     }
 }
 
-/// Without digits that say nothing.
+/// Formats a number with at most two decimals.
 fn short(figure: f64) -> String {
     format!("{}", (figure * 100.0).round() / 100.0)
 }
 
-/// `99.9 %` for one in 1,000.
+/// Formats a tail fraction as a percentile: 1 in 1,000 is `99.9 %`.
 fn percentile(one_in: f64) -> String {
     format!("{} %", ((1.0 - 1.0 / one_in) * 1e4).round() / 1e2)
 }

@@ -9,7 +9,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use super::results::Results;
 use crate::cli::duration::as_ms;
 
-/// Each update computes percentiles, so it should not be more frequent than a person can read.
+/// Refresh interval. Each refresh computes percentiles, so it should not be too frequent.
 const EVERY: Duration = Duration::from_millis(200);
 const PREPARING: &str = "{spinner} {msg}";
 const MEASURING: &str = "{elapsed_precise} [{bar:30}] {msg}";
@@ -62,7 +62,6 @@ impl Progress {
         }
     }
 
-    /// Removes the bar.
     pub(super) fn clear(&self) {
         self.bar.finish_and_clear();
     }

@@ -1,4 +1,4 @@
-//! The figures of a benchmark.
+//! The results of a benchmark run.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
@@ -18,17 +18,15 @@ const MICROS_MAX: u64 = 60_000_000;
 const PERCENTILES: [(&str, f64); 4] =
     [("p50", 50.0), ("p90", 90.0), ("p99", 99.0), ("p99.9", 99.9)];
 
-/// A kind of request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Op {
     Acquire,
     Extend,
     Release,
-    /// Of a session.
     KeepAlive,
 }
 
-/// The figures of all clients. Latencies are in microseconds.
+/// The combined results of all clients. Latencies are in microseconds.
 #[derive(Debug, Clone)]
 pub(super) struct Results {
     acquires: Histogram<u64>,
@@ -44,7 +42,7 @@ pub(super) struct Results {
     timeline: Timeline,
     started: Instant,
     cpu_started: Duration,
-    /// The CPU time of this program during the run.
+    /// CPU time of this process during the run.
     cpu: Duration,
     last_done: Instant,
     /// The longest time without a successful response to any client: the cost of a failover.
@@ -53,11 +51,11 @@ pub(super) struct Results {
 }
 
 impl Results {
-    /// `duration`: how long the clients start new requests.
+    /// Creates empty results for a run in which clients send requests for `duration`.
     pub(super) fn new(duration: Duration) -> Result<Self, Failure> {
         let histogram = || {
             Histogram::new_with_bounds(1, MICROS_MAX, 3)
-                .map_err(|error| Failure::new(format!("cannot make a histogram: {error}")))
+                .map_err(|error| Failure::new(format!("cannot create a histogram: {error}")))
         };
         let now = Instant::now();
         Ok(Self {
@@ -79,7 +77,7 @@ impl Results {
         })
     }
 
-    /// Starts the measurement: drops the figures of the preparation, but keeps its errors.
+    /// Starts the measurement: discards the latencies of the preparation, but keeps its errors.
     pub(super) fn start(&mut self, now: Instant) {
         for histogram in [&mut self.acquires, &mut self.extends, &mut self.releases] {
             histogram.reset();
@@ -104,7 +102,7 @@ impl Results {
             Op::Acquire => &mut self.acquires,
             Op::Extend => &mut self.extends,
             Op::Release => &mut self.releases,
-            // Each is a cycle by itself.
+            // A keep-alive is recorded as a whole cycle.
             Op::KeepAlive => return,
         };
         histogram.saturating_record(micros(now - start));
@@ -121,8 +119,8 @@ impl Results {
         self.releasing.insert(key, (Instant::now(), client));
     }
 
-    /// Records a grant to a client that sent its acquire at `start`. It is a hand-off if the client
-    /// was already waiting when another one released the key.
+    /// Records a grant to a client that sent its acquire at `start`. Counts a hand-off if the
+    /// client was already waiting when another client released the key.
     pub(super) fn granted(&mut self, key: u64, client: u64, start: Instant) {
         if let Some((released, by)) = self.releasing.remove(&key)
             && by != client
@@ -140,18 +138,17 @@ impl Results {
         self.cycles.is_empty()
     }
 
-    /// The number of failed requests.
     pub(super) fn failures(&self) -> u64 {
         self.errors.values().sum()
     }
 
-    /// The most frequent error.
+    /// Returns the most frequent error.
     pub(super) fn main_error(&self) -> Option<&str> {
         let most = self.errors.iter().max_by_key(|(_, count)| **count);
         most.map(|(why, _)| why.as_str())
     }
 
-    /// The text of the progress bar.
+    /// Returns the text for the progress bar.
     pub(super) fn progress(&self, now: Instant) -> String {
         let cycles = self.cycles.len();
         let failed = self.failures();
@@ -170,7 +167,7 @@ impl Results {
         rate(self.cycles.len(), self.elapsed)
     }
 
-    /// The CPU time of this program per cycle, in microseconds.
+    /// Returns the CPU time of this process per cycle, in microseconds.
     fn cpu_per_cycle(&self) -> f64 {
         1e6 / rate(self.cycles.len(), self.cpu).max(1e-9)
     }
@@ -188,7 +185,7 @@ impl Results {
             .collect()
     }
 
-    /// The figures as text, with times in milliseconds.
+    /// Formats the results as text, with times in milliseconds.
     pub(super) fn text(&self, workload: &str, clients: u32) -> String {
         let mut text = format!(
             "{workload}, {clients} clients, {:.1} s: {} cycles, {:.0} cycles/s\n\
@@ -200,7 +197,7 @@ impl Results {
         );
         if !self.is_empty() {
             let cpu = self.cpu_per_cycle();
-            writeln!(text, "CPU time of this program: {cpu:.1} µs per cycle")
+            writeln!(text, "client CPU time: {cpu:.1} µs per cycle")
                 .expect("writing to a string cannot fail");
         }
         for (why, count) in &self.errors {
@@ -223,7 +220,7 @@ impl Results {
         text
     }
 
-    /// The figures as SVG.
+    /// Renders the results as an SVG chart.
     pub(super) fn plot(&self, workload: &str, clients: u32) -> Result<String, Failure> {
         let picture = Picture {
             title: &format!("evermind bench: {workload}, {clients} clients"),
@@ -231,10 +228,10 @@ impl Results {
             latencies: &self.rows(),
         };
         let drawn = picture.svg();
-        drawn.map_err(|error| Failure::new(format!("cannot draw the figures: {error}")))
+        drawn.map_err(|error| Failure::new(format!("cannot render the chart: {error}")))
     }
 
-    /// The figures as JSON, with times in microseconds.
+    /// Returns the results as JSON, with times in microseconds.
     pub(super) fn json(&self, workload: &str, clients: u32) -> Value {
         let mut figures = json!({
             "workload": workload,
@@ -265,7 +262,7 @@ fn rate(count: u64, span: Duration) -> f64 {
     count as f64 / span.as_secs_f64().max(1e-9)
 }
 
-/// Milliseconds with two decimals: responses over loopback differ by hundredths.
+/// Formats as milliseconds with two decimals, because loopback latencies differ by hundredths.
 fn ms(micros: u64) -> String {
     format!("{}.{:02}", micros / 1000, micros % 1000 / 10)
 }

@@ -1,4 +1,4 @@
-//! A node that gets the requests of the benchmark.
+//! A node that the benchmark sends requests to.
 
 use std::io;
 use std::sync::Arc;
@@ -12,14 +12,13 @@ use tokio_rustls::TlsConnector;
 
 use super::http1::HttpConnection;
 
-/// A stream with TLS or without.
+/// A plain or TLS stream.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 pub(super) type Connection = HttpConnection<Box<dyn Stream>>;
 
-/// The address of a node.
 pub(super) struct Target {
     /// `host:port`
     address: String,

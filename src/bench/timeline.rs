@@ -1,11 +1,11 @@
-//! How many cycles ended in each part of a run.
+//! Throughput over time.
 
 use std::time::{Duration, Instant};
 
-/// Enough to show a pause of a hundredth of the run.
+/// Number of buckets: enough to show a pause of 1 % of the run.
 const PARTS: u32 = 100;
 
-/// The parts of a run, all of the same length.
+/// Completed cycles, counted in time buckets of equal length.
 #[derive(Debug, Clone)]
 pub(super) struct Timeline {
     started: Instant,
@@ -22,7 +22,7 @@ impl Timeline {
         }
     }
 
-    /// Counts a cycle that ended at this time. Those that end after the run are left out.
+    /// Counts a cycle that completed at `ended`, unless that is after the run.
     pub(super) fn add(&mut self, ended: Instant) {
         let since = ended.saturating_duration_since(self.started);
         let part = usize::try_from(since.as_nanos() / self.part.as_nanos());
@@ -31,7 +31,7 @@ impl Timeline {
         }
     }
 
-    /// For each part until `end`: its middle in seconds since the start, and its cycles per second.
+    /// Returns each bucket up to `end` as (midpoint in seconds since the start, cycles per second).
     pub(super) fn rates(&self, end: Duration) -> Vec<(f64, f64)> {
         let part = self.part.as_secs_f64();
         let parts = (0_u32..).zip(&self.cycles);

@@ -10,17 +10,16 @@ use super::Workload;
 use super::results::{Op, Results};
 use super::target::{Connection, Target};
 
-/// The pause after a failure, which spares a cluster that is down.
+/// Back-off after a failure, to avoid flooding a cluster that is down.
 const PAUSE: Duration = Duration::from_millis(10);
-/// A response takes at most the wait of 5 s and the server's own 10 s.
+/// Covers the 5 s waiting window plus the server's own timeout of 10 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(16);
 const LEASE_MS: u64 = 10_000;
-/// A session gets a sign of life this often.
+/// Keep-alive interval of a session.
 const ALIVE_EVERY: Duration = Duration::from_secs(1);
 
 /// The parameters that all clients share.
 pub(super) struct Benchmark {
-    /// `host:port`
     pub(super) targets: Vec<Target>,
     pub(super) api_key: String,
     pub(super) workload: Workload,
@@ -28,23 +27,22 @@ pub(super) struct Benchmark {
     pub(super) keys: u64,
     /// A random number that makes the uuids of this run unique.
     pub(super) run: u64,
-    /// Whether to spread the clients over the nodes.
+    /// True to spread the clients over the nodes.
     pub(super) spread: bool,
     pub(super) once: Once,
     pub(super) duration: Duration,
 }
 
-/// How a cluster recognises an operation that is sent again.
+/// The method by which the cluster deduplicates a retried operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Once {
-    /// By its client and its number there.
+    /// By client id and operation number.
     Client,
     /// By its `Idempotency-Key`.
     Key,
     Never,
 }
 
-/// One client.
 pub(super) struct Worker {
     number: u64,
     benchmark: Rc<Benchmark>,
@@ -57,11 +55,11 @@ pub(super) struct Worker {
     uuid: u64,
     body: Vec<u8>,
     headers: String,
-    /// Requests so far.
+    /// Number of requests sent.
     sent: u64,
-    /// The cluster knows the client since its first answer.
+    /// True once a request has succeeded, which registers the client id.
     is_known: bool,
-    /// The body of a keep-alive for its session.
+    /// The request body of a session keep-alive.
     keep_alive: String,
 }
 
@@ -91,7 +89,7 @@ impl Worker {
         }
     }
 
-    /// Connects before the measurement, acquires the locks that `extend` extends, and opens the session of `sessions`.
+    /// Connects, and acquires the locks or opens the session that the workload needs.
     pub(super) async fn prepare(mut self) -> Self {
         if self.benchmark.workload == Workload::Extend {
             let until = Instant::now() + self.benchmark.duration;
@@ -120,7 +118,7 @@ impl Worker {
         }
     }
 
-    /// Waits until the next sign of life is due. Those of all clients are spread over the second.
+    /// Waits until the next keep-alive is due. The clients' keep-alives are evenly staggered.
     async fn rest(&self, started: Instant) {
         let count = |number| u32::try_from(number).unwrap_or(u32::MAX);
         let offset = ALIVE_EVERY / count(self.benchmark.clients) * count(self.number);
@@ -128,7 +126,6 @@ impl Worker {
         tokio::time::sleep_until(due.into()).await;
     }
 
-    /// Works until `end`.
     pub(super) async fn run(mut self, end: Instant) {
         let started = Instant::now();
         while Instant::now() < end && !self.is_done() {
@@ -155,7 +152,7 @@ impl Worker {
         }
     }
 
-    /// Whether the client has nothing left to do. Only `hold` ends before the time is up.
+    /// Returns `true` if the client has finished early, which happens only with `hold`.
     fn is_done(&self) -> bool {
         self.benchmark.workload == Workload::Hold && self.cycles >= self.own_keys()
     }
@@ -179,14 +176,13 @@ impl Worker {
         }
     }
 
-    /// The number of locks that only this client uses. For `hold` they add up to all keys.
+    /// Returns the number of locks that only this client uses. For `hold` they sum to `keys`.
     fn own_keys(&self) -> u64 {
         let (keys, clients) = (self.benchmark.keys, self.benchmark.clients);
         let more = self.benchmark.workload == Workload::Hold && self.number < keys % clients;
         (keys / clients).max(1) + u64::from(more)
     }
 
-    /// Whether other clients may wait for the same lock.
     fn is_contended(&self) -> bool {
         matches!(
             self.benchmark.workload,
@@ -194,7 +190,7 @@ impl Worker {
         )
     }
 
-    /// Sends one request. Returns whether it succeeded.
+    /// Sends one request. Returns `true` if it succeeded.
     async fn act(&mut self, op: Op) -> bool {
         if self.connection.is_none() {
             self.connect().await;
@@ -252,7 +248,7 @@ impl Worker {
         false
     }
 
-    /// Makes the next request go to another node.
+    /// If `leaves` is set, disconnects so that the next request goes to another node.
     fn leave_if(&mut self, leaves: bool) {
         if leaves {
             self.connection = None;
@@ -271,12 +267,12 @@ impl Worker {
         }
     }
 
-    /// Makes the request a new operation.
+    /// Writes the deduplication headers for a new operation.
     fn write_headers(&mut self, op: Op) {
         self.sent += 1;
         self.headers.clear();
         if op == Op::KeepAlive {
-            // Sent twice, it does the same.
+            // A keep-alive is idempotent.
             return;
         }
         let (run, number, sent) = (self.benchmark.run, self.number, self.sent);
@@ -317,7 +313,7 @@ impl Worker {
             return;
         }
         let run = self.benchmark.run;
-        // As our clients send it: a node keeps a UUID in 16 bytes.
+        // Use a real UUID, as our clients do: a node stores it in 16 bytes.
         let uuid = uuid::Uuid::from_u64_pair(run ^ self.number, self.uuid);
         match self.benchmark.workload {
             // The run is part of the key, because the locks of an earlier run may not have expired.
@@ -361,7 +357,6 @@ impl Session {
     }
 }
 
-/// The error code of a response.
 fn code(status: u16, body: &[u8]) -> String {
     #[derive(serde::Deserialize)]
     struct Problem {

@@ -12,7 +12,7 @@ use super::secret;
 
 const TOKEN: &str = "EVERMIND_ADMIN_TOKEN";
 
-/// The cluster to connect to, and the admin token that its nodes were started with.
+/// The node addresses and the admin token.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AdminConnection {
     #[command(flatten)]
@@ -21,14 +21,14 @@ pub(crate) struct AdminConnection {
     token: AdminToken,
 }
 
-/// The admin token of the nodes.
+/// The admin token flags.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AdminToken {
     #[arg(
         long,
         value_name = "TOKEN",
         conflicts_with = "admin_token_file",
-        help = "Admin token of the nodes; prefer --admin-token-file [env: EVERMIND_ADMIN_TOKEN=]"
+        help = "Admin token; prefer --admin-token-file [env: EVERMIND_ADMIN_TOKEN=]"
     )]
     admin_token: Option<String>,
     #[arg(
@@ -52,7 +52,7 @@ impl AdminToken {
         nodes.trusted_by(client)
     }
 
-    /// The token from a flag, or else from a variable.
+    /// Reads the token from a flag, or else from an environment variable.
     fn read(&self, variables: impl Fn(&str) -> Option<OsString>) -> Result<String, Failure> {
         let flags = (self.admin_token.clone(), self.admin_token_file.clone());
         let token = secret::read_or_variable("--admin-token", TOKEN, flags, variables)?;
@@ -61,16 +61,16 @@ impl AdminToken {
                 "set --admin-token-file, {TOKEN}_FILE or {TOKEN} to the token that the nodes were started with; `evermind dev` prints one"
             ))
         })?;
-        // No node accepts a weak token, so a weak one is a mistake. It is not sent anywhere.
+        // No node accepts a weak token, so reject it without sending it.
         if let Err(fault) = AdminTokens::parse(&token) {
             return Err(Failure::usage(format!("invalid admin token: {fault}"))
                 .hint("use the token that the nodes were started with"));
         }
         if token.lines().count() > 1 {
             return Err(Failure::usage("several admin tokens given")
-                .hint("the nodes' file has one for each operator: use a file with your own line"));
+                .hint("the nodes' token file has one line per operator: use a file that contains only your line"));
         }
-        // The line of an operator has a name before the token.
+        // The line may start with the operator's name.
         let token = token.split_whitespace().last();
         Ok(token.expect("it was parsed").to_owned())
     }

@@ -8,7 +8,7 @@ use evermind_client::{Client, Trust, tls_config};
 use super::exit::Failure;
 use super::secret;
 
-/// How long to wait for a node that hangs.
+/// Response timeout for commands that query every node.
 const ANSWER_GRACE: Duration = Duration::from_secs(3);
 
 const API_KEY: &str = "EVERMIND_API_KEY";
@@ -23,12 +23,12 @@ pub(crate) struct Nodes {
     #[arg(long, env = "EVERMIND_BASE_URL", value_name = "URL,…", default_value = DEFAULT_URLS)]
     #[arg(value_delimiter = ',', hide_default_value = true)]
     #[arg(
-        long_help = "Comma-separated node addresses. Most requests go to one at random, and \
-        to another when it fails or is slow.\n\
+        long_help = "Comma-separated node addresses. Most requests go to a random node, and \
+        fail over to another node if it is down or slow.\n\
         The default is the cluster of `evermind dev`: ports 7601 to 7603 on this machine."
     )]
     url: Vec<String>,
-    /// Certificate authority of https:// nodes, in PEM [default: those of this machine]
+    /// CA certificate (PEM) for verifying https:// nodes [default: the system trust store]
     #[arg(
         long,
         env = "EVERMIND_CA_FILE",
@@ -39,7 +39,7 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    /// Makes a client trust the certificate authority of these nodes.
+    /// Configures `client` to trust the CA in `--ca-file`, if set.
     pub(crate) fn trusted_by(&self, client: Client) -> Result<Client, Failure> {
         match self.ca()? {
             Some(pem) => Ok(client.with_ca(&pem)?),
@@ -47,7 +47,7 @@ impl Nodes {
         }
     }
 
-    /// The settings of connections to https:// nodes.
+    /// Returns the TLS configuration for https:// nodes.
     pub(crate) fn tls_config(&self) -> Result<rustls::ClientConfig, Failure> {
         let pem = self.ca()?;
         let trust = pem.as_deref().map_or(Trust::Machine, Trust::Pem);
@@ -61,13 +61,13 @@ impl Nodes {
         let read = |file: &PathBuf| {
             std::fs::read(file).map_err(|error| {
                 let what = format!("cannot read {} (--ca-file): {error}", file.display());
-                Failure::usage(what).hint("`evermind tls init` writes it as ca.crt")
+                Failure::usage(what).hint("use the ca.crt that `evermind tls init` created")
             })
         };
         file.map(read).transpose()
     }
 
-    /// The addresses, without empty ones.
+    /// Returns the non-empty node addresses.
     pub(crate) fn urls(&self) -> impl Iterator<Item = &str> {
         let urls = self.url.iter().map(String::as_str);
         urls.filter(|url| !url.trim().is_empty())
@@ -105,7 +105,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// The API key from a flag, or else from a variable.
+    /// Reads the API key from a flag, or else from an environment variable.
     pub(crate) fn api_key(&self) -> Result<String, Failure> {
         let flags = (self.api_key.clone(), self.api_key_file.clone());
         let variables = |name: &str| std::env::var_os(name);
@@ -121,7 +121,8 @@ impl Connection {
         self.nodes.trusted_by(client)
     }
 
-    /// A client for commands that ask every node: one that hangs delays them for a moment only.
+    /// Returns a client with a short timeout, so that a hung node cannot stall a query of all
+    /// nodes.
     pub(crate) fn client_of_all(&self) -> Result<Client, Failure> {
         Ok(self.client()?.with_response_timeout(ANSWER_GRACE))
     }

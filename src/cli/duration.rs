@@ -1,13 +1,12 @@
-//! Durations, in the API's milliseconds and as text. `humantime::parse_duration` reads them: `30s`,
-//! `10m`. It rejects a number without a unit, because the API counts milliseconds and people mean
-//! seconds: a lease that is a thousand times too short looks granted.
+//! Duration parsing and formatting. A duration needs a unit (`30s`, `10m`): the API counts
+//! milliseconds but users mean seconds, and a lease 1,000 times too short would still be granted.
 
 use std::str::FromStr;
 use std::time::Duration;
 
 use serde::Deserialize;
 
-/// A setting of at least `SECONDS`, written `1h`.
+/// A duration setting, such as `1h`, with a minimum of `SECONDS`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct AtLeast<const SECONDS: u64>(pub(crate) Duration);
@@ -19,7 +18,10 @@ impl<const SECONDS: u64> FromStr for AtLeast<SECONDS> {
         let duration = humantime::parse_duration(text).map_err(|error| error.to_string())?;
         let min = Duration::from_secs(SECONDS);
         if duration < min {
-            return Err(format!("at least {}", humantime::format_duration(min)));
+            return Err(format!(
+                "must be at least {}",
+                humantime::format_duration(min)
+            ));
         }
         Ok(Self(duration))
     }
@@ -33,12 +35,12 @@ impl<const SECONDS: u64> TryFrom<String> for AtLeast<SECONDS> {
     }
 }
 
-/// Whole milliseconds, as the API counts.
+/// Converts to whole milliseconds, the unit of the API. Saturates at `u64::MAX`.
 pub(crate) fn as_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A short text: `850ms`, `12.3s`, `2m05s`, `1h00m`.
+/// Formats milliseconds compactly: `850ms`, `12.3s`, `2m05s`, `1h00m`.
 pub(crate) fn show(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms}ms"),

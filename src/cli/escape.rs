@@ -3,12 +3,11 @@
 //! Keys, owners, names and error messages come from other clients and from servers. Everything
 //! that this binary prints passes through here: see `output`, `stderr`, `table` and the log.
 //!
-//! The escapes are those of JSON (RFC 8259, section 7), so an escaped document has the same value.
+//! Uses JSON escapes (RFC 8259, section 7), so an escaped JSON document keeps its value.
 
 use std::fmt::Write as _;
 
-/// Escapes control characters, including newlines, and characters that are invisible or change the
-/// direction of text.
+/// Escapes control characters (including newlines), invisible characters and bidi controls.
 pub(crate) fn line(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {

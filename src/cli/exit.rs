@@ -23,12 +23,12 @@ pub(crate) const NOT_ACQUIRED: u8 = 75;
 pub(crate) const LOST: u8 = 76;
 /// `EX_NOPERM`: the API key, its licence, the licence key or the admin token was rejected.
 pub(crate) const REFUSED: u8 = 77;
-/// `EX_CONFIG`: a node that no restart can help. Its data directory is damaged or older than the cluster knows it, or
-/// the node was removed.
+/// `EX_CONFIG`: restarting the node will not help. Its data directory is damaged or an older copy,
+/// or the node was removed from the cluster.
 pub(crate) const NODE_UNFIT: u8 = 78;
-/// The code of a shell for a command that cannot be executed.
+/// The command cannot be executed; shells use the same code.
 pub(crate) const NOT_STARTED: u8 = 126;
-/// The code of a shell for a command that does not exist.
+/// The command does not exist; shells use the same code.
 pub(crate) const NOT_FOUND: u8 = 127;
 
 /// The exit codes in `evermind lock --help`.
@@ -37,7 +37,7 @@ Exit codes:
   0    success
   1    any other error
   2    invalid arguments
-  3    the lock is not held, or not by this uuid; the session is over
+  3    the lock is not held, or not by this uuid; the session has expired or was closed
   69   no node is reachable, there is no leader, or the outcome is unknown
   75   not acquired: still held by another client after the wait, or a limit was reached
   76   run: the lock was lost while the command ran; the command was terminated
@@ -74,7 +74,7 @@ impl Failure {
         }
     }
 
-    /// The message is `what`, then the error and its sources.
+    /// Creates a failure whose message is `what`, followed by the error and its sources.
     pub(crate) fn caused_by(what: &str, error: &dyn std::error::Error) -> Self {
         let mut message = format!("{what}: {error}");
         let mut source = error.source();
@@ -126,15 +126,15 @@ impl From<Error> for Failure {
             }
             Error::Authority(_) => (
                 USAGE,
-                "--ca-file or EVERMIND_CA_FILE names a PEM file, as `evermind tls init` writes it: ca.crt",
+                "set --ca-file or EVERMIND_CA_FILE to a PEM file, such as the ca.crt from `evermind tls init`",
             ),
             error if error.connect_error() == Some(ConnectError::UnknownIssuer) => (
                 UNAVAILABLE,
-                "set --ca-file or EVERMIND_CA_FILE to the certificate authority of the cluster: ca.crt",
+                "set --ca-file or EVERMIND_CA_FILE to the cluster's CA certificate, ca.crt",
             ),
             error if error.connect_error() == Some(ConnectError::NotTls) => (
                 UNAVAILABLE,
-                "the node does not use TLS: write http:// instead of https://",
+                "the node does not use TLS: use http:// instead of https://",
             ),
             error if error.connect_error() == Some(ConnectError::Dns) => (
                 UNAVAILABLE,
@@ -161,7 +161,7 @@ impl From<Error> for Failure {
             {
                 (
                     REFUSED,
-                    "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to a token of the nodes",
+                    "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to a token that the nodes were started with",
                 )
             }
             Error::Refused(problem) => of_code(&problem.code),
@@ -183,13 +183,13 @@ impl From<Error> for Failure {
         {
             let who = match problem.delay_ms() {
                 Some(_) => "the lock delay of an expired lease",
-                None => holder.owner.as_deref().unwrap_or("a client without a name"),
+                None => holder.owner.as_deref().unwrap_or("an unnamed client"),
             };
             let left = duration::show(holder.expires_in_ms);
             let token = holder.fencing_token;
             let what = holder.key.as_deref().unwrap_or("it");
             message = format!(
-                "{message}: {who} has {what} for another {left}, with the fencing token {token}"
+                "{message}: {who} holds {what} for another {left}, with fencing token {token}"
             );
         }
         if let Some(id) = id {
@@ -202,44 +202,47 @@ impl From<Error> for Failure {
 /// A key whose secret was never received is useless, but it counts towards the limits.
 const MAYBE_CREATED: &str = "if it was created, its secret is lost: check with `evermind licences list` and `show`, then create another";
 
-/// A node that was the leader may have written the operation to its log.
-const NO_MAJORITY: &str = "start the other nodes, or check that the nodes reach each other; a change that was requested may still take effect then";
+/// A former leader may already have appended the operation to its log.
+const NO_MAJORITY: &str = "start the other nodes, or check the network between them; the requested change may still take effect once a majority is up";
 
 fn of_code(code: &Code) -> (u8, &'static str) {
     match code {
         Code::LockHeld => (NOT_ACQUIRED, "wait longer, for example with --wait 30s"),
         Code::Evicted => (
             NOT_ACQUIRED,
-            "ask who looks after the lock before you try again: `evermind audit` shows the operator who did it",
+            "check with the lock's administrator before you retry; `evermind audit` shows who evicted the request",
         ),
         Code::ForceReleased => (
             NOT_HELD,
-            "another client may hold the lock now: check what this one has changed, then acquire it again",
+            "another client may hold the lock now: review your changes to the protected resource, then acquire the lock again",
         ),
         Code::TokenMismatch => (
             NOT_HELD,
-            "nothing was done: `evermind lock show` has the present holder and its fencing token",
+            "nothing was changed: `evermind lock show` prints the current holder and its fencing token",
         ),
-        Code::WaiterNotFound => (NOT_HELD, "`evermind lock waiters` shows who waits"),
+        Code::WaiterNotFound => (
+            NOT_HELD,
+            "`evermind lock waiters` lists the current waiters",
+        ),
         Code::KindMismatch | Code::LimitMismatch => (
             NOT_ACQUIRED,
-            "`evermind lock show` says how the key is in use: as a lock, or as a semaphore with a limit",
+            "`evermind lock show` reports whether the key is in use as a lock or a semaphore, and its limit",
         ),
         Code::UuidInUse | Code::WouldDeadlock => (
             NOT_ACQUIRED,
-            "release what this uuid holds, or leave out --uuid",
+            "release the locks that this uuid holds, or omit --uuid",
         ),
         Code::SessionNotFound => (
             NOT_HELD,
-            "it was closed or not kept alive in time, and its locks with it: open another with `evermind session open`",
+            "the session expired or was closed, and its locks were released: open a new one with `evermind session open`",
         ),
         Code::SessionLock => (
             NOT_HELD,
-            "`evermind session keep` keeps all locks of the session",
+            "use `evermind session keep` to keep all locks of the session alive",
         ),
         Code::MaxHold => (
             NOT_HELD,
-            "finish soon: `evermind lock show` says how long the lock is still held",
+            "the lease cannot be extended past --max-hold; `evermind lock show` prints the remaining time",
         ),
         Code::NotOwner => (
             NOT_HELD,
@@ -247,11 +250,11 @@ fn of_code(code: &Code) -> (u8, &'static str) {
         ),
         Code::LockNotFound => (
             NOT_HELD,
-            "nobody holds it: acquire it before you use what it protects",
+            "the lock is not held: acquire it before you use the protected resource",
         ),
         Code::GrantEnded => (
             NOT_HELD,
-            "the lock was granted, but that grant has ended since: acquire it again",
+            "the lock was granted, but has since expired or been released: acquire it again",
         ),
         Code::InvalidRequest | Code::BodyTooLarge => (USAGE, "see --help for the allowed values"),
         Code::Unauthorized => (
@@ -260,19 +263,19 @@ fn of_code(code: &Code) -> (u8, &'static str) {
         ),
         Code::MemberNotFound => (NO_SUCH, "`evermind cluster` shows the nodes"),
         Code::ClusterConflict => (OTHER, "`evermind cluster` shows the state of the nodes"),
-        Code::CursorGone => (NO_SUCH, "`evermind lock list` shows the present locks"),
+        Code::CursorGone => (NO_SUCH, "`evermind lock list` shows the current locks"),
         Code::AuditDropped => (
             NO_SUCH,
-            "continue with the --after of the message; only an --audit-log file has older events",
+            "resume with the --after value in the message; older events exist only in --audit-log files",
         ),
         Code::LicenceNotFound => (NO_SUCH, "`evermind licences list` shows the existing ids"),
         Code::ApiKeyNotFound => (
             NO_SUCH,
-            "use the licence key that it was created with: a licence can delete only its own API keys",
+            "use the licence key that created the API key: a licence can delete only its own API keys",
         ),
         Code::Forbidden => (
             REFUSED,
-            "`evermind keys list` shows what each API key may do; create another with `evermind keys create`",
+            "`evermind keys list` shows the permissions of each API key; `evermind keys create` creates a new key",
         ),
         Code::LicenceInactive => (REFUSED, "ask the cluster's operator for an active licence"),
         Code::QuotaExceeded => (
@@ -290,14 +293,14 @@ fn of_code(code: &Code) -> (u8, &'static str) {
         ),
         Code::Restoring => (
             UNAVAILABLE,
-            "the cluster was restored from a backup and grants no new locks until its hold-off ends: try again then",
+            "the cluster was restored from a backup: retry after its hold-off period, during which it grants no new locks",
         ),
         Code::OutcomeUnknown => (
             UNAVAILABLE,
             "check with `evermind lock show`, or retry with the same --uuid",
         ),
         Code::IdempotencyMismatch | Code::ClientExpired | Code::OperationStale | Code::Other(_) => {
-            (OTHER, "the nodes' logs may say more")
+            (OTHER, "see the nodes' logs for details")
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps the owner of files that root replaces, so that a node can still read them after `sudo`.
+//! Preserves the owner of files that root replaces, so that a node can read them after `sudo`.
 
 use std::fs;
 use std::io;
@@ -13,18 +13,18 @@ pub(crate) struct FileOwner {
 }
 
 impl FileOwner {
-    /// Returns the owner of `path` if this process is root and the owner is not. Other users cannot
-    /// give files away.
+    /// Returns the owner of `path` if this process is root and the owner is not. Only root can
+    /// chown.
     pub(crate) fn to_keep(path: &Path) -> Option<Self> {
         let found = fs::metadata(path).ok()?;
         let (uid, gid) = (found.uid(), found.gid());
         (rustix::process::geteuid().is_root() && uid != 0).then_some(Self { uid, gid })
     }
 
-    /// Gives a file or a directory tree to the owner. Follows no symbolic link.
+    /// Changes the owner of a file or directory tree. Does not follow symbolic links.
     pub(crate) fn give(self, path: &Path) -> io::Result<()> {
         let found = fs::symlink_metadata(path)?;
-        // A directory comes last: once it is the owner's, the owner can replace its entries.
+        // Change a directory last: once the user owns it, the user can replace its entries.
         if found.is_dir() {
             for entry in fs::read_dir(path)? {
                 self.give(&entry?.path())?;
@@ -41,8 +41,7 @@ impl FileOwner {
     }
 }
 
-/// Returns a symbolic link below `dir` that does not belong to `uid`. Directories that cannot be read
-/// are skipped.
+/// Finds a symbolic link below `dir` that `uid` does not own. Skips unreadable directories.
 pub(crate) fn foreign_link(dir: &Path, uid: u32) -> Option<PathBuf> {
     fs::read_dir(dir).ok()?.flatten().find_map(|entry| {
         // This does not follow links.

@@ -1,4 +1,4 @@
-//! What the subcommands share: connections, secrets, exit codes, and output.
+//! Code shared by the subcommands: connections, secrets, exit codes and output.
 
 pub(crate) mod admin_connection;
 pub(crate) mod connection;

@@ -13,8 +13,7 @@ pub(crate) fn write(text: &str) -> Result<(), Failure> {
     unescaped(escape::lines(text).as_bytes())
 }
 
-/// Writes bytes and flushes them. If the reader has exited (`| head`), the command fails;
-/// `println!` would panic.
+/// Writes and flushes bytes. Fails on a closed pipe (`| head`), where `println!` would panic.
 pub(crate) fn unescaped(bytes: &[u8]) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     stdout
@@ -22,7 +21,7 @@ pub(crate) fn unescaped(bytes: &[u8]) -> Result<(), Failure> {
         .and_then(|()| stdout.flush())
         .map_err(|error| {
             Failure::new(format!("cannot write to stdout: {error}"))
-                .hint("the program that reads this output may have exited")
+                .hint("the process reading this output may have exited")
         })
 }
 
@@ -36,16 +35,16 @@ fn json_line(json: &str) -> Result<(), Failure> {
     line(json.replace(['\t', '\r', '\n'], " ").trim_end())
 }
 
-/// The result of a command in both forms.
+/// The result of a command, as JSON and as text.
 pub(crate) struct Output {
     /// The server's response.
     pub(crate) json: String,
-    /// The same for people, with its line ends.
+    /// Human-readable text, including the final newline.
     pub(crate) text: String,
 }
 
-/// Prints the result of a command, as JSON if `json` is set. A refused request then prints the
-/// server's problem document as well. `failure` adds the hint for an error.
+/// Prints the result of a command. With `json`, prints the server's response, or its problem
+/// document if the request was rejected. `failure` adds the hint to an error.
 pub(crate) fn print(
     json: bool,
     outcome: Result<Output, Error>,

@@ -1,4 +1,4 @@
-//! Messages for a person who waits for a slow command.
+//! Progress messages for slow commands.
 
 use std::time::Duration;
 
@@ -6,18 +6,17 @@ use evermind_client::Client;
 
 use super::stderr::say;
 
-/// A command without a response explains the delay after this long.
+/// Delay before the first progress message.
 const FIRST_MESSAGE_AFTER: Duration = Duration::from_secs(2);
-/// How often the reason is checked after that.
+/// Interval at which the cause of the delay is checked again.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// A command prints at most this many messages.
 const MESSAGES_MAX: usize = 5;
 
-/// The usual message while nothing is known to be wrong.
-pub(crate) const NO_RESPONSE_YET: &str = "no node has answered yet";
+/// The default progress message, while no error has occurred.
+pub(crate) const NO_RESPONSE_YET: &str = "no node has responded yet";
 
-/// Waits for a response and prints on stderr what delays it, each reason once. `idle` is the
-/// message while the client has no error to report.
+/// Waits for a response and prints each distinct cause of delay on stderr. `idle` is the message
+/// while the client has no error to report.
 pub(crate) async fn wait_for<T>(
     client: &Client,
     idle: &str,

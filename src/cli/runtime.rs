@@ -13,12 +13,12 @@ pub(crate) fn single_threaded() -> Result<Runtime, Failure> {
     build(&mut Builder::new_current_thread())
 }
 
-/// Runs `main` on this thread, and its tasks on `worker_threads` others. Tasks that outlive it are dropped.
+/// Runs `main` on this thread and its tasks on `worker_threads` others. Drops leftover tasks.
 pub(crate) fn run_with_workers<T>(
     worker_threads: usize,
     main: impl Future<Output = T>,
 ) -> Result<T, Failure> {
-    // One worker has nobody to steal from. The simple scheduler does 15 % more cycles for 8 clients:
+    // One worker cannot steal work. The current-thread scheduler does 15 % more cycles for 8 clients:
     // docs/internals/lab/experiments.md.
     let runtime = match worker_threads {
         1 => single_threaded()?,
@@ -47,27 +47,27 @@ fn not_started(error: &io::Error) -> Failure {
 
 /// Raises the soft limit on open files to the hard limit, and returns the limit in effect.
 ///
-/// Shells start programs with 1024 files, for the sake of those that use select(2). A node or a
-/// benchmark may have 10,000 connections.
+/// The usual soft limit is 1024, because of select(2). A node or a benchmark may have 10,000
+/// connections.
 pub(crate) fn raise_open_file_limit() -> u64 {
     let raised = getrlimit(Resource::RLIMIT_NOFILE)
         .and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));
     if let Err(error) = raised {
-        tracing::warn!(%error, "cannot raise the limit on open files");
+        tracing::warn!(%error, "cannot raise the open file limit");
     }
     getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft)
 }
 
-/// Keeps the secrets in memory out of core dumps. They would be on disk until someone removes them.
+/// Disables core dumps, which would write the secrets in memory to disk.
 pub(crate) fn disable_core_dumps() {
     let disabled = getrlimit(Resource::RLIMIT_CORE)
         .and_then(|(_, hard)| setrlimit(Resource::RLIMIT_CORE, 0, hard));
     if let Err(error) = disabled {
-        tracing::warn!(%error, "cannot turn off core dumps");
+        tracing::warn!(%error, "cannot disable core dumps");
     }
 }
 
-/// The failure of a command that needs randomness and has none.
+/// Returns the failure for an error of the system's random number generator.
 pub(crate) fn no_randomness(error: impl std::fmt::Display) -> Failure {
     Failure::new(format!("cannot read random bytes from the kernel: {error}"))
         .hint("check that getrandom(2) is available")

@@ -1,5 +1,5 @@
-//! Secrets from flags, variables and files. Files are preferred, because other users can see
-//! command lines.
+//! Secrets from flags, environment variables and files. Files are preferred, because other users
+//! can see command lines.
 
 use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use super::exit::Failure;
 
-/// Returns a secret that was given as text or as a file, without surrounding white space. `flag` is
-/// the flag for the text; the one for the file has `-file` added.
+/// Returns a secret given as text or as a file, trimmed of white space. `flag` names the text flag;
+/// the file flag is `{flag}-file`.
 pub(crate) fn read(
     flag: &str,
     text: Option<String>,
@@ -28,8 +28,8 @@ pub(crate) fn read(
     Ok(Some(text.trim().to_owned()))
 }
 
-/// Returns whether other users of this machine can read a file: its mode and that of every directory
-/// above it allow it. `false` if this is unknown.
+/// Returns `true` if the modes of a file and all its parent directories let other users read it.
+/// Returns `false` if a mode cannot be read.
 pub(crate) fn is_readable_by_others(file: &Path) -> bool {
     // A mounted Kubernetes secret is a symbolic link.
     let Ok(file) = file.canonicalize() else {
@@ -41,9 +41,8 @@ pub(crate) fn is_readable_by_others(file: &Path) -> bool {
     allows(&file, 0o004) && file.ancestors().skip(1).all(|above| allows(above, 0o001))
 }
 
-/// Returns a secret from its flags, as text or as a file, or else from its variables, in the same
-/// two forms. Clap's own `env` cannot do this: a flag in one form would conflict with the variable
-/// of the other.
+/// Reads a secret from its text or file flag, or else from the matching environment variables. With
+/// clap's `env`, a flag in one form would conflict with the variable of the other form.
 pub(crate) fn read_or_variable(
     flag: &str,
     variable: &str,

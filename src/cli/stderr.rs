@@ -1,4 +1,4 @@
-//! Logs and messages on stderr. Writing them never ends the process and never blocks it for long.
+//! Logs and messages on stderr. A write never panics and never blocks for long.
 
 use std::io::{self, Write};
 use std::os::fd::AsFd as _;
@@ -11,8 +11,7 @@ use super::escape;
 /// `PIPE_BUF`: a pipe that is writable accepts this many bytes without blocking.
 const CHUNK_BYTES_MAX: usize = 4096;
 
-/// How long a write waits for the reader of a full pipe. While the pipe stays full, later writes
-/// are dropped without waiting.
+/// Timeout of a write to a full pipe. While the pipe stays full, later writes are dropped at once.
 const FULL_PIPE_TIMEOUT_MS: u16 = 100;
 
 static IS_STUCK: AtomicBool = AtomicBool::new(false);
@@ -50,15 +49,15 @@ fn is_writable(stderr: &io::StderrLock<'_>) -> bool {
     !is_full
 }
 
-/// Writes a message, escaped for a terminal. Further lines are indented, so that text from a server
-/// cannot pass for another message.
+/// Writes a message, escaped for a terminal. Continuation lines are indented, so that text from a
+/// server cannot pose as a separate message.
 pub(crate) fn message(text: &str) {
     let text = escape::lines(text).replace('\n', "\n  ") + "\n";
     // `Stderr` never returns an error.
     let _ = Stderr.write_all(text.as_bytes());
 }
 
-/// Writes a [`message`] to stderr, like `eprintln!`, but continues where that would panic.
+/// Writes a [`message`] to stderr like `eprintln!`, but does not panic on a write error.
 macro_rules! say {
     ($($message:tt)*) => {
         $crate::cli::stderr::message(&format!($($message)*))

@@ -4,8 +4,7 @@ use unicode_width::UnicodeWidthStr as _;
 
 use super::escape;
 
-/// Formats rows under a header. Each column is as wide as its widest cell; columns are two spaces
-/// apart.
+/// Formats rows under a header, in left-aligned columns two spaces apart.
 pub(crate) fn render(header: &[&str], rows: &[Vec<String>]) -> String {
     let header = header.iter().map(|cell| (*cell).to_owned()).collect();
     // Escaped here, because that changes the width.

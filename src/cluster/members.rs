@@ -1,4 +1,4 @@
-//! The commands that change the members of the cluster.
+//! The commands that change cluster membership.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -16,43 +16,43 @@ use crate::cli::output::{self, Output};
 use crate::cli::runtime::single_threaded;
 use crate::cli::stderr::say;
 
-/// The time for a node to apply the raised level.
+/// Timeout for a node to apply the new cluster version.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A node that hangs delays a query of all nodes by this long.
+/// Response timeout when querying all nodes.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Create a token with which a new node can join
+    /// Create a join token for a new node
     ///
     /// Start the new node with an empty --data-dir:
     ///   evermind serve --join n1:7610 --join-token-file token --data-dir /var/lib/evermind …
-    /// If it has the address of a lost node, it takes that node's place.
+    /// If the new node has the address of a failed member, it replaces that member.
     #[command(verbatim_doc_comment)]
     Token {
-        /// How many nodes may join with it
+        /// Number of nodes that may join with the token
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
         uses: u32,
-        /// How long it is valid
+        /// Time until the token expires
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
         ttl: Duration,
-        /// Take the place of this node, at any address, once the new node has kept up for 10 s
+        /// Replace this member, at any address, once the new node has kept up with the log for 10 s
         #[arg(long, value_name = "NODE", conflicts_with_all = ["uses", "no_replace"])]
         replaces: Option<u64>,
-        /// Refuse a node that has the address of a member
+        /// Reject a new node that has the address of an existing member
         #[arg(long)]
         no_replace: bool,
         #[command(flatten)]
         common: Common,
     },
-    /// Let a node vote, once it has caught up
+    /// Promote a learner to a voter once it has caught up
     Promote {
         #[arg(help = NODE)]
         node: u64,
         #[command(flatten)]
         change: Change,
     },
-    /// Let a node follow without a vote
+    /// Demote a voter to a learner
     Demote {
         #[arg(help = NODE)]
         node: u64,
@@ -61,9 +61,10 @@ pub(super) enum Command {
         #[command(flatten)]
         anyway: Anyway,
     },
-    /// Remove a node; its id is never used again
+    /// Remove a node from the cluster; its id is never reused
     ///
-    /// The node ends with an error once it has left. To return, it must join with an empty --data-dir.
+    /// The node exits with an error once it has been removed. To add it again, join it with an
+    /// empty --data-dir.
     #[command(verbatim_doc_comment)]
     Remove {
         #[arg(help = NODE)]
@@ -73,33 +74,34 @@ pub(super) enum Command {
         #[command(flatten)]
         anyway: Anyway,
     },
-    /// Let a new node take the place of another one, in one step
+    /// Replace a member with a newly joined node in one step
     Replace {
-        /// Number of the node that leaves
+        /// Id of the node to remove
         old: u64,
-        /// Number of the node that joined for it
+        /// Id of the node that replaces it
         new: u64,
         #[command(flatten)]
         change: Change,
     },
-    /// Let another node lead
+    /// Transfer leadership to another node
     TransferLeader {
-        /// Number of the next leader [default: the node with the longest log]
+        /// Id of the new leader [default: the node with the most recent log]
         node: Option<u64>,
         #[command(flatten)]
         common: Common,
     },
-    /// Finish an upgrade, when every node runs the new version
+    /// Finalise a rolling upgrade by raising the cluster version
     ///
-    /// Turns on what only the new version knows. After that, older versions cannot be started again.
+    /// Run this once every node runs the new binary. It enables the new version's features; older
+    /// binaries can no longer be started afterwards.
     #[command(verbatim_doc_comment)]
     Upgrade {
         #[command(flatten)]
         common: Common,
     },
-    /// Wait until every node is up and has the role that it is to have
+    /// Wait until every node is up and all membership changes are complete
     Wait {
-        /// How long to wait; then the command exits with code 69
+        /// Maximum time to wait; exits with code 69 on timeout
         #[arg(long, value_name = "TIME", default_value = "1m", value_parser = humantime::parse_duration)]
         timeout: Duration,
         #[command(flatten)]
@@ -107,7 +109,7 @@ pub(super) enum Command {
     },
 }
 
-const NODE: &str = "Number of the node, as `evermind cluster` shows it";
+const NODE: &str = "Node id, as shown by `evermind cluster`";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Common {
@@ -122,15 +124,15 @@ pub(super) struct Common {
 pub(super) struct Change {
     #[command(flatten)]
     common: Common,
-    /// How long to wait until the cluster has changed; the change continues after that
+    /// Maximum time to wait for the change; the change continues after a timeout
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = humantime::parse_duration)]
     timeout: Duration,
 }
 
-/// The consent to a change for which the other nodes are not enough yet.
+/// The `--force` flag of changes that remove a voter.
 #[derive(Debug, clap::Args)]
 pub(super) struct Anyway {
-    /// Begin even if too few of the other nodes are up; the node votes until enough of them are
+    /// Proceed even if the other voters lack a quorum; the node stays a voter until they have one
     #[arg(long)]
     force: bool,
 }
@@ -153,13 +155,13 @@ pub(super) fn run(command: &Command) -> Result<ExitCode, Failure> {
     output::print(common.json, outcome, Failure::from)
 }
 
-/// An error of the server is in the inner result.
+/// Runs the command. Server errors are returned in the inner result.
 async fn carry_out(
     command: &Command,
     client: &Client,
     observer: &Client,
 ) -> Result<Result<Output, Error>, Failure> {
-    // A change would go to either cluster.
+    // With nodes of two clusters in --url, the change could go to either cluster.
     let views = query_all(observer, true).await;
     if let Some(failure) = views::mixed(&views) {
         return Err(failure);
@@ -211,7 +213,7 @@ async fn carry_out(
         check_rest(&views, node)?;
     }
     let mut changed = client.change_member(node, role, replaces, false).await;
-    // Only now, because version 0.1.0 refuses the field.
+    // Send `force` only when needed, because version 0.1.0 rejects the field.
     if force
         && changed
             .as_ref()
@@ -235,8 +237,8 @@ async fn carry_out(
     })))
 }
 
-/// Fails if the voters without `node` would have no majority that is up. The server checks this too,
-/// except in version 0.1.0.
+/// Fails if the other voters would lack a quorum without `node`. Servers after version 0.1.0 check
+/// this too.
 fn check_rest(views: &[View], node: u64) -> Result<(), Failure> {
     let votes = |info: &ClusterInfo| info.members.iter().any(|m| m.id == node && m.voter);
     let quorum = Quorum::of(views).filter(|_| views::known(views).any(votes));
@@ -246,10 +248,10 @@ fn check_rest(views: &[View], node: u64) -> Result<(), Failure> {
     let down: Vec<_> = down.iter().map(|id| format!("node {id}")).collect();
     let down = down.join(" and ");
     Err(Failure::new(format!(
-        "without node {node} the others would have no majority, because {down} is not up"
+        "without node {node} the other voters would have no majority, because {down} is not up"
     ))
     .hint(format!(
-        "start {down}, or remove it first; with --force, node {node} leaves as soon as enough others are up"
+        "start {down}, or remove it first; with --force, node {node} leaves as soon as enough other voters are up"
     ))
     .code(UNAVAILABLE))
 }
@@ -264,7 +266,7 @@ fn show_token(token: Response<JoinToken>, uses: u32) -> Output {
     say!("valid until {expires}, for {nodes}");
     if let Some(node) = token.value.node {
         say!(
-            "with TLS, first make its certificate: evermind tls sign --dir DIR --node {node}=HOST"
+            "with TLS, first create the node's certificate: evermind tls sign --dir DIR --node {node}=HOST"
         );
     }
     Output {

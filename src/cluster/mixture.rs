@@ -1,15 +1,15 @@
-//! Nodes that differ in their version or their timing.
+//! Reports nodes that differ in version or timing profile.
 
 use std::collections::BTreeMap;
 
 use evermind_client::ClusterInfo;
 
-/// The level of the cluster, and what keeps it from the highest that a member knows.
+/// Describes the cluster version, and how to reach the highest version that a member supports.
 pub(super) fn level(cluster: &ClusterInfo) -> String {
     let level = cluster.level;
     let highest = cluster.members.iter().map(|member| member.level).max();
     let Some(highest) = highest.filter(|highest| *highest > level) else {
-        return format!("level {level}");
+        return format!("cluster version {level}");
     };
     let older = cluster
         .members
@@ -17,15 +17,17 @@ pub(super) fn level(cluster: &ClusterInfo) -> String {
         .filter(|member| member.level < highest);
     let older: Vec<_> = older.map(|member| format!("node {}", member.id)).collect();
     if older.is_empty() {
-        return format!("level {level}; `evermind cluster upgrade` raises it to {highest}");
+        return format!(
+            "cluster version {level}; `evermind cluster upgrade` raises it to {highest}"
+        );
     }
     format!(
-        "level {level}; for level {highest}, upgrade or remove {}",
+        "cluster version {level}; for version {highest}, upgrade or remove {}",
         older.join(" and ")
     )
 }
 
-/// Names the nodes of each timing profile, if there are several.
+/// Returns a warning that lists the nodes by timing profile, if the profiles differ.
 pub(crate) fn timings<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<String> {
     let mut nodes = BTreeMap::<_, Vec<_>>::new();
     for node in known.filter(|node| !node.timing.is_empty()) {
@@ -39,7 +41,7 @@ pub(crate) fn timings<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Optio
         .map(|(timing, ids)| format!("{timing} (node {})", ids.join(", ")));
     let all = all.collect::<Vec<_>>().join("; ");
     (nodes.len() > 1)
-        .then(|| format!("different --timing profiles can cause needless elections: {all}"))
+        .then(|| format!("different --timing profiles can cause unnecessary elections: {all}"))
 }
 
 #[cfg(test)]
@@ -70,7 +72,7 @@ mod tests {
             node(2, "lan", [2, 1]),
             node(3, "wan", [2, 2]),
         ];
-        assert_eq!(level(&nodes[0]), "level 1");
+        assert_eq!(level(&nodes[0]), "cluster version 1");
         assert!(level(&nodes[1]).ends_with("remove node 2"));
         assert!(level(&nodes[2]).ends_with("raises it to 2"));
         assert_eq!(timings(nodes[..2].iter()), None);

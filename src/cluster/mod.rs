@@ -1,4 +1,4 @@
-//! `evermind cluster`: the state of the cluster, and its members.
+//! `evermind cluster`: cluster status and membership.
 
 mod members;
 pub(crate) mod mixture;
@@ -15,12 +15,12 @@ use crate::backup::RecoverArgs;
 use crate::cli::connection::Connection;
 use crate::cli::exit::Failure;
 
-/// Show the cluster, and change its members
+/// Show cluster status and manage members
 ///
-/// Without a command, shows the cluster as each node sees it. The views may differ while a leader is
-/// elected. Warns if a voting node is down. Exits with code 69 if no majority of the voting nodes agrees
-/// on a leader, if the nodes belong to different clusters, or if it cannot tell: --url must reach the
-/// leader or every voting node.
+/// Without a subcommand, shows the status that each node reports, and warns if a voter is down. The
+/// nodes may disagree during an election. Exits with code 69 if no majority of the voters agrees on
+/// a leader, if the nodes belong to different clusters, or if the status cannot be determined:
+/// --url must reach the leader or every voter.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment, args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {

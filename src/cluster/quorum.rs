@@ -10,28 +10,28 @@ use evermind_raft::api::{LAG_MAX, SILENCE_MAX};
 use super::views::{self, View};
 
 /// The message if [`Quorum::of`] returns `None`.
-pub(crate) const UNKNOWN: &str = "cannot tell which nodes are up: the leader did not respond, and not all voting nodes were asked";
+pub(crate) const UNKNOWN: &str = "cannot determine which nodes are up: the leader did not respond, and not all voters were queried";
 /// The hint for [`UNKNOWN`].
 pub(crate) const LIST_ALL: &str =
     "list every node in --url, or a load balancer that can reach the leader";
 
-/// Returns whether the leader has heard from a member within `time`, and the member keeps up.
+/// Returns `true` if the leader has heard from `member` within `time` and it is not lagging.
 pub(super) fn follows(member: &MemberInfo, time: Duration) -> bool {
     let silence = member.silence_ms.map(Duration::from_millis);
     silence.is_some_and(|silence| silence < time.min(SILENCE_MAX))
         && member.lag.is_some_and(|lag| lag <= LAG_MAX)
 }
 
-/// The state of the quorum, as far as the queried nodes show it.
+/// The state of the quorum, as reported by the queried nodes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Quorum {
     /// Number of voting nodes.
     pub(crate) voters: usize,
-    /// The most voting nodes that name the same leader.
+    /// Size of the largest group of voters that report the same leader.
     pub(crate) agree: usize,
-    /// How many have to agree.
+    /// Number of voters in a majority.
     pub(crate) majority: usize,
-    /// The voting nodes that name no leader, or do not answer.
+    /// Ids of the voters that are down or do not report that leader.
     pub(crate) missing: Vec<u64>,
 }
 
@@ -43,8 +43,8 @@ impl fmt::Display for Quorum {
 }
 
 impl Quorum {
-    /// Counts the voters' own responses if all were asked, and otherwise uses the leader's view of
-    /// them. Returns `None` without either.
+    /// Counts the voters' own responses if all were queried, and otherwise uses the leader's view.
+    /// Returns `None` if neither is available.
     pub(crate) fn of(views: &[View]) -> Option<Self> {
         let known: Vec<_> = views::known(views).collect();
         let newest = known.iter().max_by_key(|info| info.applied_index)?;
@@ -54,7 +54,7 @@ impl Quorum {
             .filter_map(|member| member.voter.then_some(member.id))
             .collect();
         let voting = newest.members.iter().filter(|member| member.voter);
-        // Some have not announced their address yet.
+        // A member may not have advertised its address yet.
         let address = |member: &MemberInfo| match member.http.as_str() {
             "" => member.id.to_string(),
             http => http.to_owned(),
@@ -67,7 +67,7 @@ impl Quorum {
         let agree = if asked >= addresses.len() {
             let mut following: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
             for info in known.iter().filter(|info| voters.contains(&info.id)) {
-                // A node with a stalled disk may still hear the leader, but it stores no entry.
+                // A node with a stalled disk may still get heartbeats, but cannot append entries.
                 if let Some(leader) = info.leader.filter(|_| !info.disk_stalled) {
                     following.entry(leader).or_default().insert(info.id);
                 }
@@ -88,7 +88,7 @@ impl Quorum {
         })
     }
 
-    /// The voting nodes that are not up, if without `voter` those that are up would be no majority.
+    /// Returns the voters that are down, if removing `voter` would leave no live majority.
     pub(crate) fn too_few_without(&self, voter: u64) -> Option<Vec<u64>> {
         let rest = self.voters - 1;
         let down = self.missing.iter().copied().filter(|id| *id != voter);
@@ -104,7 +104,7 @@ mod tests {
 
     use super::*;
 
-    /// Stands for a node that knows no leader.
+    /// The leader id of a node that has no leader.
     const NONE: u64 = 0;
 
     /// The view of node `id` of three, with its leader. `None`: the node is down.

@@ -1,4 +1,4 @@
-//! The cluster as each node sees it.
+//! The cluster status, as reported by each node.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub(super) fn run(connection: &Connection, json: bool) -> Result<ExitCode, Failu
     let client = connection.client_of_all()?;
     let mut views = single_threaded()?.block_on(query_all(&client, false));
     if views.iter().all(|(_, view)| view.is_err()) {
-        // The answer of a node that refuses says more than the silence of one that is down.
+        // A rejection is more informative than a connection error.
         let refused = |(_, view): &View| matches!(view, Err(Error::Refused(_)));
         let which = views.iter().position(refused).unwrap_or(0);
         if let (_, Err(error)) = views.swap_remove(which) {
@@ -36,7 +36,7 @@ pub(super) fn run(connection: &Connection, json: bool) -> Result<ExitCode, Failu
         "MEMBER", "VOTES", "VERSION", "LAG", "REGION", "HTTP", "PEER",
     ];
     let members = table::render(&header, &members(&views));
-    // Version 0.1.0 does not show the levels of the members.
+    // Version 0.1.0 does not report which cluster versions the members support.
     let best = views::known(&views).max_by_key(|info| {
         (
             info.members.iter().any(|member| member.level > 0),
@@ -69,13 +69,13 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     let missing = if missing.is_empty() {
         String::new()
     } else {
-        format!("; look at {}", missing.join(", "))
+        format!("; check {}", missing.join(", "))
     };
     if quorum.agree < majority {
         return Err(
             Failure::new(format!("no majority: {quorum}, {majority} are required"))
                 .hint(format!(
-                    "no lock is granted until more nodes are up and reach each other{missing}"
+                    "no locks can be granted until more nodes are up and can reach each other{missing}"
                 ))
                 .code(UNAVAILABLE),
         );
@@ -88,7 +88,9 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
         say!("warning: {why}");
     }
     if known.any(|info| info.role == "leader" && info.joint) {
-        say!("warning: the voting nodes are changing: for a moment, two majorities are required");
+        say!(
+            "warning: a membership change is in progress: majorities of both the old and the new voters are required"
+        );
     }
     if quorum.agree == majority && quorum.voters > 1 {
         say!(
@@ -100,13 +102,13 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Why a restored cluster grants no new lock, and for how long.
+/// Describes the remaining hold-off of a restored cluster, if any.
 pub(crate) fn hold_off<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<String> {
     let left_ms = known.map(|info| info.hold_off_ms).max();
     let left_ms = left_ms.filter(|left_ms| *left_ms > 0)?;
     let left = humantime::format_duration(Duration::from_secs(left_ms.div_ceil(1_000)));
     Some(format!(
-        "the cluster was restored from a backup, and grants no new lock for {left}"
+        "the cluster was restored from a backup and grants no new locks for another {left}"
     ))
 }
 
@@ -129,10 +131,10 @@ fn row((endpoint, view): &View) -> Vec<String> {
     ]
 }
 
-/// The members, as listed by the node that has applied the most log entries.
+/// Returns the member rows, from the leader or else the most up-to-date node.
 fn members(views: &[View]) -> Vec<Vec<String>> {
     let known = views.iter().filter_map(|(_, view)| view.as_ref().ok());
-    // The leader also knows how the others follow.
+    // Only the leader reports replication lag.
     let newest = known.max_by_key(|response| {
         let info = &response.value;
         (info.role == "leader", info.term, info.applied_index)
@@ -142,7 +144,7 @@ fn members(views: &[View]) -> Vec<Vec<String>> {
     let row = |member: MemberInfo| {
         let voter = match (member.voter, member.wanted.as_str()) {
             (_, "leaving") => "leaving",
-            (true, "learner") => "not for long",
+            (true, "learner") => "demoting",
             (true, _) => "yes",
             (false, "voter") => "joining",
             (false, _) => "no",

@@ -1,4 +1,4 @@
-//! Asks the nodes for their views of the cluster.
+//! Queries the nodes for their views of the cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,22 +9,22 @@ use tokio::time::{Instant, timeout};
 
 use crate::cli::exit::{Failure, UNAVAILABLE};
 
-/// A load balancer that chooses among 5 nodes at random misses the leader this often in a row with
-/// a probability below 0.1 %.
+/// Queries per address. A random load balancer over 5 nodes misses the leader in all of them with a
+/// probability below 0.1 %.
 const ATTEMPTS_MAX: usize = 32;
-/// An address at which one node responds this often, and no other, is taken for that node's own.
+/// After this many responses from only one node, an address is assumed not to be a load balancer.
 const SAME_NODE_MAX: usize = 8;
-/// The time for all attempts.
+/// Total timeout of the repeated queries.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 /// The response of one node.
 pub(crate) type View = (Endpoint, Result<Response<ClusterInfo>, Error>);
 
-/// Queries all addresses at the same time, so that a frozen node delays the command only once.
+/// Queries all addresses concurrently, so that frozen nodes delay the command only once.
 ///
-/// An address may be a load balancer if there are fewer addresses than members, or if no leader
-/// responds. It is then asked several times, and each further node adds a view. Addresses that the nodes
-/// advertise are not used, because the credentials must go only where the user has sent them.
+/// If there are fewer addresses than members, or no leader responds, an address may be a load
+/// balancer. It is then queried repeatedly, and each new node adds a view. Advertised addresses are
+/// not used, because credentials must go only to addresses that the user gave.
 pub(crate) async fn query_all(client: &Client, is_operator: bool) -> Vec<View> {
     let query = async |endpoint: &Endpoint| {
         let view = if is_operator {
@@ -44,7 +44,7 @@ pub(crate) async fn query_all(client: &Client, is_operator: bool) -> Vec<View> {
     if !are_too_few && of_leader(&views).is_some() {
         return views;
     }
-    // One dead backend fails at once. An address that is silent is not worth a second wait.
+    // A dead backend fails fast, so retry it. Do not wait twice for an address that timed out.
     let retries_failures = are_too_few && began.elapsed() < SEARCH_TIME;
     let suspects = views.iter().filter(|(_, view)| match view {
         Ok(_) => true,
@@ -70,7 +70,7 @@ pub(crate) async fn query_all(client: &Client, is_operator: bool) -> Vec<View> {
             }
         }
     };
-    // The views so far are the result either way.
+    // On timeout, return the views collected so far.
     let _ = timeout(SEARCH_TIME, search).await;
     views
 }
@@ -82,7 +82,7 @@ pub(crate) fn known(views: &[View]) -> impl Iterator<Item = &ClusterInfo> + Clon
         .filter_map(|(_, view)| Some(&view.as_ref().ok()?.value))
 }
 
-/// Returns the leader's response. A leader whose term another node has left does not count.
+/// Returns the leader's response, unless another node reports a higher term.
 pub(crate) fn of_leader(views: &[View]) -> Option<&Response<ClusterInfo>> {
     let term = known(views).map(|info| info.term).max()?;
     let mut responses = views.iter().filter_map(|(_, view)| view.as_ref().ok());

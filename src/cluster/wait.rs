@@ -23,11 +23,11 @@ pub(super) enum Goal {
         role: &'static str,
         replaces: Option<u64>,
     },
-    /// The cluster has the highest level that all members support.
+    /// The cluster version is the highest that all members support.
     Upgraded,
 }
 
-/// Waits for the goal, and reports on stderr what is pending. Returns the view that shows it.
+/// Waits for the goal, printing progress on stderr. Returns the view in which it is reached.
 pub(super) async fn wait(
     client: &Client,
     timeout: Duration,
@@ -54,9 +54,9 @@ pub(super) async fn wait(
             let hint = if why == UNKNOWN {
                 LIST_ALL
             } else {
-                "the change continues; `evermind cluster wait` waits for it, and `evermind cluster` shows it"
+                "the change continues in the background; use `evermind cluster wait` to wait for it, or `evermind cluster` to check it"
             };
-            let failure = Failure::new(format!("not done after {timeout:?}: {why}"));
+            let failure = Failure::new(format!("timed out after {timeout:?}: {why}"));
             return Err(failure.hint(hint).code(UNAVAILABLE));
         }
         let first = why.split(':').next().unwrap_or_default().to_owned();
@@ -69,11 +69,11 @@ pub(super) async fn wait(
 }
 
 impl Goal {
-    /// Returns the view that shows the goal, or what is pending.
+    /// Returns the view in which the goal is reached, or a description of the pending step.
     fn check(self, views: &[View], began: Moment) -> Result<&ClusterInfo, String> {
         let leader = views::of_leader(views).map(|response| &response.value);
         let newest = || views::known(views).max_by_key(|info| info.applied_index);
-        let info = leader.or_else(newest).ok_or("no node answers")?;
+        let info = leader.or_else(newest).ok_or("no node responded")?;
         if let Some(why) = self.pending(info) {
             return Err(why);
         }
@@ -81,11 +81,11 @@ impl Goal {
             return Ok(info);
         }
         if info.joint {
-            return Err("the voting nodes are changing".to_owned());
+            return Err("a membership change is in progress".to_owned());
         }
         let quorum = Quorum::of(views);
         if let Some(id) = quorum.as_ref().and_then(|quorum| quorum.missing.first()) {
-            return Err(format!("node {id} votes, and is not up"));
+            return Err(format!("node {id} is a voter and is not up"));
         }
         if matches!(self, Self::AllUp) {
             quorum.ok_or(UNKNOWN)?;
@@ -104,7 +104,7 @@ impl Goal {
             Some(member) if member.wanted == role => {
                 (!is_settled(member)).then(|| unsettled(member))
             }
-            _ => Some(format!("node {id} is changing")),
+            _ => Some(format!("node {id} is changing its role")),
         };
         match self {
             Self::AllUp => info.members.iter().find(|m| !is_settled(m)).map(unsettled),
@@ -115,14 +115,15 @@ impl Goal {
             } => lacks(node, role).or_else(|| lacks(replaces?, "leaving")),
             Self::Upgraded => {
                 let supported = info.members.iter().map(|member| member.level).min()?;
-                (info.level < supported).then(|| format!("the level is still {}", info.level))
+                (info.level < supported)
+                    .then(|| format!("the cluster version is still {}", info.level))
             }
         }
     }
 }
 
-/// Returns whether a node has responded since the command `began`, to the command or to the leader.
-/// An earlier response proves nothing: the node may have been stopped just before the command.
+/// Returns `true` if a node has responded to this command or to the leader since `began`. An
+/// earlier response proves nothing: the node may have been stopped just before the command.
 fn is_up(id: u64, views: &[View], began: Moment) -> bool {
     views::known(views).any(|info| info.id == id && info.leader.is_some() && !info.disk_stalled)
         || views::of_leader(views).is_some_and(|leader| {
@@ -131,7 +132,7 @@ fn is_up(id: u64, views: &[View], began: Moment) -> bool {
         })
 }
 
-/// Returns whether a member has its wanted role.
+/// Returns `true` if a member has its target role.
 fn is_settled(member: &MemberInfo) -> bool {
     match member.wanted.as_str() {
         "voter" => member.voter,
@@ -143,13 +144,15 @@ fn is_settled(member: &MemberInfo) -> bool {
 fn unsettled(member: &MemberInfo) -> String {
     let id = member.id;
     match (member.wanted.as_str(), member.voter, member.lag) {
-        ("leaving", true, _) => format!("node {id} votes until the others can do without it"),
+        ("leaving", true, _) => {
+            format!("node {id} remains a voter until the other voters have a majority without it")
+        }
         ("leaving", false, _) => format!("node {id} is leaving"),
         ("voter", _, Some(0)) => format!(
-            "node {id} has caught up, and votes after 10 s (30 s if it replaces a lost node)"
+            "node {id} has caught up and becomes a voter after 10 s (30 s if it replaces a failed node)"
         ),
-        ("voter", _, Some(lag)) => format!("node {id} is catching up; log entries to go: {lag}"),
-        _ => format!("node {id} is changing"),
+        ("voter", _, Some(lag)) => format!("node {id} is catching up: {lag} log entries behind"),
+        _ => format!("node {id} is changing its role"),
     }
 }
 
@@ -160,7 +163,7 @@ mod tests {
 
     use super::*;
 
-    /// The view of the leader, node 1, one second after `began`. Node 2 votes, and node 3 is a learner.
+    /// The view of leader 1, one second after `began`. Node 2 is a voter, node 3 a learner.
     fn leader(began: Moment, silences_ms: [u64; 2]) -> [View; 1] {
         let member = |id, wanted: &str, silence_ms| MemberInfo {
             id,

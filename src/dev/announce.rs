@@ -8,7 +8,6 @@ use super::directory::Directory;
 use super::node::{Node, shell_line};
 use crate::cli::exit::Failure;
 
-/// The credentials of the cluster.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Credentials {
@@ -39,7 +38,7 @@ struct AnnouncedNode<'a> {
     command: &'a [String],
 }
 
-/// One line of JSON.
+/// Formats the cluster's details as one line of JSON.
 pub(super) fn json(
     nodes: &[(Node, u32)],
     credentials: &Credentials,
@@ -71,7 +70,7 @@ fn ca_file(directory: &Directory) -> Option<&str> {
     directory.ca_file()?.to_str()
 }
 
-/// The same for people, with commands to copy.
+/// Formats the cluster's details as text, with example commands.
 pub(super) fn text(
     nodes: &[(Node, u32)],
     credentials: &Credentials,
@@ -100,7 +99,7 @@ pub(super) fn text(
         line(format_args!("node {}   {}   pid {pid}", node.id, node.http));
     }
     line(format_args!(
-        "\nSee the locks in a browser, with the API key or the admin token:\n"
+        "\nOpen the web console and sign in with the API key or the admin token:\n"
     ));
     line(format_args!("  {}/console", nodes[0].0.http));
     line(format_args!("\nAcquire a lock:\n"));
@@ -115,13 +114,13 @@ pub(super) fn text(
         line(format_args!("  {tool}"));
     }
     line(format_args!(
-        "\nKill a node with kill -9 PID: the others go on, and the command that restarts it is printed here."
+        "\nTo test a failover, run kill -9 PID: the other nodes keep serving, and the restart command is printed here."
     ));
     text
 }
 
-/// Example commands. They read addresses and credentials from variables, which keeps them short and
-/// the credentials out of the process list.
+/// Returns example commands. They use environment variables, which keeps them short and keeps the
+/// credentials out of the process list.
 fn tools(nodes: &[(Node, u32)], credentials: &Credentials, directory: &Directory) -> [String; 4] {
     let (node, _) = &nodes[0];
     let program = shell_line(&node.command[..1]);

@@ -20,7 +20,7 @@ pub(super) struct Directory {
     path: PathBuf,
     /// Set if the directory is deleted on exit.
     temporary: Option<TempDir>,
-    /// The certificate authority, if the nodes use TLS.
+    /// The CA certificate, if the nodes use TLS.
     ca_file: Option<PathBuf>,
 }
 
@@ -28,7 +28,7 @@ impl Directory {
     /// Opens the given directory, or creates a temporary one.
     pub(super) fn open(kept: Option<&Path>) -> Result<Self, Failure> {
         let failed = |path: &Path, error: std::io::Error| {
-            Failure::new(format!("cannot keep data in {}: {error}", path.display()))
+            Failure::new(format!("cannot store data in {}: {error}", path.display()))
                 .hint("--data-dir needs a directory that this user can write to")
         };
         let (path, temporary) = if let Some(path) = kept {
@@ -58,7 +58,7 @@ impl Directory {
             ))
             .hint("stop that cluster first, or use another --data-dir"));
         }
-        // Each start replaces these files. Without the log of a node next to them they are not from `dev`.
+        // Each start overwrites these files. Without a node log here, `dev` did not create them.
         let secrets = [
             directory.key_file(),
             directory.admin_token_file(),
@@ -68,7 +68,7 @@ impl Directory {
             && let Some(file) = secrets.iter().find(|file| file.exists())
         {
             return Err(Failure::new(format!(
-                "{} would be replaced, and the directory has no cluster of `evermind dev`",
+                "refusing to overwrite {}: the directory was not created by `evermind dev`",
                 file.display()
             ))
             .hint("use an empty --data-dir"));
@@ -76,7 +76,7 @@ impl Directory {
         Ok(directory)
     }
 
-    /// The nodes that are running on this data. Each holds a file lock, even if started by hand.
+    /// Returns the nodes that are running in this directory, detected by their file locks.
     fn running(&self) -> Vec<u16> {
         let is_running = |id: &u16| {
             let lock = self.path.join(format!("node-{id}")).join("lock");
@@ -92,27 +92,25 @@ impl Directory {
         &self.path
     }
 
-    /// Whether the directory is deleted on exit.
     pub(super) fn is_temporary(&self) -> bool {
         self.temporary.is_some()
     }
 
-    /// The file from which the nodes read the API key. A command line would show it to other users.
+    /// The API key file. On a command line, the key would be visible to other users.
     pub(super) fn key_file(&self) -> PathBuf {
         self.path.join("api-key")
     }
 
-    /// The file from which the nodes read the admin token.
     pub(super) fn admin_token_file(&self) -> PathBuf {
         self.path.join("admin-token")
     }
 
-    /// The file from which the nodes read the cluster secret. Without one, any user of the machine could act as a node.
+    /// The cluster secret file. Without a secret, any local user could act as a node.
     pub(super) fn cluster_secret_file(&self) -> PathBuf {
         self.path.join("cluster-secret")
     }
 
-    /// Makes certificates for this many nodes.
+    /// Creates a CA, unless one exists, and a certificate for each node.
     pub(super) fn use_tls(&mut self, nodes: u16) -> Result<(), Failure> {
         let dir = self.path.join("tls");
         let authority = if dir.join(FILES[0]).exists() {
@@ -127,12 +125,11 @@ impl Directory {
         Ok(())
     }
 
-    /// The certificate authority; `None` without TLS.
     pub(super) fn ca_file(&self) -> Option<&Path> {
         self.ca_file.as_deref()
     }
 
-    /// Makes a client trust the nodes.
+    /// Configures `client` to trust the cluster's CA.
     pub(super) fn trusted_by(&self, client: Client) -> Result<Client, Failure> {
         let Some(file) = &self.ca_file else {
             return Ok(client);
@@ -148,32 +145,28 @@ impl Directory {
         self.path.join("licence-key")
     }
 
-    /// Creates a new API key and writes it to its file.
     pub(super) fn write_new_key(&self) -> Result<String, Failure> {
         let key = Secret::new(SecretKind::ApiKey).map_err(no_randomness)?;
         write_secret(&self.key_file(), key.text())?;
         Ok(key.text().to_owned())
     }
 
-    /// Creates a new admin token and writes it to its file.
     pub(super) fn write_new_admin_token(&self) -> Result<String, Failure> {
         let token = random_text()?;
         write_secret(&self.admin_token_file(), &token)?;
         Ok(token)
     }
 
-    /// Creates a new cluster secret and writes it to its file.
     pub(super) fn write_new_cluster_secret(&self) -> Result<(), Failure> {
         write_secret(&self.cluster_secret_file(), &random_text()?)
     }
 
-    /// The licence key of an earlier start. The cluster stores only its hash.
+    /// Returns the licence key saved by an earlier run. The cluster stores only its hash.
     pub(super) fn licence_key(&self) -> Option<String> {
         let text = fs::read_to_string(self.licence_key_file()).ok()?;
         Some(text.trim().to_owned()).filter(|key| !key.is_empty())
     }
 
-    /// Saves a licence key for a later start.
     pub(super) fn write_licence_key(&self, key: &str) -> Result<(), Failure> {
         write_secret(&self.licence_key_file(), key)
     }
@@ -186,7 +179,7 @@ impl Directory {
         };
         if !running.is_empty() {
             let kept = temporary.keep();
-            say!("warning: nodes that were restarted by hand are still running: {running:?}");
+            say!("warning: manually restarted nodes are still running: {running:?}");
             say!("hint: stop them, then delete {}", kept.display());
             return;
         }

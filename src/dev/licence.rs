@@ -11,7 +11,7 @@ use crate::cli::runtime::no_randomness;
 /// The name in `evermind licences list`.
 const NAME: &str = "dev";
 
-/// Returns the licence key of an earlier start if it is still valid, else that of a new licence.
+/// Returns the licence key of an earlier run if it is still valid, or else creates a licence.
 pub(super) async fn valid_key(
     nodes: &[(Node, u32)],
     directory: &Directory,
@@ -35,8 +35,8 @@ pub(super) async fn valid_key(
     Ok(key)
 }
 
-/// Whether a licence key is valid. The API has no request for that, so this deletes an API key that
-/// does not exist: the cluster looks for it only if the licence key is valid.
+/// Returns `true` if a licence key is valid. Probes by deleting a nonexistent API key: the cluster
+/// reports "not found" only to a valid licence key.
 async fn is_valid(client: &Client, licence_key: &str) -> Result<bool, Failure> {
     let unused = Secret::new(SecretKind::ApiKey).map_err(no_randomness)?;
     match client.delete_api_key(licence_key, unused.text()).await {

@@ -35,21 +35,21 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {
-    /// Base port: HTTP on base+1 to base+3, traffic between nodes on base+11 to base+13
+    /// Base port: clients connect to base+1 to base+3, peers to base+11 to base+13
     #[arg(long, default_value_t = 7600, value_parser = clap::value_parser!(u16).range(1..=65_522))]
     port: u16,
-    /// Keep the nodes' data in this directory and reuse it on the next start. Each start creates a
-    /// new API key and admin token; earlier API keys still work [default: a temporary directory]
+    /// Persistent data directory, reused on the next start. Each start creates a new API key and
+    /// admin token; earlier API keys stay valid [default: a temporary directory]
     #[arg(long, value_name = "DIR", verbatim_doc_comment)]
     data_dir: Option<PathBuf>,
-    /// Requests that each licence may send to each node, for example 100/s; extend and release have
-    /// a separate limit, ten times as high [default: no limit]
+    /// Request rate limit per licence and node, for example 100/s; extend and release have a
+    /// separate limit, 10 times as high [default: no limit]
     #[arg(long, value_name = "N/s", verbatim_doc_comment)]
     rate_limit: Option<RateLimit>,
     /// Allowed CORS origin; repeatable; * allows any [default: none]
     #[arg(long, value_name = "SCHEME://HOST[:PORT],…", value_delimiter = ',')]
     cors_origin: Vec<Origin>,
-    /// Use TLS, with certificates made for this cluster
+    /// Enable TLS with generated certificates
     #[arg(long)]
     tls: bool,
     /// Print one line of JSON instead of text when the cluster is ready
@@ -156,7 +156,7 @@ async fn report_exits(
     }
 }
 
-/// Terminates the nodes, and kills them after the timeout or at the second signal.
+/// Sends SIGTERM to the nodes, then SIGKILL after the timeout or on a second signal.
 async fn stop_nodes(
     stop: &watch::Sender<Stop>,
     running: &mut JoinSet<NodeExit>,

@@ -17,14 +17,13 @@ use crate::cli::exit::Failure;
 use crate::cli::stderr::say;
 use crate::serve::RateLimit;
 
-/// The number of nodes.
 pub(super) const COUNT: u16 = 3;
-/// The port for other nodes is this much higher than the HTTP port.
+/// Offset of a node's peer port from its HTTP port.
 const PEER_OFFSET: u16 = 10;
-/// A report of an exit includes this much of the node's log.
+/// Log lines to print when a node exits.
 const LOG_TAIL_LINES: usize = 25;
 
-/// Whether and how the nodes have to stop.
+/// The stop request for the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
     None,
@@ -48,7 +47,6 @@ pub(super) struct Node {
     pub(super) command: Vec<String>,
 }
 
-/// The exit of a node's process.
 #[derive(Debug)]
 pub(super) struct NodeExit {
     id: u16,
@@ -64,8 +62,10 @@ impl Node {
         directory: &Directory,
     ) -> Result<Self, Failure> {
         let program = std::env::current_exe().map_err(|error| {
-            Failure::new(format!("cannot find the path of this program: {error}"))
-                .hint("/proc must be mounted")
+            Failure::new(format!(
+                "cannot find the path of the evermind binary: {error}"
+            ))
+            .hint("/proc must be mounted")
         })?;
         let listen = format!("127.0.0.1:{}", port + id);
         let peer = peer_address(port, id);
@@ -142,7 +142,7 @@ impl Node {
         let mut command = Command::new(&self.command[0]);
         command
             .args(&self.command[1..])
-            // The kernel closes this pipe when `dev` ends, even by SIGKILL. Then the node stops.
+            // The kernel closes this pipe when `dev` exits, even by SIGKILL. Then the node stops.
             .arg("--stop-with-stdin")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -176,7 +176,7 @@ impl Node {
 }
 
 impl NodeExit {
-    /// The failure of `dev` when a node exits during the start.
+    /// Returns the error for a node that exited during startup.
     pub(super) fn before_ready(&self, nodes: &[(Node, u32)]) -> Failure {
         let (what, node) = self.describe(nodes);
         let log = node.map(Node::log_tail).unwrap_or_default();
@@ -184,7 +184,7 @@ impl NodeExit {
             "{what} before the cluster was ready\n{}",
             log.trim_end()
         ))
-        .hint("if --data-dir has data of another version or port, use another directory")
+        .hint("if --data-dir was created by another version or with another --port, use a new directory")
     }
 
     /// Reports a later exit. The cluster continues with the other nodes.
@@ -209,7 +209,7 @@ impl NodeExit {
                 (_, Some(code)) => format!("exited with code {code}"),
                 _ => format!("exited: {status}"),
             },
-            Err(error) => format!("cannot be waited for: {error}"),
+            Err(error) => format!("has an unknown exit status: {error}"),
         };
         match nodes.iter().find(|(node, _)| node.id == self.id) {
             Some((node, pid)) => (format!("node {} (pid {pid}) {how}", self.id), Some(node)),
@@ -240,7 +240,7 @@ async fn exit(id: u16, mut child: Child, mut stop: watch::Receiver<Stop>) -> Nod
     NodeExit { id, status }
 }
 
-/// Waits for a request to stop. A closed channel counts as one, so that no node outlives `dev`.
+/// Waits for a stop request. A closed channel means `Kill`, so that no node outlives `dev`.
 async fn next_request(stop: &mut watch::Receiver<Stop>) -> Stop {
     match stop.changed().await {
         Ok(()) => *stop.borrow_and_update(),

@@ -9,11 +9,10 @@ use super::node::Node;
 use crate::cli::exit::Failure;
 
 const POLL: Duration = Duration::from_millis(25);
-/// A lock that is only read, not acquired, so that the first fencing token is left for the user.
+/// The probe key. It is only read, so that the user's first lock gets the first fencing token.
 const PROBE: &str = "evermind-dev-ready";
 
-/// Waits until every node is ready and answers a linearizable read, which needs a majority, with
-/// this API key.
+/// Waits until every node is ready and serves a linearizable read with this API key.
 pub(super) async fn wait(
     nodes: &[(Node, u32)],
     directory: &Directory,

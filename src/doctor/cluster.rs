@@ -1,4 +1,4 @@
-//! What the nodes of a cluster say, and where it does not fit together.
+//! Cluster checks: queries the nodes and compares their responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -16,24 +16,24 @@ use crate::cluster::quorum::{LIST_ALL, Quorum, UNKNOWN};
 use crate::cluster::status::hold_off;
 use crate::cluster::views::{self, View, query_all};
 
-/// Clocks are read to the second, and a request takes a moment.
+/// Clock skew threshold. It allows for the 1 s resolution and the request latency.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(5);
 
-/// `is_node`: this machine has a node, which must reach the others.
+/// Checks the cluster. With `is_node`, also checks that the peer addresses resolve.
 pub(super) async fn check(connection: &Connection, is_node: bool) -> Vec<Finding> {
     let client = match connection.client_of_all() {
         Ok(client) => client,
         Err(failure) => return vec![of_failure("connection", failure)],
     };
     let views = query_all(&client, false).await;
-    // The other checks would combine facts of two clusters.
+    // The other checks would mix data from two clusters.
     if let Some(failure) = views::mixed(&views) {
         return vec![of_failure("cluster", failure)];
     }
     let mut findings = Vec::new();
     findings.extend(quorum(&views));
     findings.extend(views::stalled(&views).into_iter().map(|message| {
-        let hint = "check the volume of its data directory, and whether the file system is frozen; the node recovers by itself when its write completes";
+        let hint = "check the volume of the node's data directory, and whether the file system is frozen; the node recovers automatically when the write completes";
         Finding::error("disk", message, hint)
     }));
     let known = views::known(&views);
@@ -42,7 +42,7 @@ pub(super) async fn check(connection: &Connection, is_node: bool) -> Vec<Finding
         findings.push(Finding::warning(
             "timing",
             finding,
-            "restart one node after the other with the same --timing",
+            "restart the nodes one at a time with the same --timing",
         ));
     }
     if let Some(newest) = known.max_by_key(|info| (info.term, info.applied_index)) {
@@ -61,7 +61,7 @@ fn of_failure(check: &'static str, failure: Failure) -> Finding {
     Finding::error(check, failure.message, mend)
 }
 
-/// Why a node does not answer as it should.
+/// Returns a finding for a node whose query failed.
 fn silent((endpoint, view): View) -> Option<Finding> {
     let error = view.err()?;
     let text = error.to_string();
@@ -74,14 +74,14 @@ fn silent((endpoint, view): View) -> Option<Finding> {
         return Some(Finding::error(
             "API key",
             text,
-            "create another with `evermind keys create`, and set --api-key-file or EVERMIND_API_KEY to it",
+            "create a key with `evermind keys create`, and pass it in --api-key-file or EVERMIND_API_KEY",
         ));
     }
     if error.connect_error() == Some(ConnectError::CertificateExpired) {
         return Some(Finding::error(
             "certificate",
-            format!("that of {endpoint} has expired"),
-            "evermind tls sign --dir DIR --node ID=HOST, then replace the files on that node: it reads them without a restart",
+            format!("the certificate of {endpoint} has expired"),
+            "run `evermind tls sign --dir DIR --node ID=HOST` and replace the files on that node; it reloads them without a restart",
         ));
     }
     let is_down = matches!(error, Error::Unreachable { .. })
@@ -94,21 +94,20 @@ fn silent((endpoint, view): View) -> Option<Finding> {
     Some(Finding::warning(
         "node",
         text,
-        "start it with its command of `evermind serve`, or with `systemctl start evermind`. Its log says why it had stopped",
+        "start the node with `evermind serve` or `systemctl start evermind`, and check its log for why it stopped",
     ))
 }
 
 fn quorum(views: &[View]) -> Option<Finding> {
     const CHECK: &str = "majority";
-    const START: &str =
-        "start the nodes, and let them reach each other: `evermind cluster` shows each of them";
+    const START: &str = "start the nodes and check the network between them; `evermind cluster` shows each node's status";
     let refused = views
         .iter()
         .filter(|(_, view)| matches!(view, Err(Error::Refused(_))));
     let refused = refused.count();
     if views.iter().all(|(_, view)| view.is_err()) {
-        // Nodes that refuse the API key may be well.
-        let finding = "no node answers this machine";
+        // Nodes that reject the API key may be healthy.
+        let finding = "no node is reachable from this machine";
         return (refused == 0).then(|| Finding::error(CHECK, finding, START));
     }
     let Some(quorum) = Quorum::of(views).filter(|quorum| refused == 0 || quorum.missing.is_empty())
@@ -120,11 +119,11 @@ fn quorum(views: &[View]) -> Option<Finding> {
     let missing = quorum.missing.iter().map(|id| format!("node {id}"));
     let missing: Vec<_> = missing.collect();
     let start = format!(
-        "start {}, or let it reach the others",
+        "start {}, or check its connection to the other nodes",
         missing.join(" and ")
     );
     Some(if quorum.agree < quorum.majority {
-        Finding::error(CHECK, finding + ": no lock is granted", start)
+        Finding::error(CHECK, finding + ": no locks can be granted", start)
     } else if !missing.is_empty() {
         Finding::warning(CHECK, finding, start)
     } else {
@@ -132,12 +131,12 @@ fn quorum(views: &[View]) -> Option<Finding> {
     })
 }
 
-/// Whether old locks of a restored cluster may still be in use.
+/// Reports the hold-off of a restored cluster.
 fn restoring<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<Finding> {
     Some(Finding::error(
         "restore",
         hold_off(known)?,
-        "wait: until then, clients may still use locks that the backup does not know",
+        "wait for the hold-off to expire: until then, clients may still hold locks that were granted after the backup",
     ))
 }
 
@@ -161,10 +160,8 @@ fn versions(cluster: &ClusterInfo) -> Finding {
         if *version == env!("CARGO_PKG_VERSION") && cluster.level < LEVEL_MAX {
             return Finding::warning(
                 CHECK,
-                format!(
-                    "every node runs {version}, and the cluster still works as before the upgrade"
-                ),
-                "end the upgrade with `evermind cluster upgrade`",
+                format!("every node runs {version}, but the cluster version has not been raised"),
+                "finalise the upgrade with `evermind cluster upgrade`",
             );
         }
         return Finding::ok(CHECK, format!("every node runs {version}"));
@@ -175,14 +172,14 @@ fn versions(cluster: &ClusterInfo) -> Finding {
     Finding::warning(
         CHECK,
         format!(
-            "the nodes run different ones: {}",
+            "the nodes run different versions: {}",
             nodes.collect::<Vec<_>>().join("; ")
         ),
-        "finish the upgrade of every node, then run `evermind cluster upgrade`",
+        "upgrade the remaining nodes, then run `evermind cluster upgrade`",
     )
 }
 
-/// Whether the addresses of the members can be resolved here.
+/// Checks that the members' addresses resolve on this machine.
 async fn names(cluster: &ClusterInfo, is_node: bool) -> Finding {
     const CHECK: &str = "addresses";
     let own = |member: &MemberInfo| {
@@ -200,7 +197,7 @@ async fn names(cluster: &ClusterInfo, is_node: bool) -> Finding {
     });
     let fault = join_all(faults).await.into_iter().flatten().next();
     match fault {
-        None => Finding::ok(CHECK, "those of every member can be resolved"),
+        None => Finding::ok(CHECK, "all member addresses resolve"),
         Some(fault) => Finding::error(
             CHECK,
             fault,
@@ -209,7 +206,7 @@ async fn names(cluster: &ClusterInfo, is_node: bool) -> Finding {
     }
 }
 
-/// Licences and API keys expire by the clocks of the nodes. Leases do not depend on them.
+/// Checks clock skew. Licence and API key expiry depend on the nodes' clocks; leases do not.
 async fn clocks(client: &Client) -> Option<Finding> {
     const CHECK: &str = "clocks";
     let mut worst = None;
@@ -225,13 +222,13 @@ async fn clocks(client: &Client) -> Option<Finding> {
     }
     let (difference, endpoint) = worst?;
     if difference < CLOCKS_DIFFER {
-        let finding = "this machine and the nodes that respond agree";
+        let finding = "the clocks of this machine and the reachable nodes agree";
         return Some(Finding::ok(CHECK, finding));
     }
     let difference = humantime::format_duration(Duration::from_secs(difference.as_secs()));
     Some(Finding::warning(
         CHECK,
-        format!("those of {endpoint} and of this machine differ by {difference}"),
-        "on the one that is wrong: timedatectl set-ntp true",
+        format!("the clocks of {endpoint} and this machine differ by {difference}"),
+        "enable NTP on the machine with the wrong time: timedatectl set-ntp true",
     ))
 }

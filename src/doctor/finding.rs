@@ -1,15 +1,15 @@
-//! What the doctor found, and what to do about it.
+//! The results of the checks.
 
 use std::process::ExitCode;
 
 use serde::Serialize;
 
-/// How bad it is. The codes are those of monitoring plugins.
+/// The severity of a finding. The values are the exit codes of Nagios-style monitoring plugins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Severity {
     Ok,
-    /// It may become a problem, or is one for some.
+    /// The cluster works, but is degraded or at risk.
     Warning,
     /// Locks are not granted, or a node cannot run.
     Error,
@@ -33,11 +33,11 @@ impl Severity {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
     pub(super) severity: Severity,
-    /// What was checked.
+    /// The name of the check.
     pub(super) check: &'static str,
-    /// What is so.
+    /// The observed state.
     pub(super) message: String,
-    /// The command that mends it, or the first step.
+    /// The suggested fix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) mend: Option<String>,
 }

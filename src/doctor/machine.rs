@@ -1,4 +1,4 @@
-//! The machine of a node: its disk, its limits and its certificate.
+//! Local checks of a node: its disk, resource limits and certificate.
 
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -13,49 +13,48 @@ use super::finding::Finding;
 use crate::serve::{connections_max, free_bytes};
 use crate::tls::{Certificate, Chain};
 
-/// What a node writes for a small batch.
+/// Size of each test write: about one small log batch.
 const WRITE_BYTES: usize = 4_096;
-/// Enough for a rough picture of the slowest ones.
+/// Number of test writes: enough to estimate the 95th percentile.
 const WRITES: usize = 100;
 const WRITES_TIME: Duration = Duration::from_secs(3);
-/// As in the alert on slow disks: see docs/alerts.md.
+/// The threshold of the slow-disk alert in docs/alerts.md.
 const SLOW: Duration = Duration::from_millis(50);
 
-/// A node may soon have to stop: see `serve::disk_space`.
+/// Free space below which a node logs warnings.
 const LOW_BYTES: u64 = 1 << 30;
-/// The next segment of the log may not fit.
+/// Free space below which the next log segment may not fit.
 const FULL_BYTES: u64 = 32 << 20;
 
-/// As in the alert.
+/// The threshold of the certificate expiry alert.
 const EXPIRES_SOON: Duration = Duration::from_hours(14 * 24);
 
 pub(super) fn check(dir: &Path) -> Vec<Finding> {
     vec![identity(dir), room(dir), speed(dir), open_files(dir)]
 }
 
-/// Whether the directory belongs to a node.
+/// Checks that the directory belongs to a node.
 fn identity(dir: &Path) -> Finding {
     const CHECK: &str = "data";
     let shown = dir.display();
     if !dir.is_dir() {
         let mend =
             format!("check --data-dir, and whether its disk is mounted: findmnt --target {shown}");
-        return Finding::error(CHECK, format!("{shown} is no directory"), mend);
+        return Finding::error(CHECK, format!("{shown} is not a directory"), mend);
     }
     match DataDir::cluster_of(&RealDisk, dir) {
-        Ok(Some(_)) => Finding::ok(CHECK, format!("{shown} belongs to a node of a cluster")),
+        Ok(Some(_)) => Finding::ok(CHECK, format!("{shown} belongs to a cluster member")),
         Ok(None) => Finding::error(
             CHECK,
             format!(
-                "{shown} belongs to no cluster: the node is new, or its disk was lost or replaced"
+                "{shown} is not initialised: the node is new, or its disk was lost or replaced"
             ),
-            "check --data-dir, and with findmnt whether its disk is mounted. If the disk is lost, run `evermind cluster token` on another machine, and start this node with \
-             `evermind serve --join HOST:PORT --join-token-file FILE`: it takes the place of the lost one",
+            "check --data-dir, and use findmnt to check that its disk is mounted. If the disk was lost, run `evermind cluster token` on another \
+             machine, then start this node with `evermind serve --join HOST:PORT --join-token-file FILE` to replace the lost member",
         ),
         Err(error) => {
             let hint = error.hint();
-            let hint =
-                hint.unwrap_or_else(|| "run this command as the user of the node".to_owned());
+            let hint = hint.unwrap_or_else(|| "run this command as the node's user".to_owned());
             Finding::error(CHECK, error.to_string(), hint)
         }
     }
@@ -75,18 +74,18 @@ fn room(dir: &Path) -> Finding {
 
 fn of_free(free: u64, dir: &Path) -> Finding {
     const CHECK: &str = "disk space";
-    let finding = format!("{} MiB are free", free >> 20);
-    let mend = format!("find out what takes the space: du -xsh {}/*", dir.display());
+    let finding = format!("{} MiB free", free >> 20);
+    let mend = format!("check the disk usage: du -xsh {}/*", dir.display());
     if free < FULL_BYTES {
         Finding::error(CHECK, finding + ": the node cannot write its log", mend)
     } else if free < LOW_BYTES {
-        Finding::warning(CHECK, finding + ", and a node needs 1 GiB", mend)
+        Finding::warning(CHECK, finding + ", but a node needs 1 GiB", mend)
     } else {
         Finding::ok(CHECK, finding)
     }
 }
 
-/// Measures how long a write takes until it is on the disk. Each lock that is granted waits for one.
+/// Measures `fdatasync` latency. Every lock grant waits for one sync.
 fn speed(dir: &Path) -> Finding {
     const CHECK: &str = "disk speed";
     match sync_times(dir) {
@@ -94,7 +93,7 @@ fn speed(dir: &Path) -> Finding {
         Err(error) => Finding::error(
             CHECK,
             format!("cannot write to {}: {error}", dir.display()),
-            "check the file system and its permissions, and run this command as the user of the node",
+            "check the file system and its permissions, and run this command as the node's user",
         ),
     }
 }
@@ -119,22 +118,18 @@ fn of_times(mut times: Vec<Duration>) -> Finding {
     let at = |percent: usize| times.get(times.len() * percent / 100).or(times.last());
     let [median, slow] = [50, 95].map(|percent| at(percent).copied().unwrap_or_default());
     let ms = |time: Duration| format!("{:.1} ms", time.as_secs_f64() * 1_000.0);
-    let finding = format!(
-        "a write is on the disk after {}, the slowest twentieth after {}",
-        ms(median),
-        ms(slow)
-    );
+    let finding = format!("fsync latency: median {}, p95 {}", ms(median), ms(slow));
     if slow < SLOW {
         return Finding::ok(CHECK, finding);
     }
     Finding::warning(
         CHECK,
-        finding + ": every lock waits for one",
-        "move --data-dir to a local SSD, or find out what else writes to this disk: iostat -x 1",
+        finding + "; every lock operation waits for an fsync",
+        "move --data-dir to a local SSD, or look for other writers on this disk: iostat -x 1",
     )
 }
 
-/// A node raises its own limit to the hard one. If none runs here, the limit is that of this command.
+/// Checks the hard limit on open files: the running node's limit, or else this process's limit.
 fn open_files(dir: &Path) -> Finding {
     const CHECK: &str = "open files";
     let (whose, hard) = limit_of_node(dir).map_or_else(
@@ -154,7 +149,9 @@ fn open_files(dir: &Path) -> Finding {
             format!(
                 "the limit {whose} is {hard} open files, which allows only {connections} connections"
             ),
-            format!("ulimit -n {wanted}, or LimitNOFILE={wanted} in the unit of systemd"),
+            format!(
+                "raise it with ulimit -n {wanted}, or LimitNOFILE={wanted} in the systemd unit"
+            ),
         ),
         Err(failure) => {
             let hint = failure.hint.unwrap_or_default();
@@ -163,7 +160,7 @@ fn open_files(dir: &Path) -> Finding {
     }
 }
 
-/// The limit on open files of the process that uses the directory: proc(5), `/proc/locks` and `/proc/PID/limits`.
+/// Returns the hard open file limit of the process that has locked `dir`. See proc(5).
 fn limit_of_node(dir: &Path) -> Option<u64> {
     let inode = std::fs::metadata(dir.join("lock")).ok()?.ino();
     let inode = format!(":{inode}");
@@ -202,22 +199,22 @@ pub(super) fn certificate(file: &Path, authorities: Option<&Path>) -> Finding {
         Err(error) => Finding::error(
             "certificate",
             format!("cannot use {}: {error}", file.display()),
-            "`evermind tls sign` makes a new one",
+            "create a new certificate with `evermind tls sign`",
         ),
     }
 }
 
 fn of_expiry(certificate: &Certificate, now: SystemTime) -> Finding {
     const CHECK: &str = "certificate";
-    const MEND: &str = "evermind tls sign --dir DIR --node ID=HOST, then put the new files in the place of the old ones: \
-        a node reads them without a restart";
+    const MEND: &str = "run `evermind tls sign --dir DIR --node ID=HOST` and replace the old files; the node \
+        reloads them without a restart";
     let (expiry, subject) = (certificate.expiry(), &certificate.subject);
     match certificate.expires.duration_since(now) {
-        Err(_) => Finding::error(CHECK, format!("{subject:?} has expired on {expiry}"), MEND),
+        Err(_) => Finding::error(CHECK, format!("{subject:?} expired on {expiry}"), MEND),
         Ok(left) if left < EXPIRES_SOON => {
             Finding::warning(CHECK, format!("{subject:?} expires on {expiry}"), MEND)
         }
-        Ok(_) => Finding::ok(CHECK, format!("it is valid until {expiry}")),
+        Ok(_) => Finding::ok(CHECK, format!("valid until {expiry}")),
     }
 }
 
@@ -232,7 +229,7 @@ mod tests {
         let ms = Duration::from_millis;
         let fast = of_times(vec![ms(2); 100]);
         assert_eq!(fast.severity, Severity::Ok);
-        // One slow write in a hundred is a hiccup.
+        // One slow write in 100 is an outlier.
         let hiccup = [vec![ms(2); 99], vec![ms(900)]].concat();
         assert_eq!(of_times(hiccup).severity, Severity::Ok);
         let slow = of_times([vec![ms(2); 80], vec![ms(80); 20]].concat());

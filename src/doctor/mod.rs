@@ -1,4 +1,4 @@
-//! `evermind doctor`: finds out why a cluster or a node is unwell, and says what mends it.
+//! `evermind doctor`: diagnoses an unhealthy cluster or node, and suggests fixes.
 
 mod cluster;
 mod finding;
@@ -15,13 +15,14 @@ use crate::cli::exit::Failure;
 use crate::cli::output;
 use crate::cli::runtime::single_threaded;
 
-/// Check a cluster and this machine, and say what to do
+/// Diagnose cluster and node problems, and suggest fixes
 ///
-/// Asks every node in --url, and compares what they say. On the machine of a node, --data-dir also checks its disk, its
-/// limits, and with --tls-cert its certificate. Changes nothing, except that it writes a small file into --data-dir and removes it.
+/// Queries every node in --url and compares the responses. On a node's machine, --data-dir also
+/// checks the disk and resource limits, and --tls-cert checks the certificate. The only change made
+/// is a small temporary file in --data-dir.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Exit codes, as of a monitoring plugin:\n  0  nothing is wrong\n  1  warnings\n  2  errors, or invalid arguments"
+    after_help = "Exit codes (as for Nagios plugins):\n  0  all checks passed\n  1  warnings\n  2  errors, or invalid arguments"
 )]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -32,7 +33,7 @@ pub(crate) struct Args {
     /// Certificate of the node on this machine
     #[arg(long, env = "EVERMIND_TLS_CERT", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
-    /// Certificate authority of that node, to check its expiry too
+    /// CA certificate of the node on this machine; its expiry is checked too
     #[arg(long, env = "EVERMIND_TLS_CA", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
     /// Print the findings as JSON
@@ -76,9 +77,9 @@ fn text(findings: &[Finding]) -> String {
     } in findings
     {
         let (severity, message) = (severity.name(), escape::line(message));
-        writeln!(text, "{severity:<8} {check:<12} {message}").expect("a string takes all");
+        writeln!(text, "{severity:<8} {check:<12} {message}").expect("writing to a string");
         if let Some(mend) = mend {
-            writeln!(text, "{:>22}{mend}", "hint: ").expect("a string takes all");
+            writeln!(text, "{:>22}{mend}", "hint: ").expect("writing to a string");
         }
     }
     text

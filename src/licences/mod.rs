@@ -54,10 +54,10 @@ enum Command {
         #[command(flatten)]
         common: OperatorArgs,
     },
-    /// Change the name, limit or expiry of a licence
+    /// Change the name, quota or expiry of a licence
     ///
-    /// Its keys, identity and usage stay. A later expiry renews an expired licence; a revoked one
-    /// cannot be updated. Prints the licence as it is now.
+    /// The licence keeps its keys, identity and usage. Setting a later expiry renews an expired
+    /// licence; a revoked licence cannot be updated. Prints the updated licence.
     #[command(verbatim_doc_comment)]
     Update {
         #[arg(help = ID)]
@@ -69,8 +69,8 @@ enum Command {
     },
     /// Delete an API key of a licence by its id
     ///
-    /// For keys whose text is lost, and for bootstrap keys: restarting a node with the same
-    /// configuration does not restore them.
+    /// Use this for bootstrap keys and for keys whose secret is lost. Restarting a node with the
+    /// same configuration does not restore a deleted bootstrap key.
     #[command(verbatim_doc_comment)]
     DeleteKey {
         #[arg(help = ID)]
@@ -82,8 +82,8 @@ enum Command {
     },
     /// Revoke a licence permanently
     ///
-    /// Every node rejects its API keys from then on, and their waiting requests end. Locks that
-    /// they hold expire with their leases.
+    /// All nodes reject the licence's API keys immediately, and their waiting requests fail. Their
+    /// locks expire with their leases.
     #[command(verbatim_doc_comment)]
     Revoke {
         #[arg(help = ID)]
@@ -98,18 +98,17 @@ struct LicenceArgs {
     /// Display name: 1 to 128 bytes without control characters
     #[arg(long)]
     name: String,
-    /// Identity that owns the locks of its API keys: 1 to 64 letters, digits, _ and -
-    /// [default: a new one]
+    /// Identity (lock namespace) of the licence's API keys: 1 to 64 letters, digits, _ and -
+    /// [default: a new identity]
     #[arg(long, value_name = "ID", verbatim_doc_comment)]
     identity: Option<String>,
-    /// Number of acquire attempts included in each period [default: unlimited]
+    /// Quota of acquire attempts per period [default: unlimited]
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
-    /// When the usage count resets: each month in UTC, or never
+    /// Quota period: usage resets each calendar month (UTC), or never
     #[arg(long, value_enum, default_value = "month")]
     period: Period,
-    /// When the licence expires: 2027-01-31 (at midnight UTC) or 2027-01-31T12:00:00Z
-    /// [default: never]
+    /// Expiry time: 2027-01-31 (midnight UTC) or 2027-01-31T12:00:00Z [default: never]
     #[arg(long, value_name = "DATE", verbatim_doc_comment)]
     expires: Option<String>,
 }
@@ -163,7 +162,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     };
     let body = outcome.as_ref().ok().map(|output| parse(&output.json));
     let code = output::print(common.json, outcome, failure)?;
-    // The licence key is printed first: only this command has it.
+    // Print the licence key before the name check, because it cannot be retrieved again.
     if let (Some(name), Some(Value::String(id))) = (name, body.map(|mut body| body["id"].take())) {
         runtime.block_on(same_name::warn(&client, &id, name));
     }
@@ -194,13 +193,13 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             show(client, id).await?
         }
         Command::DeleteKey { id, key, .. } => {
-            // A deletion succeeds twice, as it may be a retry. Only the list tells which one this is.
+            // Deletion is idempotent, so only the key list shows whether the key still existed.
             let keys = client.licence(id).await?.value.keys;
             client.delete_licence_key(id, key).await?;
             let text = if keys.iter().any(|known| known.id == *key) {
                 format!("deleted {key} of {id}: every node rejects it now\n")
             } else {
-                format!("{key} of {id} was deleted before\n")
+                format!("{key} of {id} was already deleted\n")
             };
             let body = json!({ "deleted": true, "id": id, "key": key });
             (body.to_string(), text)
@@ -211,7 +210,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             client.revoke_licence(id).await?;
             let name = licence.name;
             let text = if licence.revoked.is_some() {
-                format!("{id} ({name}) was revoked before\n")
+                format!("{id} ({name}) was already revoked\n")
             } else {
                 format!("revoked {id} ({name}): every node rejects its API keys now\n")
             };
@@ -221,7 +220,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
     Ok(Output { json, text })
 }
 
-/// A licence as it is now, as JSON and as text.
+/// Fetches a licence and its usage, and returns them as JSON and as text.
 async fn show(client: &Client, id: &str) -> Result<(String, String), Error> {
     let licence = client.licence(id).await?;
     let usage = client.usage(id).await?;
@@ -230,7 +229,7 @@ async fn show(client: &Client, id: &str) -> Result<(String, String), Error> {
     Ok((body.to_string(), view::show(&licence.value, &usage.value)))
 }
 
-/// Reads every page. Returns the licences as the server wrote them, and parsed.
+/// Fetches all licences, and returns them both as raw JSON and parsed.
 async fn all_pages(client: &Client) -> Result<(Vec<Value>, Vec<LicenceInfo>), Error> {
     let (mut bodies, mut licences) = (Vec::new(), Vec::new());
     let mut cursor = None;
@@ -247,7 +246,7 @@ async fn all_pages(client: &Client) -> Result<(Vec<Value>, Vec<LicenceInfo>), Er
     }
 }
 
-/// Parses a body that the client has parsed before, so that it is known to be JSON.
+/// Parses a body that the client has already validated as JSON.
 fn parse(body: &str) -> Value {
     serde_json::from_str(body).unwrap_or_default()
 }
@@ -261,16 +260,16 @@ fn failure(error: Error) -> Failure {
         ),
         Some(code) if *code == admin_api_is_off => (
             exit::OTHER,
-            "the admin API is off: start every node with the same --admin-token-file; create one with `openssl rand -hex 32 > admin-token`",
+            "the admin API is disabled: start every node with the same --admin-token-file; create one with `openssl rand -hex 32 > admin-token`",
         ),
-        // A creation does not end like this: it is not retried when its outcome is unknown.
+        // A creation never fails this way: it is not retried when its outcome is unknown.
         Some(Code::OutcomeUnknown) => (
             exit::UNAVAILABLE,
             "run the command again: updating, revoking or deleting twice is harmless",
         ),
         Some(Code::LicenceInactive) => (
             exit::REFUSED,
-            "to keep its locks, create another with the same identity: `evermind licences create --identity ID`",
+            "to keep access to its locks, create a licence with the same identity: `evermind licences create --identity ID`",
         ),
         _ => return error.into(),
     };

@@ -1,7 +1,7 @@
 //! Warns if another licence has the name that was just given. Names need not be unique.
 //!
-//! This looks after the change and not before it, so that of two operators who use one name at the
-//! same time, at least one is warned.
+//! The check runs after the change, so that if two operators use the same name concurrently, at
+//! least one of them is warned.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use evermind_client::{Client, LicenceInfo};
 use super::all_pages;
 use crate::cli::stderr::say;
 
-/// The change has succeeded: the command does not wait long for a mere warning.
+/// A short timeout, because the change has already succeeded.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn warn(client: &Client, id: &str, name: &str) {
@@ -23,7 +23,7 @@ pub(super) async fn warn(client: &Client, id: &str, name: &str) {
     }
 }
 
-/// Revoked licences do not count: one that replaces them may well have their name.
+/// Builds the warning. Ignores revoked licences, because a replacement often reuses the name.
 fn warning(id: &str, name: &str, licences: &[LicenceInfo]) -> Option<String> {
     let mut others = licences
         .iter()
@@ -34,8 +34,8 @@ fn warning(id: &str, name: &str, licences: &[LicenceInfo]) -> Option<String> {
         more => format!(" (and {more} more)"),
     };
     Some(format!(
-        "warning: {other}{more} is named {name:?} too\n\
-         hint: rename {id} with `evermind licences update {id} --name NAME`, or revoke the one that is not needed with `evermind licences revoke`"
+        "warning: {other}{more} is also named {name:?}\n\
+         hint: rename {id} with `evermind licences update {id} --name NAME`, or revoke the duplicate with `evermind licences revoke`"
     ))
 }
 
@@ -64,7 +64,7 @@ mod tests {
             licence("lic_6", "a", "active"),
         ];
         let text = warning("lic_6", "a", &licences).unwrap();
-        assert!(text.starts_with("warning: lic_3 (and 1 more) is named \"a\" too\nhint: "));
+        assert!(text.starts_with("warning: lic_3 (and 1 more) is also named \"a\"\nhint: "));
         assert!(warning("lic_4", "b", &licences).is_none());
     }
 }

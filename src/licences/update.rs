@@ -11,7 +11,7 @@ pub(super) struct Changes {
     /// New display name: 1 to 128 bytes without control characters
     #[arg(long)]
     pub(super) name: Option<String>,
-    /// New number of acquire attempts in each period, or none for no limit
+    /// New quota of acquire attempts per period, or none for unlimited
     #[arg(long, value_name = "N|none")]
     limit: Option<Limit>,
     /// New expiry: 2027-01-31 (at midnight UTC), 2027-01-31T12:00:00Z, or never
@@ -46,7 +46,7 @@ impl FromStr for Limit {
     }
 }
 
-/// A date is checked by the server, as for a new licence.
+/// An expiry date, or `None` for never. The server validates the date.
 #[derive(Debug, Clone)]
 struct Expiry(Option<String>);
 

@@ -9,7 +9,6 @@ use crate::cli::{escape, table};
 /// Shown for a missing value.
 const NONE: &str = "-";
 
-/// A table with one row per licence.
 pub(super) fn list(licences: &[LicenceInfo]) -> String {
     let header = [
         "ID", "NAME", "IDENTITY", "STATUS", "USED", "LIMIT", "PERIOD", "EXPIRES",
@@ -29,7 +28,6 @@ pub(super) fn list(licences: &[LicenceInfo]) -> String {
     table::render(&header, &licences.iter().map(row).collect::<Vec<_>>())
 }
 
-/// All details of one licence.
 pub(super) fn show(licence: &LicenceInfo, usage: &UsageInfo) -> String {
     let mut text = String::new();
     let mut line = |name: &str, value: &str| {
@@ -76,7 +74,7 @@ pub(super) fn show(licence: &LicenceInfo, usage: &UsageInfo) -> String {
     text
 }
 
-/// The API keys of a licence.
+/// Formats the API keys of a licence as a table.
 pub(crate) fn key_table(licence: &LicenceInfo) -> String {
     if licence.keys.is_empty() {
         return "no API keys\n".to_owned();
@@ -105,7 +103,7 @@ pub(crate) fn key_table(licence: &LicenceInfo) -> String {
         "CREATED",
         "LAST USED",
         "EXPIRES",
-        "MAY",
+        "PERMISSIONS",
         "PREFIX",
     ];
     table::render(&header, &rows)
@@ -181,7 +179,7 @@ mod tests {
              forecast  1500 by 2026-12-01, over the limit\n\
              previous  55 in the period from 2026-10-01\n\
              \n\
-             API KEY  NAME    CREATED               LAST USED             EXPIRES     MAY           PREFIX\n\
+             API KEY  NAME    CREATED               LAST USED             EXPIRES     PERMISSIONS   PREFIX\n\
              key_3    -       2026-11-24 15:52:00Z  never                 never       acquire read  -\n\
              key_4    worker  2026-11-25            2026-11-26 01:02:03Z  2027-01-31  acquire       jobs/\n"
         );

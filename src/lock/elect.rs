@@ -1,4 +1,4 @@
-//! `evermind elect`: of several processes, one leads.
+//! `evermind elect`: leader election among processes.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -16,35 +16,35 @@ use crate::cli::exit::{self, Failure};
 use crate::cli::output;
 use crate::cli::runtime::single_threaded;
 
-/// Run a command on one of several machines at a time
+/// Elect a leader and run a command only on the leader
 ///
-/// Every candidate runs the same `evermind elect NAME -- COMMAND`. One of them becomes the leader and
-/// starts its command; the others wait. When the leader ends, another one takes over: at once if it
-/// ended properly, and within its lease if its machine failed.
+/// Run the same `evermind elect NAME -- COMMAND` on every candidate. One candidate becomes the
+/// leader and starts its command; the others wait. Another candidate takes over immediately if the
+/// leader exits cleanly, or within one lease if the leader's machine fails.
 ///
-/// An election is a lock: everything about `evermind lock run` holds here too.
+/// An election is a lock, so the rules of `evermind lock run` apply.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 #[command(after_help = format!("The command's environment has the name of the election in \
     EVERMIND_LOCK_KEY and the\nfencing token of the leader in EVERMIND_FENCING_TOKEN.\n\n{}", exit::LOCK_TABLE))]
 pub(crate) struct Args {
-    /// Name of the election, which is also that of its lock
+    /// Election name, also used as the lock name
     name: String,
-    /// What observers see of this candidate, for example its address; by default user@host:pid
+    /// Value shown to observers, for example this candidate's address [default: user@host:pid]
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
-    /// Time after which another candidate takes over from a leader that has failed
+    /// Leader's lease: the maximum time until another candidate replaces a failed leader
     #[arg(long, value_parser = parse_duration, value_name = "TIME", default_value = "10s")]
     lease: Duration,
-    /// Show who leads, and every change of it, instead of taking part
+    /// Print the current leader and every leader change, without becoming a candidate
     #[arg(long, conflicts_with_all = ["command", "value", "lease"])]
     observe: bool,
-    /// With --observe: print each event as the server sent it, one JSON object on a line
+    /// With --observe: print the server's events, one JSON object per line
     #[arg(long, requires = "observe")]
     json: bool,
     #[command(flatten)]
     connection: Connection,
-    /// Command to run while this candidate leads, after --
+    /// Command to run while this candidate is the leader, after --
     #[arg(
         last = true,
         required_unless_present = "observe",
@@ -62,7 +62,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode, Failure> {
         keys: vec![args.name],
         lease: args.lease,
         wait: None,
-        // One attempt for each minute of waiting: a candidate may wait for months.
+        // Spend only one attempt per minute, because a candidate may wait for months.
         retry_attempts: 30,
         retry_delay: Duration::from_mins(1),
         retry_jitter: Duration::ZERO,
@@ -91,18 +91,18 @@ async fn observe(args: &Args) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Knows who leads, from the events of the lock.
+/// Tracks the leader from the lock's events.
 #[derive(Debug, Default)]
 struct Observer {
-    /// The fencing token of the newest leader. After a disconnect, it may come again.
+    /// The newest leader's fencing token. Its event may be repeated after a reconnect.
     newest: u64,
     leads: Option<bool>,
-    /// Whether a leader was seen since the events began, or began again.
+    /// True if a leader was seen since the event stream started or restarted.
     is_current: bool,
 }
 
 impl Observer {
-    /// Returns what an event says of the leader, if that is news.
+    /// Returns a line of output if the event changes the leader.
     fn see(&mut self, event: &LockEvent) -> Option<String> {
         let who = shown(event.owner.as_deref());
         let token = event.fencing_token.unwrap_or_default();
@@ -113,20 +113,20 @@ impl Observer {
                 if is_news {
                     (self.newest, self.leads) = (token, Some(true));
                 }
-                is_news.then(|| format!("{who} leads, with token {token}"))
+                is_news.then(|| format!("{who} is the leader, with token {token}"))
             }
             "released" | "expired" | "force_released" if token == self.newest => {
                 self.leads = Some(false);
-                Some(format!("{who} no longer leads ({})", event.kind))
+                Some(format!("{who} is no longer the leader ({})", event.kind))
             }
             "lagged" => {
                 self.is_current = false;
                 None
             }
-            // Without a leader among the present locks, there is none.
+            // The snapshot contained no holder, so there is no leader.
             "progress" if !self.is_current && self.leads != Some(false) => {
                 self.leads = Some(false);
-                Some("nobody leads".to_owned())
+                Some("no leader".to_owned())
             }
             _ => None,
         }
@@ -146,17 +146,17 @@ mod tests {
     fn an_observer_knows_the_leader_after_a_gap() {
         let mut observer = Observer::default();
         let mut says = |kind, token| observer.see(&event(kind, token)).unwrap_or_default();
-        assert_eq!(says("progress", 0), "nobody leads");
-        assert_eq!(says("granted", 4), "ann leads, with token 4");
-        // It led all the time.
+        assert_eq!(says("progress", 0), "no leader");
+        assert_eq!(says("granted", 4), "ann is the leader, with token 4");
+        // The leader did not change during the gap.
         assert_eq!(says("lagged", 0), "");
         assert_eq!(says("held", 4), "");
         assert_eq!(says("progress", 0), "");
-        // It ended in the gap.
+        // The leader resigned during the gap.
         assert_eq!(says("lagged", 0), "");
-        assert_eq!(says("progress", 0), "nobody leads");
+        assert_eq!(says("progress", 0), "no leader");
         assert_eq!(says("released", 3), "");
-        assert_eq!(says("granted", 5), "ann leads, with token 5");
-        assert_eq!(says("expired", 5), "ann no longer leads (expired)");
+        assert_eq!(says("granted", 5), "ann is the leader, with token 5");
+        assert_eq!(says("expired", 5), "ann is no longer the leader (expired)");
     }
 }

@@ -1,4 +1,4 @@
-//! `evermind lock exec`: replaces itself with the command, which then dies with its watchdog.
+//! `evermind lock exec`: sets a parent-death signal, then executes the command.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
@@ -12,7 +12,7 @@ pub(super) struct Args {
     /// Process id of the watchdog
     #[arg(long)]
     parent: i32,
-    /// Numbers of the signals that the command starts with blocked
+    /// Signal numbers to block in the command
     #[arg(long, value_delimiter = ',', num_args = 0..)]
     blocked: Vec<String>,
     #[arg(last = true, required = true)]
@@ -28,8 +28,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let blocked = args.blocked.iter().filter_map(|signal| signal.parse().ok());
     let restored = signals::from_numbers(blocked).thread_set_mask();
     restored.map_err(|error| Failure::new(format!("cannot unblock signals: {error}")))?;
-    // A setuid program such as `sudo` loses the death signal here. The watchdog lists the processes
-    // that it cannot terminate.
+    // A setuid binary such as `sudo` loses the parent-death signal here. The watchdog lists the
+    // processes that it cannot terminate.
     let error = Command::new(program).args(arguments).exec();
     let failure = Failure::new(format!("cannot run {}: {error}", program.display()));
     Err(match error.kind() {
@@ -38,7 +38,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
             .hint("check that it is installed and in PATH"),
         _ => failure
             .code(exit::NOT_STARTED)
-            .hint("check that it is a program that this user may execute"),
+            .hint("check that the file is executable by this user"),
     })
 }
 
@@ -50,9 +50,7 @@ fn die_with(parent: i32) -> Result<(), Failure> {
     prctl::set_pdeathsig(Signal::SIGKILL).map_err(|error| failure(error.to_string()))?;
     // The parent may have died before the call above.
     if nix::unistd::getppid().as_raw() != parent {
-        return Err(failure(
-            "the process that supervises it has died".to_owned(),
-        ));
+        return Err(failure("the watchdog process has died".to_owned()));
     }
     Ok(())
 }

@@ -17,33 +17,32 @@ use super::watchdog::{
 use crate::cli::exit::{self, Failure};
 use crate::cli::stderr::say;
 
-/// The pause after an extension that failed.
+/// Delay before retrying a failed extension.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// The longest sleep. The runtime's timers do not count the time in which the machine sleeps, but
-/// leases do.
+/// Maximum sleep. The runtime's timers stop while the machine is suspended, but leases do not.
 const TICK: Duration = Duration::from_millis(200);
-/// A watchdog that has not finished this long after the time for SIGKILL hangs. It gives the kernel
-/// 2 s.
+/// Time after the scheduled SIGKILL at which the watchdog counts as hung. It waits up to 2 s
+/// itself.
 const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(3);
 const NO_RESPONSE: &str = "no response in time";
 
 type Extension<'a> = Pin<Box<dyn Future<Output = Result<Response<Extended>, Error>> + 'a>>;
 
-/// How the command ended.
+/// The exit status of the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Exit {
     Code(i32),
     Signal(Signal),
 }
 
-/// The result of a run, after the command and its descendants have ended.
+/// The result of a run, after the command and its descendants have exited.
 #[derive(Debug, Default)]
 pub(super) struct RunOutcome {
     /// `None` if the command could not be terminated.
     pub(super) exit: Option<Exit>,
-    /// How long the lock was certain to be held, if the run ended normally.
+    /// The time until which the lock was certainly held, if the run finished normally.
     pub(super) held_until: Option<Moment>,
-    /// Why the lock was lost while the command ran.
+    /// The reason, if the lock was lost while the command ran.
     pub(super) lost: Option<String>,
     pub(super) leftovers: Leftovers,
 }
@@ -57,10 +56,10 @@ pub(super) struct Guard<'a> {
     /// Without it, a signal to the whole process group reaches the command twice.
     canary: Option<Canary>,
     command: Option<Pid>,
-    /// Whether a shell with job control may be waiting. It has to see that the command was stopped.
+    /// True if a shell with job control may be waiting. It must see that the command was stopped.
     at_terminal: bool,
     extend_at: Moment,
-    /// Why the lock will be lost if it is not extended in time.
+    /// The error to report if the lock is not extended in time.
     last_error: String,
     outcome: RunOutcome,
 }
@@ -87,7 +86,7 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// Extends the lock until the command and its descendants have ended.
+    /// Extends the lock until the command and its descendants have exited.
     pub(super) async fn run(mut self) -> Result<RunOutcome, Failure> {
         let lock = self.lock;
         let mut extension: Option<Extension<'_>> = None;
@@ -176,8 +175,8 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// Forwards a signal that another process sent to this one alone. The kernel's signals, and
-    /// those to the whole process group, have reached the command already.
+    /// Forwards a signal that was sent only to this process. Signals from the kernel or to the
+    /// whole process group have already reached the command.
     async fn forward(&mut self, received: Received) {
         let signal = received.signal;
         if signal == Signal::SIGCHLD
@@ -192,8 +191,7 @@ impl<'a> Guard<'a> {
             return;
         }
         self.watchdog.request(&Request::Signal(signal as i32));
-        // A stopped process receives a signal only when it continues. At a terminal the shell
-        // continues it.
+        // A stopped process handles a signal only after SIGCONT. At a terminal the shell sends it.
         if !self.at_terminal && !received.stops() && !received.is_ignored_by_default() {
             self.watchdog.request(&Request::Continue);
         }
@@ -216,15 +214,16 @@ impl<'a> Guard<'a> {
         signals::take_default_action(signal);
         self.watchdog.request(&Request::Continue);
         if self.outcome.lost.is_none() {
-            "it was stopped, or had no response, for too long".clone_into(&mut self.last_error);
+            "the process was stopped, or got no response, for too long"
+                .clone_into(&mut self.last_error);
         }
     }
 
-    /// Kills the command, because the watchdog has died or hangs.
+    /// Kills the command after the watchdog has died or hung.
     fn finish_without_watchdog(mut self) -> RunOutcome {
         self.canary = None;
         self.outcome.leftovers.stuck = kill_descendants();
-        let why = "the process that supervises the command has died";
+        let why = "the watchdog process has died";
         self.outcome.lost.get_or_insert_with(|| why.to_owned());
         self.outcome
     }

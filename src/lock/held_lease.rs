@@ -1,4 +1,4 @@
-//! The lease of a lock that is held: how long it is valid, and when to extend it.
+//! The lease of a held lock: its deadline, and when to extend it.
 
 use std::time::Duration;
 
@@ -7,21 +7,21 @@ use evermind_client::{Extended, Grant, Moment, Response};
 use super::watchdog::KillSchedule;
 use crate::cli::duration;
 
-/// At most this long passes between SIGTERM and SIGKILL.
+/// Maximum time between SIGTERM and SIGKILL.
 const TERM_GRACE_MAX: Duration = Duration::from_secs(5);
-/// At most this long passes between SIGKILL and the deadline.
+/// Maximum time between SIGKILL and the deadline.
 const KILL_GRACE_MAX: Duration = Duration::from_millis(250);
 
-/// The lease of one grant, as its holder knows it.
+/// The holder's view of a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HeldLease {
-    /// The duration that was asked for.
+    /// The requested duration.
     lease: Duration,
-    /// The end of the time in which the grant is certain to be valid.
+    /// The time until which the grant is certainly valid.
     deadline: Moment,
     /// The remaining lease in the last response.
     remaining: Duration,
-    /// When the last response arrived.
+    /// Arrival time of the last response.
     received: Moment,
 }
 
@@ -35,15 +35,13 @@ impl HeldLease {
         }
     }
 
-    /// Takes over the new end of the lease.
     pub(super) fn extended(&mut self, extension: &Response<Extended>) {
         self.deadline = extension.deadline();
         self.remaining = Duration::from_millis(extension.value.expires_in_ms);
         self.received = extension.received;
     }
 
-    /// When to extend: two thirds of the lease before the deadline, so that there is time for two
-    /// more attempts.
+    /// Returns the time to extend: 2/3 of the lease before the deadline, which allows two retries.
     ///
     /// After a long wait this is immediately, because the deadline allows for the clock drift of
     /// the whole wait. An extension counts from its own request and recovers that time.
@@ -51,20 +49,19 @@ impl HeldLease {
         self.deadline.minus(self.lease * 2 / 3)
     }
 
-    /// How much to add at `now` so that at most one full lease remains: the time that has passed
-    /// since the last response. The cluster started to count before that response arrived, so this
-    /// is never too much.
+    /// Returns the extension that restores one full lease at `now`. It never overshoots, because
+    /// the cluster started counting before the last response arrived.
     pub(super) fn extend_by_ms(&self, now: Moment) -> u64 {
         let remaining = self.remaining.saturating_sub(now.since(self.received));
         duration::as_ms(self.lease.saturating_sub(remaining)).max(1)
     }
 
-    /// When to send SIGTERM to the command if the lease has not been extended.
+    /// Returns the time to send SIGTERM to the command if the lease is not extended.
     pub(super) fn term_at(&self) -> Moment {
         self.deadline.minus(self.term_grace())
     }
 
-    /// When to send SIGKILL.
+    /// Returns the time to send SIGKILL.
     pub(super) fn kill_at(&self) -> Moment {
         self.deadline.minus(KILL_GRACE_MAX.min(self.lease / 20))
     }
@@ -73,7 +70,7 @@ impl HeldLease {
         KillSchedule::new(self.term_at(), self.kill_at())
     }
 
-    /// How long before the deadline SIGTERM is sent.
+    /// Returns the time between SIGTERM and the deadline.
     pub(super) fn term_grace(&self) -> Duration {
         TERM_GRACE_MAX.min(self.lease / 4)
     }

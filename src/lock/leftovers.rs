@@ -5,14 +5,13 @@ use serde::{Deserialize, Serialize};
 use super::processes::{self, Process};
 use crate::cli::stderr::say;
 
-/// The processes that the command left running.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Leftovers {
     /// Terminated by the watchdog.
     pub(super) terminated: Vec<Process>,
-    /// In their own sessions. They continue.
+    /// Daemons in their own sessions, which keep running.
     pub(super) daemons: Vec<Process>,
-    /// Could not be terminated. They continue.
+    /// Processes that could not be terminated.
     pub(super) stuck: Vec<Process>,
 }
 
@@ -30,11 +29,11 @@ impl Leftovers {
         );
         warn(
             &self.daemons,
-            "daemons started by the command continue without the lock",
+            "daemons started by the command keep running without the lock",
         );
         warn(
             &self.stuck,
-            "cannot terminate processes, they continue without the lock",
+            "cannot terminate processes; they keep running without the lock",
         );
         if !self.stuck.is_empty() {
             say!(

@@ -47,7 +47,7 @@ enum Command {
     Acquire {
         #[command(flatten)]
         lock: AcquireArgs,
-        /// Get a lock that lasts as long as this session: see `evermind session`
+        /// Attach the lock to this session instead of a lease; see `evermind session`
         #[arg(long, value_name = "ID", conflicts_with = "lease")]
         session: Option<String>,
         #[command(flatten)]
@@ -57,7 +57,7 @@ enum Command {
     Extend {
         /// Name of the lock
         key: String,
-        /// The uuid that acquire printed
+        /// Holder uuid, as printed by `lock acquire`
         #[arg(long)]
         uuid: String,
         /// Time to add to the remaining lease, for example 10s
@@ -70,13 +70,13 @@ enum Command {
     Release {
         /// Name of the lock
         key: String,
-        /// The uuid that acquire printed
+        /// Holder uuid, as printed by `lock acquire`
         #[arg(long)]
         uuid: String,
         #[command(flatten)]
         common: ClientArgs,
     },
-    /// Show a lock that is held
+    /// Show a held lock
     Show {
         /// Name of the lock
         key: String,
@@ -86,12 +86,12 @@ enum Command {
         #[command(flatten)]
         common: ClientArgs,
     },
-    /// List the locks that are held
+    /// List held locks
     List {
-        /// Only locks whose names start with this
+        /// List only locks whose names start with this prefix
         #[arg(long, default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Continue after the previous page
+        /// Pagination cursor from the previous page
         #[arg(long)]
         cursor: Option<String>,
         /// Maximum number of locks to list
@@ -103,15 +103,15 @@ enum Command {
         #[command(flatten)]
         common: ClientArgs,
     },
-    /// List the clients that wait for a lock
+    /// List the clients waiting for a lock
     Waiters(oversight::Waiters),
-    /// Release a lock that someone else holds, for example because its holder hangs
+    /// Force-release a lock held by another client, for example a hung one
     Break(oversight::Break),
-    /// End the wait of someone else
+    /// Remove a waiter from a lock's queue
     Evict(oversight::Evict),
-    /// Change the number of permits of a semaphore, also while it is in use
+    /// Change the number of permits of a semaphore, even while it is in use
     Limit(oversight::Limit),
-    /// Show what happens to locks, until it is stopped
+    /// Stream lock events until interrupted
     Watch(watch::Args),
     Run(run::Args),
     /// Internal to `lock run`: terminates the command when the lock is lost
@@ -128,7 +128,8 @@ enum Command {
 /// The lock to acquire, and how long to wait for it.
 #[derive(Debug, clap::Args)]
 struct AcquireArgs {
-    /// Names of the locks: 1 to 512 bytes without control characters. Several are acquired together, or not at all
+    /// Lock names: 1 to 512 bytes without control characters. Multiple locks are acquired
+    /// atomically
     #[arg(required = true, value_name = "KEY")]
     keys: Vec<String>,
     /// Time after which the lock expires unless it is extended, up to 24h
@@ -157,13 +158,13 @@ struct AcquireArgs {
     /// Grant the lock in order of arrival
     #[arg(long)]
     fifo: bool,
-    /// Identifies the holder: 1 to 128 visible ASCII characters [default: random]
+    /// Holder id: 1 to 128 visible ASCII characters [default: random]
     #[arg(long)]
     uuid: Option<String>,
-    /// Who asks, for others who want the lock; by default user@host:pid
+    /// Owner label shown to other clients [default: user@host:pid]
     #[arg(long, value_name = "TEXT")]
     owner: Option<String>,
-    /// Anything else to show them, as a JSON object of up to 1024 bytes
+    /// Metadata shown to other clients: a JSON object of up to 1024 bytes
     #[arg(long, value_name = "JSON", value_parser = parse_object)]
     metadata: Option<Object>,
     #[command(flatten)]
@@ -177,7 +178,6 @@ fn parse_object(text: &str) -> Result<Object, String> {
     object.map_err(|error| format!("expected a JSON object, for example {{\"job\":7}}: {error}"))
 }
 
-/// Parses a `--wait` that the client supports.
 fn parse_wait(text: &str) -> Result<Duration, String> {
     let wait = parse_duration(text).map_err(|error| error.to_string())?;
     if wait <= WAIT_MAX {
@@ -191,7 +191,7 @@ fn parse_wait(text: &str) -> Result<Duration, String> {
 }
 
 impl AcquireArgs {
-    /// `user`: the process that uses the lock.
+    /// Builds the request. `user` is the process id for the default owner label.
     fn request(&self, user: u32) -> Acquire {
         let wait = match self.wait {
             Some(window) => Wait::lasting(window),
@@ -249,7 +249,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             if session.is_some() {
                 request.lease_ms = None;
                 request.session.clone_from(session);
-                // By default that of the session.
+                // Without --owner, the lock inherits the session's owner.
                 request.owner.clone_from(&lock.owner);
             }
             let response = acquire(client, &request).await?;
@@ -318,7 +318,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
 /// Acquires a lock, with a message on stderr if that takes long.
 async fn acquire(client: &Client, request: &Acquire) -> Result<Response<Grant>, Error> {
     let idle = format!(
-        "waiting for {}: another client holds it, or the cluster does not answer",
+        "waiting for {}: another client holds it, or the cluster is not responding",
         request.locks
     );
     progress::wait_for(client, &idle, client.acquire(request)).await

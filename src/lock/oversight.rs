@@ -1,4 +1,4 @@
-//! `evermind lock waiters`, `break`, `evict` and `limit`: the locks and waits of others.
+//! `evermind lock waiters`, `break`, `evict` and `limit`: lock administration.
 
 use evermind_client::{Client, Error, LockOf, WaiterInfo};
 
@@ -11,12 +11,12 @@ use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::stderr::say;
 use crate::cli::table;
 
-/// A lock, and the credentials to see or end what others do with it.
+/// The lock to administer, and the credentials to use.
 #[derive(Debug, clap::Args)]
 pub(super) struct Target {
     /// Name of the lock
     key: String,
-    /// Act as the operator, with the admin token, on a lock of this identity
+    /// Identity that owns the lock; authenticates with the admin token instead of an API key
     #[arg(long, value_name = "ID")]
     identity: Option<String>,
     #[command(flatten)]
@@ -48,7 +48,7 @@ impl Target {
 pub(super) struct Waiters {
     #[command(flatten)]
     pub(super) target: Target,
-    /// Continue after the previous page
+    /// Pagination cursor from the previous page
     #[arg(long)]
     cursor: Option<String>,
     /// Maximum number of waiters to list
@@ -60,10 +60,11 @@ pub(super) struct Waiters {
 pub(super) struct Break {
     #[command(flatten)]
     pub(super) target: Target,
-    /// Fencing token of the grant to end, as `lock show` prints it; a later grant is left alone
+    /// Fencing token of the grant to release, as printed by `lock show`; later grants are
+    /// unaffected
     #[arg(long, value_name = "N")]
     token: u64,
-    /// Why, for the former holder and the audit log
+    /// Reason, shown to the former holder and recorded in the audit log
     #[arg(long, value_name = "TEXT")]
     reason: String,
 }
@@ -72,7 +73,7 @@ pub(super) struct Break {
 pub(super) struct Evict {
     #[command(flatten)]
     pub(super) target: Target,
-    /// Ticket of the wait to end, as `lock waiters` prints it
+    /// Ticket of the waiter to remove, as printed by `lock waiters`
     #[arg(long, value_name = "N")]
     ticket: u64,
 }
@@ -81,7 +82,7 @@ pub(super) struct Evict {
 pub(super) struct Limit {
     #[command(flatten)]
     pub(super) target: Target,
-    /// How many permits the semaphore has from now on, whatever clients send: 1 to 1000000
+    /// New number of permits, 1 to 1000000; overrides the limit that clients send
     #[arg(value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     limit: u32,
 }
@@ -90,7 +91,7 @@ pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Output, E
     let page = client.waiters(args.target.lock(), args.cursor.as_deref(), args.limit);
     let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
     if let Some(cursor) = &response.value.cursor {
-        say!("hint: more clients wait: repeat the command with --cursor {cursor}");
+        say!("hint: there are more waiters: repeat the command with --cursor {cursor}");
     }
     let row = |waiter: &WaiterInfo| {
         vec![
@@ -114,7 +115,7 @@ pub(super) async fn break_lock(client: &Client, args: &Break) -> Result<Output, 
     let owner = shown(response.value.owner.as_deref());
     let key = &args.target.key;
     say!(
-        "hint: the former holder may still use what the lock protects, unless that checks fencing tokens: stop it"
+        "hint: stop the former holder: it can still use the protected resource unless the resource checks fencing tokens"
     );
     Ok(Output {
         json: response.body,
@@ -141,7 +142,7 @@ pub(super) async fn set_limit(client: &Client, args: &Limit) -> Result<Output, E
     })
 }
 
-/// A client's text in a table: `-` if there is none.
+/// Returns the text for a table cell, or `-` if there is none.
 pub(super) fn shown(text: Option<&str>) -> String {
     text.unwrap_or("-").to_owned()
 }

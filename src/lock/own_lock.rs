@@ -6,11 +6,10 @@ use evermind_client::{Client, Code, Error, Extended, Response};
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The outcome of a release.
 #[derive(Debug)]
 pub(super) enum Released {
     Yes,
-    /// The grant had ended before.
+    /// The lock had already expired or been released.
     HadEnded(String),
     Unknown(String),
 }
@@ -25,7 +24,7 @@ pub(super) struct OwnLock {
 }
 
 impl OwnLock {
-    /// Extends by less if the maximum hold allows no more.
+    /// Extends the lease by `by_ms`, or by less if `--max-hold` caps it.
     pub(super) async fn extend(&self, by_ms: u64) -> Result<Response<Extended>, Error> {
         let extend = |by_ms| self.extender.extend(&self.key, &self.uuid, by_ms);
         let extended = extend(by_ms).await;
@@ -48,7 +47,7 @@ impl OwnLock {
     }
 }
 
-/// Whether the cluster reported that this grant has ended.
+/// Returns `true` if the error means that this process no longer holds the lock.
 pub(super) fn has_ended(error: &Error) -> bool {
     matches!(
         error.code(),

@@ -1,6 +1,6 @@
 //! The default owner of a lock: `user@host:pid`.
 
-/// The user, the host and a process. `None` if no server would accept that.
+/// Returns the owner label for process `pid`, or `None` if the server would reject the label.
 pub(crate) fn of(pid: u32) -> Option<String> {
     let host = rustix::system::uname();
     let user = std::env::var("USER").ok();

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// A message lists at most this many processes.
 const LISTED_MAX: usize = 5;
 
-/// A process, as messages name it.
+/// A process id and name, for messages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Process {
     pub(super) pid: i32,
@@ -25,7 +25,7 @@ impl fmt::Display for Process {
     }
 }
 
-/// Lists processes, shortened to the first few.
+/// Formats up to `LISTED_MAX` processes, followed by the count of the rest.
 pub(super) fn list(processes: &[Process]) -> String {
     let named: Vec<String> = processes
         .iter()
@@ -52,7 +52,7 @@ pub(super) struct ProcessStat {
 }
 
 impl ProcessStat {
-    /// Returns the state of a process, or `None` if it does not exist. A zombie does.
+    /// Reads the state of a process, including a zombie. Returns `None` if it does not exist.
     pub(super) fn of(pid: i32) -> Option<Self> {
         Self::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
     }
@@ -80,7 +80,7 @@ impl ProcessStat {
         Pid::from_raw(self.process.pid)
     }
 
-    /// Whether the process is a zombie, which waits for its parent to read its exit status.
+    /// Returns `true` if the process is a zombie or dead.
     pub(super) fn has_ended(&self) -> bool {
         matches!(self.state, 'Z' | 'X')
     }
@@ -113,8 +113,8 @@ pub(super) fn descendants(top: Pid) -> Vec<ProcessStat> {
     found
 }
 
-/// Whether the process group is orphaned: no shell exists that could continue it, so the kernel
-/// does not stop it at Ctrl-Z. See setpgid(2).
+/// Returns `true` if the process group is orphaned: no shell could resume it, so the kernel does
+/// not stop it on Ctrl-Z. See setpgid(2).
 pub(super) fn is_orphaned(pid: Pid) -> bool {
     let Some(own) = ProcessStat::of(pid.as_raw()) else {
         return true;

@@ -19,9 +19,9 @@ use crate::cli::stderr::say;
 
 /// The round trips to the cluster would take up too much of a shorter lease.
 const LEASE_MIN: Duration = Duration::from_secs(1);
-/// A node has at least this long to answer an extension.
+/// Minimum response timeout of an extension.
 const EXTEND_GRACE_MIN: Duration = Duration::from_millis(250);
-/// The pause of a candidate after a failure, beside those of the client.
+/// Delay before a candidate retries after a failure, in addition to the client's back-off.
 const CANDIDATE_PAUSE: Duration = Duration::from_secs(1);
 /// Variables that would give the command access to the cluster.
 const CREDENTIALS: &[&str] = &[
@@ -32,32 +32,32 @@ const CREDENTIALS: &[&str] = &[
 
 /// Run a command while holding a lock
 ///
-/// The lock is extended for as long as the command runs. The command behaves as it does under
-/// `env`: at a terminal, with signals, in scripts and pipelines.
+/// The lock is extended for as long as the command runs. Terminals, signals and pipelines work as
+/// they do under `env`.
 ///
-/// If the lock cannot be extended, or if this process dies, the command and every process that it
-/// started receive SIGTERM, and SIGKILL before the lease expires. When the command exits, processes
-/// that it left running are terminated in the same way and listed on stderr; then the lock is
+/// If the lock cannot be extended, or if this process dies, the command and all its descendants
+/// receive SIGTERM, and then SIGKILL before the lease expires. When the command exits, its
+/// remaining descendants are terminated in the same way and listed on stderr; then the lock is
 /// released. A daemon in its own session is listed but keeps running.
 ///
-/// The lock is not extended while the command is stopped (Ctrl-Z), and the command is terminated
-/// when the lease expires. A process of another user, for example one started by `sudo`, cannot be
-/// terminated. It is listed, and its writes are safe only where the fencing token is checked.
+/// While the command is suspended (Ctrl-Z), the lock is not extended, and the command is terminated
+/// when the lease expires. A process owned by another user, for example under `sudo`, cannot be
+/// terminated. It is listed, and its writes are safe only if the resource checks fencing tokens.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 #[command(after_help = format!("The command's environment has the names of the locks in \
-    EVERMIND_LOCK_KEY, one on each\nline, and the fencing token in EVERMIND_FENCING_TOKEN. EVERMIND_FENCE_FROM is what a resource\ncompares for shared locks.\n\n{}", exit::LOCK_TABLE))]
+    EVERMIND_LOCK_KEY, one per\nline, and the fencing token in EVERMIND_FENCING_TOKEN. With shared locks, a resource should\nreject tokens below the highest EVERMIND_FENCE_FROM that it has seen.\n\n{}", exit::LOCK_TABLE))]
 pub(super) struct Args {
     #[command(flatten)]
     lock: AcquireArgs,
     /// Command to run, after --
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<std::ffi::OsString>,
-    /// Use --uuid unchanged, to take over a lock that is held under it; without this flag a unique
+    /// Use --uuid as given, to take over a lock already held under that uuid. By default a unique
     /// suffix is added, so that two commands with the same --uuid never run at once
     #[arg(long, requires = "uuid", verbatim_doc_comment)]
     adopt: bool,
-    /// Show the command line to others who want the lock
+    /// Store the command line in the lock's metadata, where other clients can see it
     #[arg(long, conflicts_with = "metadata")]
     describe: bool,
     /// Keep the API key and other Evermind credentials in the command's environment
@@ -69,18 +69,18 @@ pub(super) struct Args {
     waits: Waits,
 }
 
-/// What happens at the end of the waiting window.
+/// The behaviour when the waiting window expires.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Waits {
-    /// The command fails.
+    /// Fail.
     #[default]
     Once,
-    /// It waits again.
+    /// Wait again.
     UntilGranted,
 }
 
 impl Args {
-    /// Runs a command while this process leads.
+    /// Returns the arguments for an election candidate, which waits indefinitely.
     pub(super) fn candidate(
         lock: AcquireArgs,
         command: Vec<std::ffi::OsString>,
@@ -103,8 +103,11 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         .map_err(|error| Failure::new(format!("cannot listen for signals: {error}")))?;
     let lease = args.lock.lease;
     if lease < LEASE_MIN {
-        return Err(Failure::usage("run needs a --lease of at least 1s")
-            .hint("the lease is extended while the command runs, so a short one has no benefit"));
+        return Err(
+            Failure::usage("--lease must be at least 1s for this command").hint(
+                "the lease is extended while the command runs, so a short one has no benefit",
+            ),
+        );
     }
     let mut request = args.lock.request(std::process::id());
     let uuid = match request.uuid.take() {
@@ -124,7 +127,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     }
     let lock = OwnLock {
         client: args.connection.client()?,
-        // A node that hangs may use up a sixth of the lease, which leaves time for the other two.
+        // A hung node may use up 1/6 of the lease, which leaves time to try the other two nodes.
         extender: (args.connection.client()?)
             .with_response_timeout(EXTEND_GRACE_MIN.max(lease / 6)),
         key: request.locks.first().to_owned(),
@@ -140,8 +143,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     let grant = match acquired {
         Ok(grant) => grant,
         Err(error) => {
-            // Unless the cluster said that another client holds the lock, it may have been granted
-            // to this one, and nothing else would release it.
+            // Unless the acquire was definitely refused, it may have been granted, so release it.
             if !matches!(error.code(), Some(Code::LockHeld | Code::Evicted)) {
                 lock.release().await;
             }
@@ -167,7 +169,7 @@ async fn acquire(args: &Args, lock: &OwnLock, request: &Acquire) -> Result<Respo
         match &outcome {
             Err(error) if args.waits == Waits::UntilGranted && may_pass(error) => {
                 if error.code() != Some(&Code::LockHeld) {
-                    say!("evermind: still a candidate, although {error}");
+                    say!("evermind: still a candidate, retrying: {error}");
                     tokio::time::sleep(CANDIDATE_PAUSE).await;
                 }
             }
@@ -176,7 +178,7 @@ async fn acquire(args: &Args, lock: &OwnLock, request: &Acquire) -> Result<Respo
     }
 }
 
-/// Whether a candidate that waits will be served later: nobody else would start it again.
+/// Returns `true` if the error is transient. A candidate retries, as nothing else would restart it.
 fn may_pass(error: &Error) -> bool {
     match error {
         Error::Unreachable { .. } | Error::Unavailable { .. } | Error::NoMajority { .. } => true,
@@ -188,7 +190,7 @@ fn may_pass(error: &Error) -> bool {
     }
 }
 
-/// Shortens a command line to what fits into metadata, even if every character is written as `\uXXXX`.
+/// Truncates a command line to fit into metadata, even if every character becomes `\uXXXX`.
 fn shortened(mut line: String) -> String {
     const CHARS_MAX: usize = 160;
     if let Some((end, _)) = line.char_indices().nth(CHARS_MAX) {
@@ -198,8 +200,8 @@ fn shortened(mut line: String) -> String {
     line
 }
 
-/// Adds a unique suffix to a uuid. The same uuid is the same holder: without the suffix a second
-/// command would be granted the lock that the first one holds, and run beside it.
+/// Adds a unique suffix to a uuid. Without it, a second command with the same uuid would count as
+/// the same holder, and run concurrently with the first.
 fn unique(uuid: &str) -> Result<String, Failure> {
     let unique = format!("{uuid}.{}", evermind_client::new_uuid());
     if unique.len() <= HOLDER_BYTES_MAX {
@@ -212,7 +214,7 @@ fn unique(uuid: &str) -> Result<String, Failure> {
     .hint("--adopt uses it unchanged"))
 }
 
-/// Returns the next signal that ends a process by default. Ctrl-Z stops this process meanwhile.
+/// Waits for a signal whose default action is to terminate. Ctrl-Z still stops this process.
 async fn fatal_signal(signals: &mut Signals) -> Signal {
     loop {
         let received = signals.next().await;
@@ -224,7 +226,7 @@ async fn fatal_signal(signals: &mut Signals) -> Signal {
     }
 }
 
-/// Runs the command until it has ended or the lock is lost.
+/// Runs the command until it exits or the lock is lost.
 async fn run_command(
     args: &Args,
     lock: &OwnLock,
@@ -240,12 +242,12 @@ async fn run_command(
     }
     let token = grant.value.fencing_token;
     let fence_from = match args.lock.share.share() {
-        // Its tokens do not order its holders.
+        // A semaphore's tokens do not order its holders.
         Share::Permits { .. } => 0,
         Share::Exclusive | Share::Shared => grant.value.fence_from.unwrap_or(token),
     };
     let set = [
-        // No name has a line break.
+        // Lock names cannot contain newlines.
         ("EVERMIND_LOCK_KEY", args.lock.keys.join("\n")),
         ("EVERMIND_FENCING_TOKEN", token.to_string()),
         ("EVERMIND_FENCE_FROM", fence_from.to_string()),
@@ -261,8 +263,7 @@ async fn run_command(
     Guard::new(lock, held, signals, watchdog).run().await
 }
 
-/// Prints warnings and ends like the command did. This comes after the release, because writing to
-/// stderr may block.
+/// Prints warnings and exits as the command did. Runs after the release, because stderr may block.
 fn conclude(
     key: &str,
     outcome: RunOutcome,
@@ -274,7 +275,7 @@ fn conclude(
         (Some(why), _) => Some(why),
         (None, Released::Yes) => None,
         (None, Released::HadEnded(why)) => {
-            in_time.then(|| format!("another client ended it: {why}"))
+            in_time.then(|| format!("another client released it: {why}"))
         }
         (None, Released::Unknown(why)) => {
             say!("warning: the lock {key:?} was not released: {why}");

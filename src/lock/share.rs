@@ -1,4 +1,4 @@
-//! The flags that say how a lock is shared, and for how long.
+//! The flags for lock mode, maximum hold time and lock delay.
 
 use std::time::Duration;
 
@@ -6,23 +6,23 @@ use clap::builder::RangedI64ValueParser;
 use evermind_client::Share;
 use humantime::parse_duration;
 
-/// Whether others may hold the lock at the same time, and bounds on how it is held.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ShareArgs {
-    /// Let others who ask for it hold the lock at the same time, as for reading
+    /// Acquire in shared (read) mode, alongside other shared holders
     #[arg(long, conflicts_with_all = ["permits", "limit"])]
     shared: bool,
     /// Use a semaphore with this many permits instead of a lock
     #[arg(long, value_name = "N", value_parser = permits())]
     limit: Option<u32>,
-    /// How many of its permits to take [default: 1]
+    /// Number of semaphore permits to acquire [default: 1]
     #[arg(long, value_name = "N", requires = "limit", value_parser = permits())]
     permits: Option<u32>,
-    /// Maximum time to hold the lock, however often its lease is extended; at least --lease. `run` stops
-    /// its command shortly before
+    /// Maximum total time to hold the lock, including extensions; at least --lease. `run` stops its
+    /// command shortly before this limit
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     pub(super) max_hold: Option<Duration>,
-    /// Keep the lock closed for this long if its lease expires, up to 1m; not after a release
+    /// Time for which nobody can acquire the lock after its lease expires, up to 1m; does not apply
+    /// after a release
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     #[arg(conflicts_with_all = ["shared", "limit"])]
     pub(super) lock_delay: Option<Duration>,

@@ -5,7 +5,6 @@ use evermind_client::{LockInfo, SharedHolder};
 use super::oversight::shown;
 use crate::cli::{duration, table};
 
-/// One lock.
 pub(super) fn one(lock: &LockInfo) -> String {
     if lock.holders.is_empty() {
         table(std::slice::from_ref(lock))
@@ -14,7 +13,7 @@ pub(super) fn one(lock: &LockInfo) -> String {
     }
 }
 
-/// A shared lock or a semaphore, with a line for each holder.
+/// Formats a shared lock or semaphore, with one row per holder.
 fn holders(lock: &LockInfo) -> String {
     let row = |holder: &SharedHolder| {
         vec![
@@ -31,7 +30,7 @@ fn holders(lock: &LockInfo) -> String {
     format!("{key}: {how}, holders {holders}, waiting {waiting}\n{rows}")
 }
 
-/// How a lock is shared, for people.
+/// Describes the lock mode.
 fn share(lock: &LockInfo) -> String {
     match (lock.permits, lock.limit) {
         (Some(permits), Some(limit)) => format!("{permits} of {limit} permits"),
@@ -39,7 +38,7 @@ fn share(lock: &LockInfo) -> String {
     }
 }
 
-/// The owner of the oldest holder, and how many hold the lock beside it.
+/// Returns the oldest holder's owner label, followed by the number of other holders.
 pub(crate) fn owners(lock: &LockInfo) -> String {
     let owner = shown(lock.owner.as_deref());
     match lock.holder_count {
@@ -49,9 +48,9 @@ pub(crate) fn owners(lock: &LockInfo) -> String {
     }
 }
 
-/// A line for each lock.
+/// Formats one row per lock.
 pub(super) fn table(locks: &[LockInfo]) -> String {
-    // Most lists have nothing in this column.
+    // Show the mode column only if some lock is shared.
     let has_shares = locks.iter().any(|lock| !lock.holders.is_empty());
     let row = |lock: &LockInfo| {
         let mut row = vec![
@@ -70,7 +69,7 @@ pub(super) fn table(locks: &[LockInfo]) -> String {
     let rows: Vec<_> = locks.iter().map(row).collect();
     let mut header = vec!["KEY", "TOKEN", "LEFT", "WAITING", "FIFO"];
     if has_shares {
-        header.push("SHARE");
+        header.push("MODE");
     }
     header.push("OWNER");
     table::render(&header, &rows)

@@ -14,21 +14,19 @@ use tokio::sync::mpsc;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Received {
     pub(super) signal: Signal,
-    /// Whether a process sent the signal. Otherwise it comes from the kernel (Ctrl-C, Ctrl-Z, a
-    /// hang-up), which also signals the command, because both are in the same process group.
+    /// True if a process sent the signal. Otherwise the kernel sent it (Ctrl-C, Ctrl-Z, hang-up) to
+    /// the whole process group, including the command.
     pub(super) from_process: bool,
-    /// The process id of the sender.
     pub(super) sender: u32,
 }
 
 impl Received {
-    /// Whether the default action is to stop the process.
+    /// Returns `true` if the default action is to stop the process.
     pub(super) fn stops(self) -> bool {
         use Signal::{SIGTSTP, SIGTTIN, SIGTTOU};
         matches!(self.signal, SIGTSTP | SIGTTIN | SIGTTOU)
     }
 
-    /// Whether the default action is to ignore the signal.
     pub(super) fn is_ignored_by_default(self) -> bool {
         use Signal::{SIGCHLD, SIGCONT, SIGURG, SIGWINCH};
         matches!(self.signal, SIGCHLD | SIGCONT | SIGURG | SIGWINCH)
@@ -38,8 +36,7 @@ impl Received {
 /// The stream of signals that this process receives.
 pub(super) struct Signals {
     received: mpsc::UnboundedReceiver<Received>,
-    /// Numbers of the signals that were blocked at the start. The command starts with the same
-    /// ones.
+    /// Signals that were blocked at startup. The command inherits this mask.
     blocked_before: Vec<i32>,
 }
 
@@ -64,7 +61,6 @@ impl Signals {
         self.blocked_before.clone()
     }
 
-    /// Waits for the next signal.
     pub(super) async fn next(&mut self) -> Received {
         match self.received.recv().await {
             Some(received) => received,
@@ -79,8 +75,7 @@ pub(super) fn block(set: &SigSet, flags: SfdFlags) -> io::Result<SignalFd> {
     Ok(SignalFd::with_flags(set, flags | SfdFlags::SFD_CLOEXEC)?)
 }
 
-/// Reads the next signal. Returns `None` at an error, or if none is pending and the descriptor does
-/// not block.
+/// Reads the next signal. Returns `None` on error, or if a non-blocking descriptor has none.
 pub(super) fn read(descriptor: &SignalFd) -> Option<Received> {
     loop {
         let info = match descriptor.read_signal() {
@@ -101,10 +96,10 @@ pub(super) fn read(descriptor: &SignalFd) -> Option<Received> {
     }
 }
 
-/// The signals that can be read, without those that the caller ignores.
+/// Returns the catchable signals, except for any that were ignored at startup.
 ///
-/// SIGPIPE is left out, because it belongs to this process's own writes. Real-time signals are not
-/// named by `Signal`: they end this process, and with it the command.
+/// SIGPIPE is excluded, because it results from this process's own writes. `Signal` does not cover
+/// real-time signals: they terminate this process, and therefore the command.
 pub(super) fn all_but_ignored() -> SigSet {
     let ignored = ignored();
     let mut set = SigSet::empty();
@@ -123,7 +118,7 @@ pub(super) fn from_numbers(numbers: impl Iterator<Item = i32>) -> SigSet {
         .collect()
 }
 
-/// The signals that this process ignores, one bit each: see `SigIgn` in proc(5).
+/// Returns the bit mask of ignored signals: see `SigIgn` in proc(5).
 fn ignored() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -131,10 +126,10 @@ fn ignored() -> u64 {
         .unwrap_or(0)
 }
 
-/// Ends this process by the signal that ended the command. Shells and supervisors depend on it: a
-/// loop in a script stops at Ctrl-C because its command died of SIGINT.
+/// Terminates this process with the signal that killed the command. Shells and supervisors rely on
+/// this: a loop in a script stops on Ctrl-C because its command died of SIGINT.
 ///
-/// The first process of a container survives its own signals. It exits with the returned code.
+/// PID 1 of a container survives its own signals, and exits with the returned code instead.
 pub(super) fn die_of(signal: Signal) -> ExitCode {
     // The command may have dumped core. A second dump, of this process, is of no use.
     let _ = setrlimit(Resource::RLIMIT_CORE, 0, 0);
@@ -147,8 +142,8 @@ pub(super) fn die_of(signal: Signal) -> ExitCode {
     ExitCode::from(128_u8.saturating_add(u8::try_from(signal as i32).unwrap_or(0)))
 }
 
-/// Sends a signal to this process and lets it take its default action: the process ends, or stops
-/// until it is continued. The same signal, if pending from elsewhere, is consumed as well.
+/// Raises a signal with its default action, which terminates or stops this process. Also consumes a
+/// pending instance of that signal.
 pub(super) fn take_default_action(signal: Signal) {
     let mut set = SigSet::empty();
     set.add(signal);

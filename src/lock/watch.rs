@@ -1,4 +1,4 @@
-//! `evermind lock watch`: what happens to locks, as it happens.
+//! `evermind lock watch`: streams lock events.
 
 use std::process::ExitCode;
 use std::time::SystemTime;
@@ -15,24 +15,24 @@ use crate::cli::stderr::say;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// Name of the lock; by default all
+    /// Name of the lock [default: all locks]
     key: Option<String>,
-    /// Only locks whose names start with this
+    /// Watch only locks whose names start with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     #[arg(conflicts_with = "key")]
     prefix: String,
-    /// Only these events; by default all but the last two, after the present holders
+    /// Event types to show [default: the current holders, then all types except the last two]
     #[arg(long, value_delimiter = ',', value_name = "TYPE,...")]
     #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "extended", "session_ended"])]
     types: Vec<String>,
-    /// Act as the operator, with the admin token, and watch the locks of every identity
+    /// Watch the locks of all identities; authenticates with the admin token instead of an API key
     #[arg(long)]
     all_identities: bool,
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
     admin: AdminToken,
-    /// Print each event as the server sent it: one JSON object on a line
+    /// Print the server's events, one JSON object per line
     #[arg(long)]
     json: bool,
 }
@@ -46,12 +46,11 @@ impl Args {
     }
 }
 
-/// Prints events until it is stopped.
 pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     let has_all_keys = args.key.is_none() && args.prefix.is_empty();
     if !has_all_keys && args.types.iter().any(|kind| kind == "session_ended") {
         return Err(
-            Failure::usage("the event session_ended has no key").hint("leave out KEY and --prefix")
+            Failure::usage("session_ended events have no key").hint("omit KEY and --prefix")
         );
     }
     let client = args.client()?;
@@ -69,7 +68,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         }
         if event.kind == "lagged" {
             say!(
-                "evermind: events are missing here: this command was too slow, or disconnected for too long"
+                "evermind: some events were missed: this command fell behind or was disconnected for too long"
             );
         }
         output::line(&if args.json { event.body } else { text(&event) })?;

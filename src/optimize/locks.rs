@@ -1,4 +1,4 @@
-//! How locks are used, and advice on their settings.
+//! Lock usage statistics and recommended settings.
 
 use evermind_client::{Client, KeyStatistics, LockAdvice, LockStatistics, Times};
 use evermind_raft::statistics::advice::SAMPLES_MIN;
@@ -7,15 +7,15 @@ use super::ask_all;
 use crate::cli::exit::Failure;
 use crate::cli::{duration, table};
 
-/// More locks with advice are only counted.
+/// Maximum number of locks in the table. The rest are only counted.
 const ROWS_MAX: usize = 20;
 
-/// Every node counts the whole cluster: the one that has counted for longest knows most.
+/// Fetches the statistics. Every node counts all locks, so the longest history is the best.
 pub(super) async fn ask(client: &Client, prefix: &str) -> Result<LockStatistics, Failure> {
     let ask = async |node: &_| client.lock_statistics(node, prefix).await;
     let answers = ask_all(client, ask).await?;
     let longest = answers.into_iter().max_by_key(|answer| answer.since_ms);
-    longest.ok_or_else(|| Failure::new("no node has answered"))
+    longest.ok_or_else(|| Failure::new("no node responded"))
 }
 
 pub(super) fn one<'a>(
@@ -25,12 +25,12 @@ pub(super) fn one<'a>(
     let mut keys = statistics.keys.iter();
     keys.find(|lock| lock.key == key).ok_or_else(|| {
         let since = duration::show(statistics.since_ms);
-        Failure::new(format!("nothing is known of {key:?} in the last {since}"))
-            .hint("nodes know the locks that are used most, and forget them when they restart")
+        Failure::new(format!("no statistics for {key:?} in the last {since}"))
+            .hint("nodes track only the most used locks, and reset their statistics on restart")
     })
 }
 
-/// The locks whose settings should change.
+/// Formats the locks that have recommendations.
 pub(super) fn table(statistics: &LockStatistics) -> String {
     let since = duration::show(statistics.since_ms);
     let advised = statistics
@@ -40,13 +40,18 @@ pub(super) fn table(statistics: &LockStatistics) -> String {
     let advised: Vec<_> = advised.collect();
     if advised.is_empty() {
         let count = statistics.keys.len();
-        return format!(
-            "No advice on the {count} locks that were used most in the last {since}.\n"
-        );
+        return format!("No advice for the {count} most used locks in the last {since}.\n");
     }
     let rows = advised.iter().take(ROWS_MAX).flat_map(|lock| rows(lock));
     let table = table::render(
-        &["LOCK", "CHANGE", "NOW", "BETTER", "CONFIDENCE", "WHY"],
+        &[
+            "LOCK",
+            "SETTING",
+            "CURRENT",
+            "ADVISED",
+            "CONFIDENCE",
+            "REASON",
+        ],
         &rows.collect::<Vec<_>>(),
     );
     let more = advised.len().saturating_sub(ROWS_MAX);
@@ -56,8 +61,8 @@ pub(super) fn table(statistics: &LockStatistics) -> String {
         String::new()
     };
     format!(
-        "Locks whose settings did not fit their use in the last {since}:\n\n{table}{more}\n\
-         `evermind optimize KEY` shows the figures of one lock, and --what-if tries other settings.\n"
+        "Recommended changes, based on usage in the last {since}:\n\n{table}{more}\n\
+         `evermind optimize KEY` shows one lock's statistics; --what-if simulates other settings.\n"
     )
 }
 
@@ -85,7 +90,7 @@ fn rows(lock: &KeyStatistics) -> Vec<Vec<String>> {
     lock.advice.iter().map(row).collect()
 }
 
-/// The figures of one lock, and advice on it.
+/// Formats the statistics and recommendations for one lock.
 pub(super) fn describe(lock: &KeyStatistics, since_ms: u64) -> String {
     let show = |ms: Option<u64>| ms.map_or_else(|| "?".to_owned(), duration::show);
     let row = |what: &str, times: &Times| {
@@ -97,22 +102,25 @@ pub(super) fn describe(lock: &KeyStatistics, since_ms: u64) -> String {
     if lock.extensions.count > 0 {
         times.push(row("extended after", &lock.extensions));
     }
-    let times = table::render(&["", "TIMES", "MEDIAN", "99 %", "99.9 %"], &times);
+    let times = table::render(&["", "COUNT", "MEDIAN", "P99", "P99.9"], &times);
     let advice = rows(lock);
     let advice = if advice.is_empty() {
         let why = if lock.acquires < SAMPLES_MIN {
             format!("at least {SAMPLES_MIN} acquires are needed")
         } else {
-            "no better setting is known".to_owned()
+            "no better setting was found".to_owned()
         };
         format!("No advice: {why}.\n")
     } else {
         let rows: Vec<_> = advice.into_iter().map(|row| row[1..].to_vec()).collect();
-        table::render(&["CHANGE", "NOW", "BETTER", "CONFIDENCE", "WHY"], &rows)
+        table::render(
+            &["SETTING", "CURRENT", "ADVISED", "CONFIDENCE", "REASON"],
+            &rows,
+        )
     };
     format!(
         "{} in the last {}: {} acquires, of which {} waited and {} did not get the lock. Held for {} % of the time, with up to \
-         {} clients waiting. {} leases expired, {} of them while their client still worked.\n\n{times}\n{advice}",
+         {} clients waiting. {} leases expired, {} of them while the holder was still working.\n\n{times}\n{advice}",
         lock.key,
         duration::show(since_ms),
         lock.acquires,
@@ -148,8 +156,8 @@ mod tests {
         let mut statistics = statistics();
         let text = table(&statistics);
         for row in [
-            "jobs/7  lease   10000 ms  2000 ms  high        because",
-            "jobs/7  key     one       several  high        so",
+            "jobs/7  lease    10000 ms  2000 ms  high        because",
+            "jobs/7  key      one       several  high        so",
         ] {
             assert!(text.contains(row), "{text}");
         }
@@ -158,7 +166,7 @@ mod tests {
             assert!(text.contains(part), "{part}: {text}");
         }
         statistics.keys[0].advice.clear();
-        assert!(table(&statistics).starts_with("No advice on the 1 locks"));
+        assert!(table(&statistics).starts_with("No advice for the 1 most used locks"));
         assert!(one(&statistics, "jobs").is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! `evermind optimize`: settings that cost less, with the evidence.
+//! `evermind optimize`: recommends lock settings from usage statistics.
 
 mod locks;
 mod retries;
@@ -19,17 +19,18 @@ use crate::cli::runtime::single_threaded;
 use crate::cli::stderr::say;
 use crate::cluster::views;
 
-/// Find settings for locks that cost fewer attempts and less time
+/// Recommend lease and retry settings from observed lock usage
 ///
-/// Without KEY: retry settings that wait as long for fewer attempts, from the waits of the last one to two hours, and every
-/// lock whose settings do not fit its use. With KEY: how one lock was used in the last 15 to 30 minutes, and advice on it.
+/// Without KEY, recommends retry settings that wait equally long but use fewer attempts, based on
+/// the last 1 to 2 hours, and lists the locks whose settings should change. With KEY, shows that
+/// lock's statistics for the last 15 to 30 minutes, with recommendations.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
     connection: Connection,
-    /// Only this lock
+    /// Name of the lock to analyse
     key: Option<String>,
-    /// Only the locks whose keys start with this
+    /// Analyse only locks whose names start with this prefix
     #[arg(
         long,
         default_value = "",
@@ -37,14 +38,14 @@ pub(crate) struct Args {
         conflicts_with = "key"
     )]
     prefix: String,
-    /// Replay the newest acquires of KEY with other settings, such as `lease=3000,window=20000`
+    /// Replay the recent acquires of KEY with other settings, such as `lease=3000,window=20000`
     ///
-    /// `lease` and `window` are in ms, `retries` is how often a client tries again in its window, and `fifo` is true or false.
-    /// A new window without `retries` gets the fewest retries that fill it.
-    /// The replay uses the rules of the server.
+    /// `lease` and `window` (maximum wait) are in ms, `retries` is the number of retries within the
+    /// window, and `fifo` is true or false. Setting `window` without `retries` uses the fewest
+    /// retries that cover it. The replay applies the server's lock rules.
     #[arg(long, value_name = "SETTINGS", requires = "key")]
     what_if: Option<Changes>,
-    /// Show only the advice that serves this goal [default: all advice]
+    /// Show only the advice for this goal [default: all advice]
     #[arg(long, value_enum, conflicts_with = "what_if")]
     goal: Option<Goal>,
     /// Print JSON
@@ -54,15 +55,15 @@ pub(crate) struct Args {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Goal {
-    /// Fewer attempts for the same waits. Not with KEY
+    /// Fewer attempts for the same waiting time; cannot be used with KEY
     Cost,
     /// Shorter waits and fewer refusals
     Latency,
-    /// Fewer leases that expire while their client works
+    /// Fewer leases that expire while the holder is still working
     Safety,
 }
 
-/// The locks under `prefix`, with the advice for `goal`.
+/// Fetches the statistics of the locks under `prefix`, keeping only the advice for `goal`.
 async fn locks_for(
     client: &Client,
     prefix: &str,
@@ -84,7 +85,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         (Some(key), Some(changes)) => runtime.block_on(what_if::compare(&client, key, changes))?,
         (Some(_), None) if args.goal == Some(Goal::Cost) => {
             return Err(
-                Failure::usage("costs are counted by retry settings, not by lock")
+                Failure::usage("--goal cost cannot be used with KEY: costs are tracked per retry setting, not per lock")
                     .hint("use --prefix instead of KEY"),
             );
         }
@@ -125,19 +126,19 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Each node counts the retries of its own clients. Warns if --url cannot reach every node.
+/// Warns if --url omits nodes, because each node counts only its own clients' retries.
 async fn check_nodes(client: &Client) -> Result<(), Failure> {
     let views = views::query_all(client, false).await;
     let members = views::known(&views).map(|info| info.members.len()).max();
     if let Some(members) = members.filter(|members| *members > client.endpoints().len()) {
         say!(
-            "warning: --url lists only some of the {members} nodes, so the counts of the others are missing"
+            "warning: --url lists only some of the {members} nodes, so the statistics are incomplete"
         );
     }
     views::mixed(&views).map_or(Ok(()), Err)
 }
 
-/// Asks every node. Returns the answers if there is one at least, with a warning for each that is missing.
+/// Queries every node, and warns about each failure. Fails only if no node responds.
 async fn ask_all<T>(
     client: &Client,
     ask: impl AsyncFn(&Endpoint) -> Result<Response<T>, Error>,
@@ -152,7 +153,7 @@ async fn ask_all<T>(
         return Err(error.into());
     }
     for error in failed {
-        say!("warning: one node did not answer, so its counts are missing: {error}");
+        say!("warning: a node did not respond, so the statistics are incomplete: {error}");
     }
     let known = known.into_iter().filter_map(Result::ok);
     Ok(known.map(|answer| answer.value).collect())

@@ -7,22 +7,22 @@ use serde::Serialize;
 
 use crate::cli::{duration, table};
 
-/// Fewer say little about the next ones.
+/// Minimum sample size for a recommendation.
 const WAITS_MIN: u64 = 200;
-/// A smaller saving is not worth a change, in percent.
+/// Minimum saving for a recommendation, in percent.
 const SAVING_MIN: u64 = 10;
 
-/// All waits with the same settings, at all nodes.
+/// The totals for one retry setting across all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Advice {
     #[serde(flatten)]
     cost: RetryCost,
-    /// Whether there were enough waits, and the advised settings save enough.
+    /// True if there were enough waits and the recommended settings save enough.
     is_advised: bool,
 }
 
-/// The costs of all nodes, the largest saving first.
+/// Sums the costs of all nodes, and sorts them by saving, largest first.
 pub(super) fn add_up(nodes: &[RetryCosts]) -> Vec<Advice> {
     let mut all: BTreeMap<(u32, u64, u64), RetryCost> = BTreeMap::new();
     for cost in nodes.iter().flat_map(|node| &node.settings) {
@@ -85,11 +85,11 @@ pub(super) fn text(all: &[Advice], since_ms: u64) -> String {
         "RETRIES",
         "WAITS",
         "CHARGED",
-        "BETTER",
-        "WOULD BE",
-        "SAVES",
-        "PER 1,000 WAITS",
-        "SUCH AS",
+        "ADVISED",
+        "PROJECTED",
+        "SAVING",
+        "SAVED PER 1,000 WAITS",
+        "EXAMPLE KEY",
     ];
     let rows: Vec<_> = advised.iter().map(row).collect();
     let table = table::render(&header, &rows);
@@ -99,7 +99,7 @@ pub(super) fn text(all: &[Advice], since_ms: u64) -> String {
     );
     format!(
         "Requests that waited for a lock in the last {since}:\n\n{table}\n\
-         The better settings wait as long. For the first row, set retryAttempts to {attempts}, retryDelay to {delay} and \
+         The advised settings wait equally long. For the first row, set retryAttempts to {attempts}, retryDelay to {delay} and \
          retryJitter to 0.\n"
     )
 }

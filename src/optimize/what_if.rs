@@ -1,4 +1,4 @@
-//! The newest acquires of a lock, replayed with other settings.
+//! Replays the recent acquires of a lock with other settings.
 
 use std::str::FromStr;
 
@@ -14,7 +14,7 @@ use super::{ask_all, locks};
 use crate::cli::exit::Failure;
 use crate::cli::table;
 
-/// The settings to try. Others stay as they are.
+/// The settings to override in the replay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Changes {
     lease_ms: Option<u32>,
@@ -44,7 +44,7 @@ impl FromStr for Changes {
                     let fifo = value.parse().map_err(|_| "fifo must be true or false")?;
                     changes.fifo = Some(fifo);
                 }
-                _ => return Err("the settings are lease, window, retries and fifo".to_owned()),
+                _ => return Err("valid settings are lease, window, retries and fifo".to_owned()),
             }
         }
         Ok(changes)
@@ -88,7 +88,7 @@ pub(super) async fn compare(
     let statistics = locks::ask(client, key).await?;
     let now = asked(locks::one(&statistics, key)?);
     if now.lease_ms == 0 {
-        return Err(Failure::new("this lock lasts as long as a session")
+        return Err(Failure::new("this lock is attached to a session")
             .hint("only locks with a lease can be replayed"));
     }
     if now.is_shared {
@@ -107,17 +107,17 @@ pub(super) async fn compare(
             lasted_ms: arrival.lasted,
             repeats: arrival.repeats,
             pause_ms: arrival.pause,
-            // If polling is the setting of this lock, a new window replaces it.
+            // If this lock's clients poll by configuration, the new window replaces the polling.
             has_polled: arrival.polled && now.window_ms > 0,
         })
     });
     let arrivals: Vec<_> = arrivals.collect();
     if arrivals.len() < ARRIVALS_MIN {
         return Err(Failure::new(format!(
-            "{} acquires of {key:?} are known, and a replay needs {ARRIVALS_MIN}",
+            "only {} acquires of {key:?} were recorded, but a replay needs {ARRIVALS_MIN}",
             arrivals.len()
         ))
-        .hint("nodes keep the newest 4,096 acquires of the 64 locks that clients wait for most"));
+        .hint("nodes record the last 4,096 acquires of the 64 most contended locks"));
     }
     let jobs = jobs(&arrivals);
     let then = changes.apply(now);
@@ -149,23 +149,23 @@ fn text(key: &str, acquires: usize, sides: [(Asked, &Replay); 2]) -> String {
         row("window", |asked, _| format!("{} ms", asked.window_ms)),
         row("retries", |asked, _| asked.retry_attempts.to_string()),
         row("attempts charged", |_, replay| replay.attempts.to_string()),
-        row("got the lock", |_, replay| replay.granted.to_string()),
+        row("granted", |_, replay| replay.granted.to_string()),
         row("refusals", |_, replay| replay.refused.to_string()),
         row("mean wait", |_, replay| {
             format!("{} ms", replay.mean_wait_ms())
         }),
-        row("99 % waited up to", |_, replay| {
+        row("p99 wait", |_, replay| {
             format!("{} ms", replay.p99_wait_ms())
         }),
         row("expired leases", |_, replay| replay.expired.to_string()),
-        row("of clients that worked", |_, replay| {
+        row("expired while working", |_, replay| {
             replay.expired_at_work.to_string()
         }),
     ];
     format!(
         "The last {acquires} acquires of {key}, replayed:\n\n{}\n\
-         Clients come when they came, whatever the settings. Refused ones try again as they did; waits count from the first try.\n",
-        table::render(&["", "NOW", "THEN"], &rows)
+         The replay keeps the recorded arrival times and retries of refused clients. Waits are measured from the first try.\n",
+        table::render(&["", "CURRENT", "WHAT-IF"], &rows)
     )
 }
 

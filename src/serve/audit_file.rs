@@ -1,4 +1,4 @@
-//! `--audit-log`: a line of JSON before and after each administrative change that this node serves.
+//! `--audit-log`: a JSON line before and after each administrative change made via this node.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -14,15 +14,15 @@ use tokio::time::timeout;
 
 use crate::cli::exit::Failure;
 
-/// Lines that wait for the disk. More changes than this are refused.
+/// Maximum number of queued lines. Further changes are rejected.
 const WAITING_MAX: usize = 64;
-/// A disk that takes longer counts as one that cannot be written.
+/// Write timeout. A slower write counts as failed.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 type Line = (String, oneshot::Sender<io::Result<()>>);
 
-/// Opens its file for each line, so that `logrotate` can rename it at any time. A disk that hangs holds up only the thread
-/// that writes.
+/// The audit file. It is reopened for each line, so that `logrotate` can rename it at any time. A
+/// hung disk blocks only the writer thread.
 pub(super) struct JsonLines {
     lines: SyncSender<Line>,
     patience: Duration,
@@ -35,7 +35,7 @@ impl JsonLines {
                 "cannot open --audit-log {}: {error}",
                 path.display()
             ))
-            .hint("the directory must exist, and this user must be allowed to write there"));
+            .hint("the directory must exist and be writable by this user"));
         }
         Ok(Self::start(path))
     }
@@ -44,7 +44,7 @@ impl JsonLines {
         let (lines, waiting) = sync_channel::<Line>(WAITING_MAX);
         std::thread::spawn(move || {
             for (line, written) in waiting {
-                // Nobody waits any more if it took too long.
+                // The receiver is gone if the write timed out.
                 let _ = written.send(append(&path, &line));
             }
         });
@@ -60,7 +60,7 @@ impl AuditFile for JsonLines {
         let (written, outcome) = oneshot::channel();
         let queued = self.lines.try_send((line, written));
         Box::pin(async move {
-            queued.map_err(|_| io::Error::other("too many lines wait for the disk"))?;
+            queued.map_err(|_| io::Error::other("the audit log write queue is full"))?;
             let outcome = timeout(self.patience, outcome).await?;
             outcome.map_err(io::Error::other)?
         })
@@ -79,7 +79,7 @@ fn open(path: &Path) -> io::Result<File> {
 fn append(path: &Path, line: &str) -> io::Result<()> {
     let mut file = open(path)?;
     let mut text = format!("{line}\n");
-    // A full disk or a power failure can have left a part of a line.
+    // A full disk or a power failure may have left a partial line.
     if file.seek(SeekFrom::End(0))? > 0 {
         let mut last = [0];
         file.seek(SeekFrom::End(-1))?;
@@ -90,7 +90,7 @@ fn append(path: &Path, line: &str) -> io::Result<()> {
     }
     file.write_all(text.as_bytes())?;
     file.sync_data()?;
-    // The file can be new.
+    // Sync the directory too, because the file may be new.
     let directory = path
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());

@@ -7,7 +7,7 @@ use evermind_client::Resolver;
 use evermind_raft::peer::{Connect, PeerStream, Tcp};
 use futures_util::future::BoxFuture;
 
-/// TCP, with DNS look-ups that run in the background.
+/// A TCP connector that resolves host names in the background.
 pub(super) struct TcpWithDns;
 
 impl Connect for TcpWithDns {

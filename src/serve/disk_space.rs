@@ -8,8 +8,8 @@ use evermind_api::Gauges;
 use nix::sys::statvfs::statvfs;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// With less free space a node may soon have to stop: it allocates its log 16 MiB at a time, and
-/// keeps the previous snapshot while it writes the next.
+/// Warning threshold. A node allocates its log 16 MiB at a time, and keeps the previous snapshot
+/// while it writes the next.
 const LOW_BYTES: u64 = 1 << 30;
 
 const CHECK_EVERY: Duration = Duration::from_mins(1);
@@ -17,7 +17,7 @@ const CHECK_EVERY: Duration = Duration::from_mins(1);
 /// While space is low, one check in this many logs a warning.
 const WARN_EVERY: u32 = 10;
 
-/// Logs warnings while the file system of the data has less than 1 GiB free. Never returns.
+/// Logs warnings while the data directory has less than 1 GiB free. Never returns.
 pub(super) async fn watch(data_dir: PathBuf, gauges: Arc<Gauges>) {
     let mut checks = interval(CHECK_EVERY);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -47,7 +47,7 @@ pub(super) async fn watch(data_dir: PathBuf, gauges: Arc<Gauges>) {
     }
 }
 
-/// The free space for this process, or `None` if it is unknown.
+/// Returns the bytes available to this process at `path`, or `None` if `statvfs` fails.
 pub(crate) fn free_bytes(path: &std::path::Path) -> Option<u64> {
     let found = statvfs(path).ok()?;
     // The types differ between operating systems.

@@ -1,5 +1,4 @@
-//! The settings of a node in three layers: flags override environment variables, and these override
-//! the TOML file.
+//! Merges a node's settings: flags override environment variables, which override the TOML file.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -10,7 +9,6 @@ use super::settings::{Settings, variable};
 use super::unknown_variables;
 use crate::cli::exit::Failure;
 
-/// Returns the settings of all layers.
 pub(super) fn settings(flags: &ArgMatches, file: Option<&Path>) -> Result<Settings, Failure> {
     unknown_variables::check(std::env::vars_os())?;
     let mut settings = file.map(read).transpose()?.unwrap_or_default();
@@ -80,7 +78,6 @@ mod tests {
     use crate::serve::config::ServeConfig;
     use crate::serve::settings::LogFormat;
 
-    /// The settings of a file, overridden by variables.
     fn layered(file: &str, pairs: &[(&str, &str)]) -> Result<Settings, Failure> {
         let mut settings = parse(file)?;
         let variables = variables(|name| {
@@ -177,7 +174,7 @@ mod tests {
         }
     }
 
-    /// Also with the lines that are commented out.
+    /// Also checks the settings that are commented out.
     #[test]
     fn the_example_of_a_file_is_valid() {
         let example = include_str!("../../deploy/evermind.toml");
@@ -189,7 +186,7 @@ mod tests {
         assert!(whole.admin_token_file.is_some() && whole.log_format.is_some());
         let mut settings = parse(example).unwrap();
         settings.cluster_secret = Some("sixteen bytes ok".to_owned());
-        // The unit of systemd sets them.
+        // The systemd unit sets these.
         (settings.tls_cert, settings.tls_key, settings.tls_ca) =
             (whole.tls_cert, whole.tls_key, whole.tls_ca);
         ServeConfig::new(settings).unwrap();

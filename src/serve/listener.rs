@@ -10,39 +10,37 @@ use tokio::net::{TcpListener, TcpSocket};
 use super::config::ListenAddress;
 use crate::cli::exit::Failure;
 
-/// Connections that wait to be accepted. When a few hundred clients reconnect after a failover,
-/// tokio's default of 128 overflows, and each client that is dropped loses a second.
+/// The listen backlog. Tokio's default of 128 overflows when a few hundred clients reconnect after
+/// a failover, and each dropped client loses a second.
 const BACKLOG: u32 = 4096;
 
-/// Bytes that the kernel buffers for a client that reads slowly. It doubles the value for its own
-/// bookkeeping, see socket(7).
+/// Socket send buffer size. The kernel doubles it for bookkeeping; see socket(7).
 const SEND_BUFFER_BYTES: u32 = 64 * 1024;
 
-/// When the machine of a client loses power or its network, no FIN arrives. These three values
-/// detect it after at most 12 s of silence, when three keepalive probes are unanswered.
+/// When a client's machine loses power or its network, no FIN arrives. These three values detect
+/// that within 12 s, after three unanswered TCP keepalive probes.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 /// See [`KEEPALIVE_IDLE`].
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// See [`KEEPALIVE_IDLE`]. It also limits how long a response may stay unacknowledged.
 const USER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Listens for clients at the address of a flag.
+/// Binds the client listener, with TCP keepalive.
 pub(super) fn for_clients(address: &ListenAddress) -> Result<TcpListener, Failure> {
     let listener = bind(address)?;
     if let Err(error) = detect_vanished_clients(&listener) {
-        tracing::warn!(%error, "cannot detect clients that vanish: their waits end at the timeout");
+        tracing::warn!(%error, "cannot enable TCP keepalive: requests from dead clients stay queued until they time out");
     }
     Ok(listener)
 }
 
-/// Listens at the address of a flag.
 pub(super) fn bind(address: &ListenAddress) -> Result<TcpListener, Failure> {
     let flag = address.flag;
     listen(&address.resolved).map_err(|error| {
         let failure = Failure::new(format!("cannot listen on {address} ({flag}): {error}"));
         match error.kind() {
             io::ErrorKind::AddrInUse => failure.hint(format!(
-                "another process uses this port: if this node is still stopping, wait until it has exited; else choose another port with {flag}"
+                "another process uses this port: if this node is still stopping, wait for it to exit; otherwise choose another port with {flag}"
             )),
             _ => failure.hint(format!(
                 "{flag} expects an address of this machine, as host:port"
@@ -74,8 +72,7 @@ fn socket(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-/// Sets the options on the listener: accepted connections inherit them, which saves a call for
-/// each.
+/// Enables TCP keepalive on the listener. Accepted sockets inherit it, which saves system calls.
 fn detect_vanished_clients(listener: &TcpListener) -> nix::Result<()> {
     setsockopt(listener, sockopt::SndBuf, &(SEND_BUFFER_BYTES as usize))?;
     setsockopt(listener, sockopt::KeepAlive, &true)?;

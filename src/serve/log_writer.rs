@@ -1,4 +1,4 @@
-//! Writes log lines on a thread of their own, because stderr may be a file on a disk that hangs.
+//! Writes log lines on a dedicated thread, because stderr may be a file on a hung disk.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-/// Lines that wait for the writer thread. Further lines are dropped.
+/// Maximum number of queued lines. Further lines are dropped.
 const QUEUED_MAX: usize = 1_024;
 
-/// The longest wait of a caller for its line. Waiting keeps the last lines before a crash.
+/// Maximum time a caller waits for its line. Waiting preserves the last lines before a crash.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// The sending side of the writer thread. Each `write` is one line, and always succeeds.

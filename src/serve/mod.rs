@@ -45,7 +45,7 @@ pub(crate) use rate_limit::RateLimit;
     EVERMIND_LOG also sets --log-level) or in the TOML file given with --config (node-id = 1).\n\
     Flags override variables, and variables override the file. An unknown variable that starts\n\
     with EVERMIND_ is an error.\n\n\
-    To start a cluster on three machines, run this on each, with its own --node-id, and on one with --found:\n  \
+    To start a cluster on three machines, run this on each, with its own --node-id. Add --found on\nexactly one of them to bootstrap the cluster:\n  \
     evermind serve --node-id 1 --data-dir /var/lib/evermind \\\n    \
     --listen 0.0.0.0:7600 --peer-listen 0.0.0.0:7610 \\\n    \
     --initial-cluster 1=n1:7610,2=n2:7610,3=n3:7610 \\\n    \
@@ -56,13 +56,13 @@ pub(crate) use rate_limit::RateLimit;
 pub(crate) struct Args {
     #[command(flatten)]
     settings: Settings,
-    /// TOML file with the settings above, named like the flags
+    /// TOML configuration file; its keys are the flag names
     #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
     config: Option<std::path::PathBuf>,
     /// Stop immediately when stdin closes, so that a node does not outlive `evermind dev`
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
-    /// For tests: log size after which a snapshot is made
+    /// For tests: log size that triggers a snapshot
     #[arg(long, hide = true, value_name = "BYTES", default_value_t = LogKept::default().bytes)]
     log_bytes_kept: u64,
     /// For tests: log length after which a lagging node gets a snapshot
@@ -70,8 +70,7 @@ pub(crate) struct Args {
     log_entries_kept: u64,
 }
 
-/// Runs the node until a signal or an error stops it. `flags` are the matches that `args` were
-/// parsed from.
+/// Runs the node until a signal or an error stops it. `args` must be parsed from `flags`.
 pub(crate) fn run(args: &Args, flags: &ArgMatches) -> Result<ExitCode, Failure> {
     let mut settings = layers::settings(flags, args.config.as_deref())?;
     let exposed_files = settings.exposed_files();
@@ -82,7 +81,7 @@ pub(crate) fn run(args: &Args, flags: &ArgMatches) -> Result<ExitCode, Failure> 
         // Not an error: Kubernetes and Docker mount secrets like this by default.
         tracing::warn!(
             file = %file.display(),
-            "other users of this machine can read this secret: run `chmod 600` on it, or mount it with mode 0400"
+            "secret file is readable by other users: run `chmod 600` on it, or mount it with mode 0400"
         );
     }
     if config.cluster_secret.is_none() {
@@ -93,7 +92,7 @@ pub(crate) fn run(args: &Args, flags: &ArgMatches) -> Result<ExitCode, Failure> 
     if args.stop_with_stdin {
         shutdown::exit_when_stdin_closes();
     }
-    // Other users cannot read the files of a node, whatever directory they are in.
+    // Keep the node's files private, whatever the directory's mode.
     umask(Mode::from_bits_truncate(0o077));
     disable_core_dumps();
     let open_files = raise_open_file_limit();
@@ -102,7 +101,7 @@ pub(crate) fn run(args: &Args, flags: &ArgMatches) -> Result<ExitCode, Failure> 
         tracing::warn!(
             open_files,
             connections = connections_max,
-            "the limit on open files is low: accepting fewer connections than by default"
+            "the open file limit is low: reducing the maximum number of connections"
         );
     }
     let log_kept = LogKept {
@@ -235,8 +234,7 @@ fn peer_security(
 
 fn not_started(error: &StartError) -> Failure {
     let hint = error.hint().unwrap_or_else(|| {
-        "fix the cause named above and start the node again; other nodes are not affected"
-            .to_owned()
+        "fix the error above and start the node again; other nodes are not affected".to_owned()
     });
     let failure = Failure::caused_by("the node cannot start", error).hint(hint);
     if error.needs_operator() {
@@ -250,7 +248,7 @@ fn stopped(reason: &StopReason, data_dir: &Path) -> Failure {
         older_copy::mark(data_dir);
     }
     let hint = reason.hint().unwrap_or_else(|| {
-        "the node cannot continue safely; its log has the events before this error".to_owned()
+        "the node cannot continue safely; see its log for the events before this error".to_owned()
     });
     let failure = Failure::new(format!("the node has stopped: {reason}")).hint(hint);
     if reason.needs_operator() {

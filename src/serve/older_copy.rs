@@ -1,7 +1,7 @@
-//! Marks a data directory that a peer has refused as an older copy.
+//! Marks a data directory that a peer has rejected as an older copy.
 //!
-//! Peers notice a copy by the number of its starts. A supervisor that restarts the node raises that number until it
-//! looks new.
+//! Peers detect an older copy by its start count. Without the marker, a supervisor's restarts would
+//! raise the count until the copy appeared current.
 
 use std::fs::File;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::cli::exit::{Failure, NODE_UNFIT};
 
 const MARK: &str = "older-copy";
 
-/// Blocks until the mark is on disk.
+/// Writes the marker file, and blocks until it is durable.
 pub(super) fn mark(data_dir: &Path) {
     let marked = File::create(data_dir.join(MARK)).and_then(|_| File::open(data_dir)?.sync_all());
     if let Err(error) = marked {
@@ -20,12 +20,12 @@ pub(super) fn mark(data_dir: &Path) {
     }
 }
 
-/// Fails if the directory has the mark.
+/// Fails if the directory contains the marker file.
 pub(super) fn check(data_dir: &Path) -> Result<(), Failure> {
     let mark = data_dir.join(MARK);
     if mark.exists() {
         let failure = Failure::new(format!(
-            "the node cannot start: {} says that a peer has refused this data directory as an older copy",
+            "the node cannot start: a peer rejected this data directory as an older copy (marker file {})",
             mark.display()
         ));
         return Err(failure.hint(REPLACE_OR_RESTORE).code(NODE_UNFIT));

@@ -1,4 +1,4 @@
-//! How the limit on open files is shared between clients, other nodes and the node itself.
+//! Divides the open file limit among clients, peers and the node itself.
 
 use evermind_api::{CLOSING_CONNECTIONS_MAX, HEALTH_CONNECTIONS_MAX, Limits};
 
@@ -13,11 +13,11 @@ const OWN: usize = 128;
 /// Files that client connections never use.
 const RESERVED: usize = PEERS + OWN + HEALTH_CONNECTIONS_MAX + CLOSING_CONNECTIONS_MAX;
 
-/// A node that could accept fewer connections does not start.
+/// A node refuses to start if it could accept fewer connections than this.
 const CONNECTIONS_MIN: usize = 128;
 
-/// Returns how many connections clients may have under a limit on open files. If they are fewer than by default, also the
-/// limit that allows those.
+/// Returns the maximum number of client connections under an open file limit. If that is below the
+/// default, also returns the limit that the default requires.
 pub(crate) fn connections_max(open_files_max: u64) -> Result<(usize, Option<usize>), Failure> {
     let open_files = usize::try_from(open_files_max).unwrap_or(usize::MAX);
     let wanted = Limits::default().connections_max;
@@ -25,10 +25,10 @@ pub(crate) fn connections_max(open_files_max: u64) -> Result<(usize, Option<usiz
     if left < CONNECTIONS_MIN {
         let least = RESERVED + CONNECTIONS_MIN;
         return Err(Failure::new(format!(
-            "the limit on open files is {open_files}, and a node needs at least {least}"
+            "the open file limit is {open_files}, but a node needs at least {least}"
         ))
         .hint(format!(
-            "raise the limit, for example with `ulimit -n {}` or LimitNOFILE= of systemd: one file per connection, and {RESERVED} more",
+            "raise the limit, for example with `ulimit -n {}` or systemd's LimitNOFILE=; a node needs one file per connection plus {RESERVED}",
             RESERVED + wanted
         )));
     }

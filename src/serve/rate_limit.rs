@@ -1,4 +1,4 @@
-//! A rate limit as text.
+//! The value of `--rate-limit`.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -11,7 +11,7 @@ use serde::Deserialize;
 #[serde(try_from = "String")]
 pub(crate) struct RateLimit(pub(crate) NonZeroU32);
 
-/// Faster than any node serves. A higher value is a typing error.
+/// More than any node can serve, so a higher value must be a typo.
 const PER_SECOND_MAX: u32 = 1_000_000;
 
 impl FromStr for RateLimit {

@@ -14,12 +14,12 @@ use crate::cli::duration::AtLeast;
 use crate::cli::exit::{Failure, OTHER};
 use crate::cli::secret;
 
-/// The settings that flags, variables and the file can set. Every one is optional, because each
-/// layer may set only some. `ServeConfig` checks that none is missing.
+/// The settings from flags, environment variables and the configuration file. All are optional,
+/// because each layer may set only some. `ServeConfig` checks for required settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Settings {
-    /// Number of this node in the cluster, from 1; never reuse it for another disk
+    /// Unique node id, starting at 1; never reuse an id with another data directory
     #[arg(long, value_name = "N")]
     pub(crate) node_id: Option<u64>,
     /// Directory for the log and state of this node; created if missing
@@ -28,23 +28,23 @@ pub(crate) struct Settings {
     /// Listen address for HTTP clients [default: 127.0.0.1:7600]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
-    /// Listen address for the other nodes [default: 127.0.0.1:7610]
+    /// Listen address for peer traffic [default: 127.0.0.1:7610]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) peer_listen: Option<String>,
-    /// Address at which the other nodes reach this node [default: from --initial-cluster]
+    /// Peer address to advertise to other nodes [default: from --initial-cluster]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise_peer: Option<String>,
-    /// URL at which clients reach this node [default: from --listen]
+    /// URL to advertise to clients [default: from --listen]
     #[arg(long, value_name = "URL")]
     pub(crate) advertise_http: Option<String>,
-    /// All founding nodes, identical on every node: 1=host:port,2=host:port,3=host:port
+    /// Initial members, identical on every node: 1=host:port,2=host:port,3=host:port
     #[arg(long, value_name = "ID=HOST:PORT,…")]
     pub(crate) initial_cluster: Option<String>,
-    /// Create a new cluster: set it on one of its nodes; ignored if the data directory is in use
+    /// Bootstrap a new cluster; set on one initial member. Ignored once the node is initialised
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) found: Option<bool>,
-    /// Addresses of some nodes of a running cluster to join, as given to --peer-listen; ignored if the
-    /// data directory is in use
+    /// Peer addresses of one or more members of the cluster to join; ignored once the node is
+    /// initialised
     #[arg(
         long,
         value_name = "HOST:PORT,…",
@@ -58,48 +58,48 @@ pub(crate) struct Settings {
     /// File that contains the join token
     #[arg(long, value_name = "FILE")]
     pub(crate) join_token_file: Option<PathBuf>,
-    /// Join as a learner: it serves clients, and does not vote
+    /// Join as a learner, which serves clients but does not vote
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) learner: Option<bool>,
-    /// Label for the place of this node, up to 64 visible ASCII characters: shown by `evermind cluster`, and
-    /// in the header Evermind-Region of each response
+    /// Region label of this node, up to 64 visible ASCII characters; shown by `evermind cluster`
+    /// and in the Evermind-Region response header
     #[arg(long, value_name = "NAME", verbatim_doc_comment)]
     pub(crate) region: Option<String>,
-    /// Distance between the nodes: lan below 50 ms for a round trip, wan for 60 to 150 ms; the same on every
-    /// node [default: lan]
+    /// Raft timing profile, identical on every node: lan for round trips below 50 ms, wan for 60 to
+    /// 150 ms [default: lan]
     #[arg(long, value_enum, value_name = "PROFILE", verbatim_doc_comment)]
     pub(crate) timing: Option<TimingProfile>,
-    /// How much this node is to lead, 0 to 100: the leader hands over to a node with a higher number;
-    /// 0 leads only if no other node can [default: 50]
+    /// Leader priority, 0 to 100: leadership moves to a node with a higher value; a node with 0
+    /// becomes leader only if no other node can [default: 50]
     #[arg(long, value_name = "N", verbatim_doc_comment)]
     pub(crate) leader_preference: Option<u8>,
-    /// Let a learner that has caught up vote in the place of a node that has been silent for so long, at
-    /// least 10s; the same on every node [default: only an operator replaces nodes]
+    /// Replace a voter with a caught-up learner after it has been unreachable for this long, at
+    /// least 10s; identical on every node [default: no automatic replacement]
     #[arg(long, value_name = "TIME", verbatim_doc_comment)]
     pub(crate) replace_dead_after: Option<AtLeast<10>>,
-    /// Finish an upgrade once every node has run the new version for so long, at least 1s; older versions
-    /// cannot be started after that [default: only `evermind cluster upgrade` does]
+    /// Raise the cluster version after all nodes have run the new binary for this long, at least
+    /// 1s; prevents a downgrade [default: only with `evermind cluster upgrade`]
     #[arg(long, value_name = "TIME", verbatim_doc_comment)]
     pub(crate) auto_level_after: Option<AtLeast<1>>,
     /// Shared secret of the cluster's nodes, at least 16 bytes; prefer --cluster-secret-file
     #[arg(long, value_name = "SECRET")]
     pub(crate) cluster_secret: Option<String>,
-    /// File that contains the cluster secret; a second line is accepted too, while the secret is replaced
+    /// File that contains the cluster secret; during a rotation, a second line is also accepted
     #[arg(long, value_name = "FILE")]
     pub(crate) cluster_secret_file: Option<PathBuf>,
-    /// TLS certificate of this node, for clients and for the other nodes: `evermind tls init` makes it
+    /// TLS certificate for client and peer connections; see `evermind tls init`
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_cert: Option<PathBuf>,
-    /// Key of the TLS certificate
+    /// Private key of the TLS certificate
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// Certificate authority of the other nodes
+    /// CA certificate for verifying peers
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_ca: Option<PathBuf>,
-    /// Let clients connect without TLS, also from other machines
+    /// Allow client connections without TLS, even from other machines
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) insecure_http: Option<bool>,
-    /// Let other nodes connect without TLS, also from other machines
+    /// Allow peer connections without TLS, even from other machines
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) insecure_peers: Option<bool>,
     /// Prefix shown before each lock's name; fixed when the cluster is created [default: Evermind]
@@ -111,44 +111,45 @@ pub(crate) struct Settings {
     /// File that contains the initial API key
     #[arg(long, value_name = "FILE")]
     pub(crate) bootstrap_api_key_file: Option<PathBuf>,
-    /// Token for the admin API, which issues licences: at least 32 visible ASCII characters, the
-    /// same on every node; prefer --admin-token-file [default: the admin API is off]
+    /// Token for the admin API: at least 32 visible ASCII characters, identical on every node;
+    /// prefer --admin-token-file [default: the admin API is disabled]
     #[arg(long, value_name = "TOKEN", verbatim_doc_comment)]
     pub(crate) admin_token: Option<String>,
-    /// File that contains the admin token, or a line `name token` for each operator
+    /// File that contains the admin token, or one `name token` line per operator
     #[arg(long, value_name = "FILE")]
     pub(crate) admin_token_file: Option<PathBuf>,
-    /// Token that opens /metrics and nothing else: at least 32 visible ASCII characters; prefer
-    /// --metrics-token-file [default: /metrics is open on loopback, otherwise off]
+    /// Token that grants access only to /metrics: at least 32 visible ASCII characters; prefer
+    /// --metrics-token-file [default: /metrics is open on loopback, otherwise disabled]
     #[arg(long, value_name = "TOKEN", verbatim_doc_comment)]
     pub(crate) metrics_token: Option<String>,
     /// File that contains the metrics token
     #[arg(long, value_name = "FILE")]
     pub(crate) metrics_token_file: Option<PathBuf>,
-    /// File for a line of JSON before and after each administrative change; without it only the
-    /// cluster's audit log has them, see `evermind audit`
+    /// Append a JSON line to this file before and after each administrative change, in addition to
+    /// the cluster's audit log (see `evermind audit`)
     #[arg(long, value_name = "FILE", verbatim_doc_comment)]
     pub(crate) audit_log: Option<PathBuf>,
-    /// Requests that each licence may send to this node, for example 100/s; extend and release have
-    /// a separate limit, ten times as high [default: no limit]
+    /// Request rate limit per licence on this node, for example 100/s; extend and release have a
+    /// separate limit, 10 times as high [default: no limit]
     #[arg(long, value_name = "N/s", verbatim_doc_comment)]
     pub(crate) rate_limit: Option<RateLimit>,
-    /// Name a better lease in responses to acquires, in the header Evermind-Advice; see `evermind optimize`
+    /// Recommend a lease in the Evermind-Advice header of acquire responses; see
+    /// `evermind optimize`
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) advise: Option<bool>,
     /// Allowed CORS origin; repeatable; * allows any [default: none]
     #[arg(long, value_name = "SCHEME://HOST[:PORT],…", value_delimiter = ',')]
     pub(crate) cors_origin: Option<Vec<Origin>>,
-    /// Existing directory for regular backups, which the leader writes [default: none are made]
+    /// Existing directory in which the leader saves scheduled backups [default: no backups]
     #[arg(long, value_name = "DIR")]
     pub(crate) backup_dir: Option<PathBuf>,
-    /// Time between two backups, at least 1m [default: 1h]
+    /// Interval between scheduled backups, at least 1m [default: 1h]
     #[arg(long, value_name = "TIME")]
     pub(crate) backup_every: Option<Every>,
     /// Number of backups to keep in --backup-dir; older ones are deleted [default: 48]
     #[arg(long, value_name = "N")]
     pub(crate) backup_keep: Option<NonZeroU32>,
-    /// Threads for requests and traffic between nodes, 1 to 1024 [default: half the CPU cores]
+    /// Worker threads for client and peer traffic, 1 to 1024 [default: half the CPU cores]
     #[arg(long, value_name = "N")]
     pub(crate) worker_threads: Option<u16>,
     /// Format of the log on stderr [default: text]
@@ -159,12 +160,12 @@ pub(crate) struct Settings {
     pub(crate) log_level: Option<String>,
 }
 
-/// Returns the environment variable of a flag, which is given without its dashes.
+/// Returns the environment variable for a flag name, for example `EVERMIND_NODE_ID` for `node-id`.
 pub(super) fn variable(flag: &str) -> String {
     format!("EVERMIND_{}", flag.replace('-', "_").to_uppercase())
 }
 
-/// How far the nodes of the cluster are apart.
+/// The Raft timing profile, chosen by the round-trip time between nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum TimingProfile {
@@ -210,7 +211,7 @@ impl Settings {
         self.check_secrets(name)
     }
 
-    /// Rejects a layer that sets both forms of a secret: it is not known which one is meant.
+    /// Rejects a layer that sets a secret both as text and as a file.
     pub(super) fn check_secrets(&mut self, layer: &str) -> Result<(), Failure> {
         for (secret, text, file) in self.secrets() {
             if text.is_some() && file.is_some() {
@@ -225,8 +226,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Returns the cluster secret, the bootstrap API key, the admin token, the join token and the metrics
-    /// token, from text or files.
+    /// Reads the cluster secret, bootstrap API key, admin token, join token and metrics token.
     pub(super) fn read_secrets(&mut self) -> Result<[Option<String>; 5], Failure> {
         let read = |(name, text, file): (&str, &mut Option<String>, &mut Option<PathBuf>)| {
             // The file may appear later, so a supervisor should try again.

@@ -26,12 +26,12 @@ pub(super) struct StopSignals {
 }
 
 impl StopSignals {
-    /// Replaces the default action of the signals, which would end the process.
+    /// Installs the signal handlers.
     pub(super) fn new() -> Result<Self, Failure> {
         let listen = |kind| {
             signal(kind).map_err(|e| Failure::new(format!("cannot listen for signals: {e}")))
         };
-        // By default these would end the process. At SIGHUP a node reads its TLS certificate again.
+        // By default these would terminate the process. SIGHUP reloads the TLS certificate.
         for kind in IGNORED {
             let _ = listen(kind())?;
         }
@@ -41,7 +41,6 @@ impl StopSignals {
         })
     }
 
-    /// Waits for the next signal.
     pub(super) async fn next(&mut self) {
         tokio::select! {
             _ = self.term.recv() => {}
@@ -50,7 +49,7 @@ impl StopSignals {
     }
 }
 
-/// Ends the process after the timeout, even if the async runtime is stuck.
+/// Exits the process after the timeout, even if the async runtime is stuck.
 pub(super) fn exit_after_timeout() {
     std::thread::spawn(|| {
         std::thread::sleep(TIMEOUT + Duration::from_millis(250));
@@ -59,12 +58,12 @@ pub(super) fn exit_after_timeout() {
     });
 }
 
-/// Ends the process when stdin closes, because the kernel closes the parent's end however the
-/// parent dies. Nothing is lost: everything that was acknowledged is on disk.
+/// Exits the process when stdin closes, which happens however the parent dies. Nothing is lost:
+/// every acknowledged write is on disk.
 pub(super) fn exit_when_stdin_closes() {
     std::thread::spawn(|| {
         let mut bytes = [0; 64];
-        // Input is ignored, and an error counts as the end.
+        // Input is ignored, and an error counts as end of file.
         while matches!(std::io::stdin().read(&mut bytes), Ok(1..)) {}
         say!("error: the process that started this node has exited, stopping");
         std::process::exit(1);

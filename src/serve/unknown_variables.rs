@@ -1,5 +1,4 @@
-//! Rejects unknown variables that start with `EVERMIND_`. A mistyped setting would otherwise go
-//! unnoticed.
+//! Rejects unknown `EVERMIND_` variables, so that a mistyped setting does not go unnoticed.
 
 use std::ffi::OsString;
 
@@ -24,11 +23,10 @@ const OTHERS: [&str; 8] = [
     "EVERMIND_LOCK_RUNS",
 ];
 
-/// Names that are less similar than this are not suggested. clap uses the same value.
+/// Minimum similarity for a "did you mean" suggestion. clap uses the same value.
 const SIMILARITY_MIN: f64 = 0.7;
 
-/// Fails if a variable is neither a setting nor read by another command. Empty variables count as
-/// unset.
+/// Fails if a non-empty variable is neither a setting nor read by another command.
 pub(super) fn check(set: impl Iterator<Item = (OsString, OsString)>) -> Result<(), Failure> {
     let known = known();
     let mut unknown: Vec<String> = set
@@ -78,9 +76,8 @@ fn similar<'k>(name: &str, known: &'k [String]) -> Option<&'k str> {
         .map(|(_, known)| known.as_str())
 }
 
-/// Whether Kubernetes or Docker has set this variable for a service whose name starts with
-/// `evermind`, for example `EVERMIND_PORT=tcp://10.0.0.1:7600`. An `EVERMIND_PORT=7600` is none: it
-/// was meant as a setting.
+/// Returns `true` for a Kubernetes or Docker service link, such as
+/// `EVERMIND_PORT=tcp://10.0.0.1:7600`. `EVERMIND_PORT=7600` is not a link but a mistaken setting.
 fn is_service_link(name: &str, value: &str) -> bool {
     let is_port = |text: &str| {
         let mut parts = text.splitn(3, '_');

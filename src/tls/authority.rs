@@ -1,4 +1,4 @@
-//! A private certificate authority, in a directory.
+//! A private certificate authority (CA), stored in a directory.
 
 use std::fs;
 use std::io::Write as _;
@@ -16,19 +16,19 @@ use super::certificate::node_name;
 use crate::cli::exit::Failure;
 use crate::cli::file_owner::FileOwner;
 
-/// The certificate of the authority, and its key. Nodes and clients need only the first.
+/// File names of the CA certificate and key. Nodes and clients need only the certificate.
 pub(crate) const FILES: [&str; 2] = ["ca.crt", "ca.key"];
 
-/// A node signs with it in each handshake: several times faster than P-384.
+/// P-256: a node signs in every handshake, and this is several times faster than P-384.
 static KEYS: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
 const AUTHORITY_VALID: Duration = Duration::days(3_652);
 const NODE_VALID: Duration = Duration::days(365);
-/// For machines whose clock is behind.
+/// Certificates are backdated by this much, for machines whose clock is behind.
 const CLOCK_SLACK: Duration = Duration::hours(1);
-/// Every node is reached from its own machine by these.
+/// Names added to every node certificate, for local connections.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// An authority that can sign certificates.
+/// A CA that can sign node certificates.
 pub(crate) struct Authority {
     dir: PathBuf,
     cluster: String,
@@ -36,7 +36,7 @@ pub(crate) struct Authority {
 }
 
 impl Authority {
-    /// Makes an authority for a cluster of this name. It must not exist.
+    /// Creates a CA for the named cluster in `dir`. Fails if `dir` already contains one.
     pub(crate) fn create(dir: &Path, cluster: &str) -> Result<Self, Failure> {
         let is_label = (1..=40).contains(&cluster.len())
             && cluster
@@ -70,7 +70,7 @@ impl Authority {
         })
     }
 
-    /// Opens an authority that [`Authority::create`] has made.
+    /// Opens a CA created by [`Authority::create`].
     pub(crate) fn open(dir: &Path) -> Result<Self, Failure> {
         let [crt, key] = FILES.map(|name| {
             let path = dir.join(name);
@@ -89,8 +89,8 @@ impl Authority {
         })
     }
 
-    /// Writes a certificate and a key for a node, which clients reach under these names. Replaces earlier ones. Returns
-    /// both paths.
+    /// Writes a node's certificate and key, valid for `hosts`, replacing old files. Returns both
+    /// paths.
     pub(crate) fn sign(&self, node: NodeId, hosts: &[String]) -> Result<[PathBuf; 2], Failure> {
         let mut names = vec![node_name(node, &self.cluster)];
         names.extend(hosts.iter().cloned());
@@ -135,7 +135,6 @@ fn params(name: &str, valid: Duration) -> CertificateParams {
     params
 }
 
-/// Writes a new file.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
     let file = fs::File::options()
         .write(true)
@@ -150,12 +149,12 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
 }
 
 fn unusable(path: &Path, why: &dyn std::fmt::Display) -> Failure {
-    Failure::new(format!("{} cannot be used: {why}", path.display())).hint(
-        "`evermind tls init` makes an authority in a new directory, and `evermind tls sign` needs its ca.crt and ca.key",
+    Failure::new(format!("cannot use {}: {why}", path.display())).hint(
+        "`evermind tls init` creates a CA in a new directory; `evermind tls sign` needs that directory's ca.crt and ca.key",
     )
 }
 
 fn unmade(error: &rcgen::Error) -> Failure {
-    Failure::new(format!("the certificate cannot be made: {error}"))
+    Failure::new(format!("cannot create the certificate: {error}"))
         .hint("check that getrandom(2) is available")
 }

@@ -1,4 +1,4 @@
-//! What a certificate says.
+//! Parses X.509 certificates.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,20 +10,20 @@ use sha2::{Digest as _, Sha256};
 use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
 
-/// Ends the name of a node among its peers. It is in no public domain.
+/// Suffix of a node's peer name. It is not a public domain.
 const DOMAIN: &str = ".evermind";
 
-/// The name of a node in a certificate.
+/// Returns the DNS name that identifies a node to its peers.
 pub(super) fn node_name(node: NodeId, cluster: &str) -> String {
     format!("n{node}.{cluster}{DOMAIN}")
 }
 
-/// What a certificate says.
+/// The fields of an X.509 certificate that Evermind uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Certificate {
-    /// The common name of its subject.
+    /// The subject's common name.
     pub(crate) subject: String,
-    /// Its DNS names and IP addresses.
+    /// The subject alternative names: DNS names and IP addresses.
     pub(super) names: Vec<String>,
     pub(super) begins: SystemTime,
     pub(crate) expires: SystemTime,
@@ -32,7 +32,7 @@ pub(crate) struct Certificate {
 }
 
 impl Certificate {
-    /// Reads a certificate. Does not verify it.
+    /// Parses a DER certificate without verifying it.
     pub(super) fn read(der: &CertificateDer<'_>) -> Result<Self, String> {
         let (_, found) =
             x509_parser::parse_x509_certificate(der).map_err(|error| error.to_string())?;
@@ -58,7 +58,7 @@ impl Certificate {
         })
     }
 
-    /// The node that it is for, and the name of its cluster.
+    /// Returns the node id and cluster name in the certificate's peer name.
     pub(super) fn node(&self) -> Option<(NodeId, &str)> {
         self.names.iter().find_map(|name| {
             let (node, cluster) = name

@@ -17,7 +17,7 @@ use super::certificate::Certificate;
 pub(crate) struct Chain(Vec<Certificate>);
 
 impl Chain {
-    /// Reads the PEM text of a node's certificate file, and finds its CA in that of the CA file.
+    /// Parses a node's PEM certificate chain, and appends its issuing CA from `authorities`.
     pub(crate) fn read(chain: &[u8], authorities: Option<&[u8]>) -> Result<Self, String> {
         let chain = certificates(chain)?;
         let read: Result<_, _> = chain.iter().map(Certificate::read).collect();
@@ -25,8 +25,8 @@ impl Chain {
         let Some(authorities) = authorities else {
             return Ok(read);
         };
-        // Two CAs can have the same name, so only the signature shows the issuer. An expired chain
-        // has an issuer too.
+        // Two CAs can have the same name, so only the signature identifies the issuer. Also try the
+        // expiry time, to find the issuer of an expired chain.
         let times = [SystemTime::now(), read.first_to_expire().expires];
         let mut issuers = Vec::new();
         for authority in certificates(authorities)? {
@@ -36,16 +36,16 @@ impl Chain {
         }
         // A CA that was renewed with the same key may be in the file twice.
         let issuer = issuers.into_iter().max_by_key(|issuer| issuer.expires);
-        (read.0).push(issuer.ok_or("no CA in the CA file accepts the certificate")?);
+        (read.0)
+            .push(issuer.ok_or("the certificate does not verify against any CA in the CA file")?);
         Ok(read)
     }
 
-    /// Returns the certificate of the node.
     pub(super) fn leaf(&self) -> &Certificate {
         &self.0[0]
     }
 
-    /// Returns the certificate with which the whole chain expires.
+    /// Returns the certificate in the chain that expires first.
     pub(crate) fn first_to_expire(&self) -> &Certificate {
         let first = self.0.iter().min_by_key(|certificate| certificate.expires);
         first.unwrap_or(self.leaf())
@@ -91,11 +91,11 @@ fn has_issued(
     })
 }
 
-/// The certificates in a PEM text: at least one.
+/// Parses the certificates in PEM text. Fails if there are none.
 pub(super) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match found {
-        Ok(found) if found.is_empty() => Err("there is no certificate in the file".to_owned()),
+        Ok(found) if found.is_empty() => Err("the file contains no certificate".to_owned()),
         Ok(found) => Ok(found),
         Err(error) => Err(error.to_string()),
     }

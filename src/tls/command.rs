@@ -1,4 +1,4 @@
-//! `evermind tls`: makes and checks certificates.
+//! `evermind tls`: creates and checks certificates.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use super::credentials::Files;
 use crate::cli::exit::Failure;
 use crate::cli::{output, table};
 
-/// Make and check the TLS certificates of a cluster
+/// Create and check the TLS certificates of a cluster
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -24,48 +24,48 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Make a certificate authority, and a certificate for each node
+    /// Create a certificate authority (CA) and a certificate for each node
     ///
     /// Example: evermind tls init --dir tls --node 1=a.example --node 2=b.example,10.0.0.2
     Init {
-        /// Directory for the files; created if missing
+        /// Output directory; created if missing
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
-        /// Name of the cluster in its certificates
+        /// Cluster name to put in the certificates
         #[arg(long, value_name = "NAME", default_value = "evermind")]
         name: String,
         #[arg(long, value_name = "ID=HOST,…", required = true, help = NODE)]
         node: Vec<NodeNames>,
     },
-    /// Make certificates for more nodes, or new ones before the old ones expire
+    /// Issue certificates for new nodes, or renew existing certificates
     Sign {
-        /// Directory that `evermind tls init` has made
+        /// Directory created by `evermind tls init`
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
         #[arg(long, value_name = "ID=HOST,…", required = true, help = NODE)]
         node: Vec<NodeNames>,
     },
-    /// Show what certificates say
+    /// Show the subject, expiry, names and fingerprint of certificates
     Show {
-        /// Files with certificates in PEM
+        /// PEM certificate files
         #[arg(required = true)]
         file: Vec<PathBuf>,
     },
-    /// Check the files of a node as its peers and clients would
+    /// Verify a node's certificate, key and CA as peers and clients would
     Check {
         /// Certificate of the node
         #[arg(long, env = "EVERMIND_TLS_CERT", value_name = "FILE")]
         tls_cert: PathBuf,
-        /// Key of the certificate
+        /// Private key of the certificate
         #[arg(long, env = "EVERMIND_TLS_KEY", value_name = "FILE")]
         tls_key: PathBuf,
-        /// Certificate authority of the cluster
+        /// CA certificate of the cluster
         #[arg(long, env = "EVERMIND_TLS_CA", value_name = "FILE")]
         tls_ca: PathBuf,
     },
 }
 
-const NODE: &str = "Number of a node, and the names and addresses under which clients and other nodes reach it; repeatable";
+const NODE: &str = "Node id, and the host names and IP addresses for its certificate; repeatable";
 
 /// A node and its names: `1=a.example,10.0.0.1`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl FromStr for NodeNames {
             .split(',')
             .map(|host| host.trim().to_owned())
             .collect();
-        // A port is part of an address, and not of a certificate.
+        // Certificates name hosts, not ports.
         let is_host = |host: &String| {
             !host.is_empty()
                 && (host.parse::<std::net::IpAddr>().is_ok() || !host.contains([':', '/']))
@@ -115,8 +115,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             };
             let found = files.check().map_err(|why| {
                 Failure::new(format!("these files are not valid: {why}")).hint(
-                    "the certificate, its key and the authority must belong together, and be valid now; `evermind tls \
-                     sign` makes new ones",
+                    "the certificate must match its key, be signed by the CA, and be currently \
+                     valid; `evermind tls sign` issues a new one",
                 )
             })?;
             let (node, first) = (found.node, found.chain.first_to_expire());
@@ -144,7 +144,7 @@ fn sign(authority: &Authority, dir: &Path, nodes: &[NodeNames]) -> Result<(), Fa
     }
     let _ = write!(
         text,
-        "clients: EVERMIND_CA_FILE={}\nkeep {} offline: who has it can make certificates\n",
+        "clients: EVERMIND_CA_FILE={}\nkeep {} offline: anyone who has it can issue certificates\n",
         dir.join(FILES[0]).display(),
         dir.join(FILES[1]).display()
     );

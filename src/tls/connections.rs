@@ -1,4 +1,4 @@
-//! The open TLS connections to peers. Each stays open only while its certificate would be accepted.
+//! Tracks open peer TLS connections, and closes them when their certificates become invalid.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
-/// The certificate of a peer, then those of intermediate CAs.
+/// A peer's certificate, followed by its intermediate CA certificates.
 pub(super) type PeerChain = Vec<CertificateDer<'static>>;
 
 /// The certificates of the open connections. Removing an entry closes its connection.
@@ -18,7 +18,7 @@ pub(super) type PeerChain = Vec<CertificateDer<'static>>;
 pub(super) struct Connections(Mutex<Vec<(PeerChain, oneshot::Sender<()>)>>);
 
 impl Connections {
-    /// Returns the stream, which fails once [`Connections::retain`] has refused `chain`.
+    /// Wraps the stream so that it fails once [`Connections::retain`] rejects `chain`.
     pub(super) fn add(&self, stream: PeerStream, chain: PeerChain) -> PeerStream {
         let (entry, removed) = oneshot::channel();
         let mut open = self.0.lock();
@@ -34,7 +34,7 @@ impl Connections {
     }
 }
 
-/// Only reads fail: every connection waits for input all the time, and ends with the error.
+/// A stream that can be revoked. Only reads fail, because every connection is always reading.
 struct Revocable {
     stream: PeerStream,
     removed: oneshot::Receiver<()>,

@@ -1,4 +1,4 @@
-//! The certificate, the key and the authorities of a node, as last read from their files.
+//! A node's certificate, key and CA certificates, reloaded from their files.
 
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -14,23 +14,23 @@ use super::connections::{Connections, PeerChain};
 use super::loaded::{Loaded, load};
 use crate::cli::exit::Failure;
 
-/// How often the files are read again. Certificate managers replace them without a word.
+/// Reload interval. Certificate managers replace the files without notice.
 const READ_EVERY: Duration = Duration::from_mins(1);
-/// A certificate that ends sooner is a warning, once a day.
+/// A certificate that expires within this time causes a daily warning.
 const WARN_BEFORE: Duration = Duration::from_hours(30 * 24);
 const WARN_EVERY: Duration = Duration::from_hours(24);
 
-/// The files of a node, in PEM.
+/// The paths of a node's PEM files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Files {
-    /// The certificate of the node, then those of intermediate authorities.
+    /// The node's certificate, followed by any intermediate CA certificates.
     pub(crate) certificate: PathBuf,
     pub(crate) key: PathBuf,
-    /// The authorities that peers may have their certificates from. Two while they are replaced.
+    /// The CA certificates trusted for peers. Contains two during a CA rotation.
     pub(crate) authorities: PathBuf,
 }
 
-/// The credentials of a node. They change while it runs.
+/// A node's TLS credentials, which can be reloaded while it runs.
 #[derive(Debug)]
 pub(crate) struct Credentials {
     files: Files,
@@ -39,16 +39,16 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    /// Reads the files.
+    /// Reads and validates the files.
     pub(crate) fn open(files: Files) -> Result<Self, Failure> {
         let read = files.read().and_then(|bytes| {
             let loaded = load(&bytes)?;
             Ok((bytes.concat(), Arc::new(loaded)))
         });
         let read = read.map_err(|why| {
-            // No usage error: the clock may not be set yet, or the files are being replaced.
-            Failure::new(format!("the TLS certificate cannot be used: {why}")).hint(
-                "`evermind tls check` explains the three files; `evermind tls init` makes them",
+            // Not a usage error: the clock may not be set yet, or the files may be mid-rotation.
+            Failure::new(format!("cannot use the TLS certificate: {why}")).hint(
+                "run `evermind tls check` to diagnose the three files, or `evermind tls init` to create them",
             )
         })?;
         Ok(Self {
@@ -63,8 +63,7 @@ impl Credentials {
         Arc::clone(&read.1)
     }
 
-    /// Keeps a peer's stream open only while `chain` is accepted. `verified_by` has accepted it in
-    /// the handshake.
+    /// Keeps a peer's stream open only while `chain` is valid. `verified_by` made the handshake.
     pub(super) fn supervise(
         &self,
         stream: PeerStream,
@@ -94,7 +93,7 @@ impl Credentials {
         });
     }
 
-    /// Reads the files again whenever they may have changed: every minute, and at SIGHUP. Never returns.
+    /// Reloads the files every minute and on SIGHUP. Never returns.
     pub(crate) async fn watch(self: Arc<Self>, gauges: Arc<Gauges>) {
         let mut hangup = signal(SignalKind::hangup()).ok();
         let mut warned: Option<Instant> = None;
@@ -110,8 +109,8 @@ impl Credentials {
                     days = left.as_secs() / 86_400,
                     subject = ?first.subject,
                     at = %first.expiry(),
-                    "a certificate in the TLS chain expires soon, or has expired; hint: replace it, and the node reads \
-                     it within a minute; `evermind tls sign` makes a new one for a node"
+                    "a certificate in the TLS chain expires soon or has expired; hint: replace it, and the node \
+                     reloads it within a minute; `evermind tls sign` issues a new node certificate"
                 );
             }
             tokio::select! {
@@ -125,12 +124,12 @@ impl Credentials {
         }
     }
 
-    /// Keeps the present credentials if the files are not complete: they may be in the middle of a change.
+    /// Reloads the files. Keeps the current credentials if they are invalid, as during a rotation.
     pub(super) fn reload(&self) {
         let bytes = match self.files.read() {
             Ok(bytes) => bytes,
             Err(why) => {
-                return tracing::warn!(%why, "the TLS files cannot be read; the present ones stay in use");
+                return tracing::warn!(%why, "cannot read the TLS files; keeping the current certificate");
             }
         };
         let whole = bytes.concat();
@@ -141,7 +140,7 @@ impl Credentials {
             Ok(loaded) if !loaded.is_for_node_of(&self.current()) => tracing::warn!(
                 node = loaded.node,
                 cluster = loaded.cluster,
-                "the new TLS certificate is for another node or cluster name; the present one stays in use"
+                "the new TLS certificate is for another node or cluster name; keeping the current certificate"
             ),
             Ok(loaded) => {
                 let (expires, fingerprint) = (
@@ -154,14 +153,14 @@ impl Credentials {
                 tracing::info!(%expires, %fingerprint, "read a new TLS certificate");
             }
             Err(why) => {
-                tracing::warn!(%why, "the new TLS files cannot be used; the present ones stay in use");
+                tracing::warn!(%why, "cannot use the new TLS files; keeping the current certificate");
             }
         }
     }
 }
 
 impl Files {
-    /// The certificate, the key and the authorities.
+    /// Reads the certificate, key and CA files.
     fn read(&self) -> Result<[Vec<u8>; 3], String> {
         let read = |path: &PathBuf| {
             std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))

@@ -1,4 +1,4 @@
-//! The port for clients, with TLS or without.
+//! The client listener, with or without TLS.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -19,15 +19,15 @@ use super::credentials::Credentials;
 use crate::cli::exit::Failure;
 use crate::cli::runtime::single_threaded;
 
-/// The first byte of a TLS connection: a handshake record (RFC 8446, section 5.1). No HTTP request begins with it.
+/// First byte of a TLS handshake record (RFC 8446, section 5.1). No HTTP request starts with it.
 const HANDSHAKE: u8 = 0x16;
 
-/// The answer to a plain request at a port with TLS.
+/// The response to a plain HTTP request on a TLS port.
 const PLAIN: &[u8] = b"HTTP/1.1 400 Bad Request\r\nserver: evermind\r\nconnection: close\r\n\
     content-type: text/plain\r\ncontent-length: 52\r\n\r\nThis port uses TLS: write https:// instead of http.\n";
 
-/// The thread for the handshakes with clients. After the loss of a node all its clients may connect at once: their handshakes
-/// take one core at most, and none of the threads that serve the cluster.
+/// A dedicated thread for client handshakes. When a node fails, all its clients reconnect at once;
+/// their handshakes then use at most one CPU core, and no worker thread.
 #[derive(Clone)]
 struct Handshakes(Handle);
 
@@ -42,7 +42,7 @@ impl Handshakes {
         Ok(Self(handle))
     }
 
-    /// Ends the handshake if this is dropped.
+    /// Runs a handshake on the thread. Dropping the future cancels it.
     async fn run(&self, handshake: Accept<TcpStream>) -> io::Result<TlsStream<TcpStream>> {
         let mut task = JoinSet::new();
         task.spawn_on(handshake, &self.0);
@@ -51,11 +51,11 @@ impl Handshakes {
     }
 }
 
-/// Accepts clients.
+/// A listener for client connections, with optional TLS.
 pub(crate) struct HttpListener {
     listener: TcpListener,
     tls: Option<(Arc<Credentials>, Handshakes)>,
-    /// Whether clients may connect without TLS, although there are credentials.
+    /// True if plain HTTP is accepted even though TLS is configured.
     allows_plain: bool,
 }
 
@@ -112,7 +112,7 @@ async fn open(
     Err(io::ErrorKind::ConnectionRefused.into())
 }
 
-/// The connection of a client.
+/// A plain or TLS client connection.
 pub(crate) enum HttpSocket {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
@@ -127,7 +127,7 @@ impl Socket for HttpSocket {
     }
 }
 
-/// Calls a method of the stream in use.
+/// Calls a method on the underlying stream.
 macro_rules! of_stream {
     ($self:ident, $stream:ident => $call:expr) => {
         match $self.get_mut() {

@@ -1,4 +1,4 @@
-//! The texts of a node's certificate files, checked, and made into the settings of its connections.
+//! Validates a node's certificate files and builds its rustls configurations.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use super::certificate::{Certificate, node_name};
 use super::chain::{Chain, certificates};
 
-/// What connections are made with.
+/// The rustls configurations built from one version of the certificate files.
 #[derive(Debug)]
 pub(crate) struct Loaded {
     pub(super) http: Arc<ServerConfig>,
@@ -31,18 +31,19 @@ pub(crate) struct Loaded {
 }
 
 impl Loaded {
-    /// Peers look for the names of both.
+    /// Returns `true` if both certificates name the same node and cluster, as peers require.
     pub(super) fn is_for_node_of(&self, other: &Self) -> bool {
         (self.node, &self.cluster) == (other.node, &other.cluster)
     }
 }
 
-/// Reads the texts of the three files: the certificate, the key and the authorities.
+/// Validates the PEM contents of the certificate, key and CA files.
 pub(crate) fn load([chain_pem, key, authorities]: &[Vec<u8>; 3]) -> Result<Loaded, String> {
     let text = |error: rustls::Error| error.to_string();
     let provider = Arc::new(aws_lc_rs::default_provider());
     let chain = certificates(chain_pem)?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| format!("the key: {error}"))?;
+    let key = PrivateKeyDer::from_pem_slice(key)
+        .map_err(|error| format!("invalid private key: {error}"))?;
     let mut roots = RootCertStore::empty();
     for authority in certificates(authorities)? {
         roots.add(authority).map_err(text)?;
@@ -51,7 +52,7 @@ pub(crate) fn load([chain_pem, key, authorities]: &[Vec<u8>; 3]) -> Result<Loade
     let certificate = Certificate::read(&chain[0])?;
     let Some((node, cluster)) = certificate.node() else {
         return Err(format!(
-            "the certificate is for {:?}, and names no node: it needs a name like n1.prod.evermind",
+            "the certificate is valid for {:?} but has no node name: it needs a DNS name like n1.prod.evermind",
             certificate.names
         ));
     };
@@ -87,7 +88,7 @@ pub(crate) fn load([chain_pem, key, authorities]: &[Vec<u8>; 3]) -> Result<Loade
         .with_client_cert_verifier(Arc::clone(&verifier))
         .with_single_cert(chain.clone(), key.clone_key())
         .map_err(text)?;
-    // Each connection of a peer proves its certificate.
+    // Disable session resumption, so that every peer connection presents its certificate.
     accept_peers.session_storage = Arc::new(NoServerSessionStorage {});
     accept_peers.send_tls13_tickets = 0;
 
@@ -113,7 +114,7 @@ fn dial_peers(
         .with_root_certificates(roots)
         .with_client_auth_cert(chain, key)?;
     config.resumption = Resumption::disabled();
-    // It would name the node and the cluster in clear, and no peer needs it.
+    // SNI would reveal the node and cluster names in clear text, and no peer needs it.
     config.enable_sni = false;
     Ok(config)
 }

@@ -13,8 +13,9 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, Signatur
 
 use super::chain::certificates;
 
-/// Returns settings that accept any name, because few CAs issue certificates for 127.0.0.1. Without
-/// the PEM text of a CA they accept any certificate. Only for requests without a secret.
+/// Returns a TLS configuration that skips host name verification, because few CAs issue
+/// certificates for 127.0.0.1. Without a CA it accepts any certificate. Never use it to send a
+/// secret.
 pub(crate) fn local_config(authorities: Option<&[u8]>) -> Result<ClientConfig, String> {
     let provider = aws_lc_rs::default_provider();
     let roots = authorities.map(certificates).transpose()?.map(|found| {

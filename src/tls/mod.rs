@@ -1,8 +1,8 @@
-//! TLS: the command that makes certificates, and the connections of a node.
+//! TLS: certificate management, and a node's client and peer connections.
 //!
-//! One certificate per node serves clients and proves the node to its peers. It has the names under which clients reach
-//! the node, and `n3.<cluster>.evermind`, which is its identity among the nodes. So a node can move to another address,
-//! and cannot pass for another node.
+//! Each node has one certificate for both clients and peers. It lists the host names that clients
+//! use, and a peer name such as `n3.<cluster>.evermind`. So a node can change its address, but
+//! cannot impersonate another node.
 
 mod authority;
 mod certificate;

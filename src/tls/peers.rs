@@ -19,22 +19,22 @@ use super::loaded::Loaded;
 
 /// Binds the proofs of the cluster secret to the session (RFC 5705).
 const BINDING: &[u8] = b"EXPORTER-evermind-peer-1";
-/// See `http`.
+/// First byte of a TLS handshake record.
 const HANDSHAKE: u8 = 0x16;
 
 /// Secures the connections between the nodes.
 pub(crate) struct PeerTls {
     credentials: Arc<Credentials>,
-    /// Set while a cluster changes to TLS: then nodes without it are peers too.
+    /// Set while the cluster migrates to TLS, to allow peers without TLS.
     plain: Option<Arc<PlainPeers>>,
 }
 
-/// The addresses where the last attempt with TLS has failed. The next one goes without it.
+/// The addresses whose last TLS handshake failed. The next attempt uses plain TCP.
 #[derive(Debug, Default)]
 struct PlainPeers(Mutex<BTreeSet<String>>);
 
 impl PlainPeers {
-    /// Forgets the address, so that the connection after this one begins with TLS again.
+    /// Removes the address, so that the following attempt uses TLS again. True if it was listed.
     fn take(&self, address: &str) -> bool {
         let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         addresses.remove(address)

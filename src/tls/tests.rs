@@ -20,7 +20,7 @@ struct Certified {
 }
 
 impl Certified {
-    /// An authority, and certificates of nodes 1 to 3.
+    /// Creates a CA and certificates for nodes 1 to 3.
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let authority = Authority::create(dir.path(), "test").unwrap();
@@ -48,7 +48,7 @@ impl Certified {
     }
 }
 
-/// Connects two nodes. `expected`: the node that the dialer means to reach, at this host.
+/// Connects two nodes. The dialer expects node `expected` at `host`.
 async fn connect(
     from: &PeerTls,
     to: &PeerTls,
@@ -115,17 +115,17 @@ async fn nodes_with_and_without_tls_work_together_while_a_cluster_changes() {
     let nodes = Certified::new();
     let credentials = nodes.credentials(1, &nodes.path("ca.crt"));
     let changing = PeerTls::new(credentials, true);
-    // 1. A plain node connects. Nothing of its first bytes is lost.
+    // 1. A plain node connects, and its first bytes are preserved.
     let (mut near, far) = duplex(1 << 10);
     near.write_all(b"hello").await.unwrap();
     let (mut stream, session) = changing.wrap(Box::new(far), Side::Acceptor).await.unwrap();
     let mut read = [0; 5];
     stream.read_exact(&mut read).await.unwrap();
     assert!(session.is_none() && &read == b"hello");
-    // 2. One with TLS does.
+    // 2. A TLS node connects.
     let (dialed, accepted) = connect(&nodes.node(2), &changing, (1, "")).await;
     assert!(dialed.is_some() && accepted.is_some());
-    // 3. It connects to a plain node, which closes what it does not understand. The next attempt is plain.
+    // 3. Dialling a plain node with TLS fails, so the next attempt is plain.
     let side = || Side::Dialer {
         address: "b:1".to_owned(),
         node: 2,
@@ -136,7 +136,7 @@ async fn nodes_with_and_without_tls_work_together_while_a_cluster_changes() {
         let wrapped = changing.wrap(Box::new(near), side()).await;
         assert_eq!(wrapped.is_err(), is_secure);
     }
-    // A node that does not change accepts nothing else than TLS.
+    // A node that is not migrating accepts only TLS.
     let (mut near, far) = duplex(1 << 10);
     near.write_all(b"hello, this is no handshake")
         .await
@@ -169,7 +169,7 @@ async fn files_that_do_not_belong_together_are_not_used() {
     std::fs::write(nodes.path("node-1.key"), renewed).unwrap();
     credentials.reload();
     assert_ne!(now(), expires);
-    // That of another node, whole.
+    // A matching certificate and key, but for another node.
     let before = now();
     for end in ["crt", "key"] {
         let [from, to] = [2, 1].map(|node| nodes.path(&format!("node-{node}.{end}")));
@@ -177,7 +177,7 @@ async fn files_that_do_not_belong_together_are_not_used() {
     }
     credentials.reload();
     assert_eq!(now(), before);
-    // That of a cluster with another name, as the other nodes would not expect it.
+    // Valid files, but for another cluster name, which the peers would reject.
     let other = Authority::create(&nodes.path("other"), "renamed").unwrap();
     let signed = other.sign(1, &[]).unwrap();
     let authority = nodes.path("other").join("ca.crt");

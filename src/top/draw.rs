@@ -1,4 +1,4 @@
-//! Draws the picture.
+//! Renders the screen.
 
 use std::time::Duration;
 
@@ -29,18 +29,18 @@ pub(super) fn draw(frame: &mut Frame<'_>, picture: &Picture) {
     draw_grants(frame, grants, picture);
     frame.render_widget(node_table(&picture.nodes), members);
     frame.render_widget(lock_table(picture), locks);
-    frame.render_widget(Line::from("q quits").dim(), bottom);
+    frame.render_widget(Line::from("press q to quit").dim(), bottom);
 }
 
 fn summary(picture: &Picture) -> Text<'static> {
     let state = match (views::mixed(&picture.nodes), Quorum::of(&picture.nodes)) {
         (Some(failure), _) => Line::from(escape::line(&failure.message)).fg(Color::Red),
         (None, Some(quorum)) if quorum.agree < quorum.majority => {
-            Line::from(format!("No majority: {quorum}. No lock is granted.")).fg(Color::Red)
+            Line::from(format!("No majority: {quorum}. No locks can be granted.")).fg(Color::Red)
         }
         (None, Some(quorum)) => Line::from(format!("{quorum}.")),
         (None, None) => {
-            Line::from("Cannot tell whether a majority is up: list all nodes in --url.")
+            Line::from("Cannot determine whether a majority is up: list all nodes in --url.")
                 .fg(Color::Yellow)
         }
     };
@@ -50,7 +50,7 @@ fn summary(picture: &Picture) -> Text<'static> {
     let numbers = match &picture.trouble {
         Some(trouble) => Line::from(escape::line(trouble)).fg(Color::Red),
         None => Line::from(format!(
-            "locks held: {}{more}; waiting clients: {waiting}. Reads take {}, the slowest {}.",
+            "locks held: {}{more}; waiting clients: {waiting}; read latency: p50 {}, p99 {}",
             picture.locks.len(),
             ms(median),
             ms(slow)
@@ -64,7 +64,7 @@ fn ms(time: Duration) -> String {
 }
 
 fn draw_grants(frame: &mut Frame<'_>, area: Rect, picture: &Picture) {
-    // The last second has just begun.
+    // Skip the current second, which is incomplete.
     let newest = picture.grants.iter().rev().skip(1).copied();
     let shown: Vec<u64> = newest.take(area.width.into()).collect();
     let last = shown.first().copied().unwrap_or_default();
@@ -99,7 +99,7 @@ fn node_table(nodes: &[View]) -> Table<'static> {
                     endpoint.to_string(),
                 ]
             }
-            Err(_) => ["?", "silent", "-", "-", "-", &endpoint.to_string()].map(str::to_owned),
+            Err(_) => ["?", "no reply", "-", "-", "-", &endpoint.to_string()].map(str::to_owned),
         };
         let row = escaped_row(cells);
         if view.is_err() {
@@ -110,7 +110,7 @@ fn node_table(nodes: &[View]) -> Table<'static> {
     };
     let widths = [4, 10, 6, 12, 8].map(Constraint::Length);
     let widths = widths.into_iter().chain([Constraint::Min(20)]);
-    let header = Row::new(["NODE", "ROLE", "TERM", "APPLIED", "BEHIND", "ADDRESS"]).bold();
+    let header = Row::new(["NODE", "ROLE", "TERM", "APPLIED", "LAG", "ADDRESS"]).bold();
     Table::new(nodes.iter().map(row), widths)
         .header(header)
         .block(Block::new().borders(Borders::TOP).title(" nodes "))
@@ -189,7 +189,7 @@ mod tests {
             assert!(at("locks held: 2; waiting clients: 12") < at("grants: 29 in the last second"));
             // The lock with the longest queue comes first.
             assert!(at("busy") < at("idle"), "{screen}");
-            assert!(at(r"idle\u202e") < at("q quits"));
+            assert!(at(r"idle\u202e") < at("press q to quit"));
         }
     }
 

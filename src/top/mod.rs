@@ -1,4 +1,4 @@
-//! `evermind top`: the cluster and its busiest locks, as they change.
+//! `evermind top`: a live view of the cluster and its busiest locks.
 
 mod draw;
 mod picture;
@@ -21,19 +21,18 @@ use crate::cli::exit::Failure;
 use crate::cli::runtime::single_threaded;
 use crate::cluster::views::query_all;
 
-/// How often the picture is renewed.
+/// Refresh interval.
 const EVERY: Duration = Duration::from_secs(1);
-/// The most locks that are read.
 const LOCKS_MAX: u32 = 1_000;
 
-/// Show the cluster and its busiest locks, as they change
+/// Show a live view of the cluster and its busiest locks
 ///
-/// Press q to end it.
+/// Press q to quit.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
     connection: Connection,
-    /// Only locks whose names start with this
+    /// Show only locks whose names start with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
 }
@@ -43,11 +42,11 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         return Err(Failure::usage("top needs a terminal")
             .hint("for scripts, use `evermind cluster --json` and `evermind lock list --json`"));
     }
-    // An outage must be seen at once, and not after every retry.
+    // Show an outage immediately instead of retrying.
     let client = args.connection.client_of_all()?.fail_fast();
     let watcher = args.connection.client()?;
     single_threaded()?.block_on(async {
-        // A wrong key is told before the screen is cleared.
+        // Report an invalid API key before the screen is cleared.
         client.list(&args.prefix, None, Some(1), true).await?;
         let mut terminal = ratatui::init();
         let ended = show(args, &client, watcher, &mut terminal).await;
@@ -82,7 +81,7 @@ async fn show(
     }
 }
 
-/// Shows the nodes as soon as they are known, and then the locks.
+/// Refreshes the nodes and redraws, then refreshes the locks and redraws again.
 async fn renew(
     picture: &Mutex<Picture>,
     args: &Args,
@@ -115,7 +114,7 @@ async fn renew(
     show()
 }
 
-/// The screen may be renewed less often, while a node does not answer.
+/// Starts a new grant bucket every second, even while a slow node delays the refresh.
 async fn count_seconds(picture: Arc<Mutex<Picture>>) {
     let mut seconds = interval(Duration::from_secs(1));
     loop {
@@ -124,7 +123,7 @@ async fn count_seconds(picture: Arc<Mutex<Picture>>) {
     }
 }
 
-/// Counts the grants, as long as the screen is shown.
+/// Counts grants from the event stream.
 async fn follow(client: Client, prefix: String, picture: Arc<Mutex<Picture>>) {
     loop {
         let mut events = client.watch(Watch {
@@ -134,12 +133,12 @@ async fn follow(client: Client, prefix: String, picture: Arc<Mutex<Picture>>) {
         while let Ok(event) = events.next().await {
             picture.lock().see(&event);
         }
-        // No node answers, which the screen shows.
+        // No node is reachable. The screen already shows that.
         sleep(EVERY).await;
     }
 }
 
-/// Waits for a key that ends the command. A change of the size is drawn with the next picture.
+/// Waits for a quit key. Ignores resize events: the next refresh handles them.
 fn read_keys(ended: &Sender<()>) {
     while let Ok(event) = event::read() {
         let Event::Key(key) = event else { continue };

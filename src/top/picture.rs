@@ -1,4 +1,4 @@
-//! What is shown, and what it is made of.
+//! The data that `top` displays.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -7,9 +7,9 @@ use evermind_client::{LockEvent, LockInfo, LocksPage};
 
 use crate::cluster::views::View;
 
-/// Seconds of grants, and requests whose time is kept.
+/// Number of samples kept for grants per second and for read latency.
 const HISTORY: usize = 240;
-/// With more names than this, only those are kept that are held.
+/// Above this many tracked locks, locks that are not held are dropped.
 const SEEN_MAX: usize = 10_000;
 
 /// The last grant of a lock, and how often it was granted.
@@ -28,14 +28,14 @@ pub(super) struct Picture {
     pub(super) has_more: bool,
     /// Grants in each second, the newest last.
     pub(super) grants: VecDeque<u64>,
-    /// Why the locks are old.
+    /// The error of the last lock query, if it failed.
     pub(super) trouble: Option<String>,
     seen: BTreeMap<String, Seen>,
     read_times: VecDeque<Duration>,
 }
 
 impl Picture {
-    /// Begins another second.
+    /// Starts the grant count of a new second.
     pub(super) fn begin(&mut self) {
         self.grants.push_back(0);
         if self.grants.len() > HISTORY {
@@ -59,7 +59,7 @@ impl Picture {
         self.seen.insert(event.key.clone(), seen);
     }
 
-    /// Takes over the held locks. `took`: how long the read took.
+    /// Stores a page of held locks. `took` is the latency of the read.
     pub(super) fn read(&mut self, page: LocksPage, took: Duration) {
         self.has_more = page.cursor.is_some();
         self.locks = page.locks;
@@ -75,7 +75,7 @@ impl Picture {
                 (seen.token, seen.since) = (token, now);
             }
         }
-        // Where many clients wait first, and then what is held for longest.
+        // Sort by queue length, then by hold time, both descending.
         let seen = &self.seen;
         self.locks.sort_by_key(|lock| {
             (
@@ -93,7 +93,7 @@ impl Picture {
         }
     }
 
-    /// How long a lock has been held since this command first saw it, and how often it was granted since.
+    /// Returns a lock's hold time and grant count, as observed by this command.
     pub(super) fn of(&self, lock: &LockInfo) -> (Duration, u64) {
         let seen = self.seen.get(&lock.key);
         seen.map_or((Duration::ZERO, 0), |seen| {
@@ -101,7 +101,7 @@ impl Picture {
         })
     }
 
-    /// The median and the 99th percentile of the time for a linearizable read.
+    /// Returns the median and 99th percentile latency of linearizable reads.
     pub(super) fn read_times(&self) -> (Duration, Duration) {
         let mut times: Vec<_> = self.read_times.iter().copied().collect();
         times.sort_unstable();

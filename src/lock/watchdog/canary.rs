@@ -16,7 +16,7 @@ use tokio::net::UnixStream;
 use crate::cli::exit::Failure;
 use crate::lock::signals;
 
-/// The kernel signals the members of a group one after the other. This is ample time for all.
+/// Time for the kernel to signal every member of the group, with an ample margin.
 const DELIVERY_TIME: Duration = Duration::from_millis(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -44,7 +44,7 @@ impl Canary {
         })
     }
 
-    /// Whether the whole group has received this signal since the last call for it.
+    /// Returns `true` if the whole group has received `signal` since it was last queried.
     pub(in crate::lock) async fn received(&mut self, signal: Signal) -> bool {
         tokio::time::sleep(DELIVERY_TIME).await;
         let query = async {

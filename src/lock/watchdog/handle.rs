@@ -20,7 +20,6 @@ use super::messages::{self, Event, KillSchedule, Request};
 use super::process::{KILL_TIMEOUT, become_subreaper};
 use crate::lock::processes::{self, Process};
 
-/// A running watchdog.
 pub(in crate::lock) struct Watchdog {
     socket: UnixStream,
     received: Vec<u8>,
@@ -28,8 +27,7 @@ pub(in crate::lock) struct Watchdog {
 }
 
 impl Watchdog {
-    /// Starts the watchdog, which starts the command with the variables in `set` and without those
-    /// in `unset`.
+    /// Starts the watchdog and the command, setting the variables `set` and removing `unset`.
     pub(in crate::lock) fn start(
         words: &[OsString],
         set: &[(&str, String)],
@@ -71,7 +69,6 @@ impl Watchdog {
         })
     }
 
-    /// The process id of the watchdog.
     pub(in crate::lock) fn pid(&self) -> u32 {
         self.pid
     }
@@ -95,13 +92,13 @@ impl Watchdog {
         }
     }
 
-    /// Sends a request. If that fails the watchdog has died or hangs, which `Guard::run` detects.
+    /// Sends a request. A failure means that the watchdog is dead or hung; `Guard::run` detects it.
     pub(in crate::lock) fn request(&self, request: &Request) {
         let _ = self.socket.try_write(&messages::line(request));
     }
 }
 
-/// Kills every descendant of this process, after the watchdog failed. Returns those that survive.
+/// Kills all descendants of this process after a watchdog failure. Returns the survivors.
 pub(in crate::lock) fn kill_descendants() -> Vec<Process> {
     let until = Moment::now().plus(KILL_TIMEOUT);
     loop {

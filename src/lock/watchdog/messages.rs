@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::lock::leftovers::Leftovers;
 
-/// When the command is terminated, unless the lock is extended before.
+/// The times at which the command is terminated, unless the lock is extended first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::lock) struct KillSchedule {
-    /// Since boot, like `kill_at`: the clock that both processes share.
+    /// Both times are measured since boot, the clock that the two processes share.
     term_at: Duration,
     kill_at: Duration,
 }
@@ -30,12 +30,12 @@ impl KillSchedule {
         }
     }
 
-    /// When SIGTERM is sent.
+    /// Returns the time to send SIGTERM.
     pub(in crate::lock) fn term_at(self) -> Moment {
         Moment::at_since_boot(self.term_at)
     }
 
-    /// When SIGKILL is sent.
+    /// Returns the time to send SIGKILL.
     pub(in crate::lock) fn kill_at(self) -> Moment {
         Moment::at_since_boot(self.kill_at)
     }
@@ -49,11 +49,11 @@ pub(in crate::lock) enum Request {
         words: Vec<Vec<u8>>,
         /// The guard's process group, if the watchdog has its own.
         group: Option<i32>,
-        /// Numbers of the signals that the command starts with blocked.
+        /// Signal numbers to block in the command.
         blocked: Vec<i32>,
         schedule: KillSchedule,
     },
-    /// The lock was extended, or it is lost and the command has to end sooner.
+    /// The lock was extended, or it was lost and the command must be terminated sooner.
     Reschedule(KillSchedule),
     /// Send this signal to the command.
     Signal(i32),
@@ -73,7 +73,7 @@ pub(in crate::lock) enum Event {
     Stopped(i32),
     /// The lease was not extended in time: SIGTERM was sent to the command and its descendants.
     Terminating,
-    /// The command ended, with an exit code or by a signal.
+    /// The command exited, or was killed by a signal.
     Exited {
         code: Option<i32>,
         signal: Option<i32>,
@@ -82,7 +82,6 @@ pub(in crate::lock) enum Event {
     Done(Leftovers),
 }
 
-/// A message as a line.
 pub(in crate::lock) fn line(message: &impl Serialize) -> Vec<u8> {
     let mut line = serde_json::to_vec(message).expect("a message has no maps and no floats");
     line.push(b'\n');
@@ -100,7 +99,7 @@ pub(in crate::lock) fn take<T: for<'de> Deserialize<'de>>(
     Ok(Some(serde_json::from_slice(&line)?))
 }
 
-/// The newest schedule among the complete lines, which stay in the buffer.
+/// Returns the newest schedule among the complete lines, without consuming them.
 pub(in crate::lock) fn newest_schedule(buffer: &[u8]) -> Option<KillSchedule> {
     let mut lines = buffer.split_inclusive(|byte| *byte == b'\n').rev();
     lines.find_map(|line| match serde_json::from_slice(line) {
@@ -124,7 +123,7 @@ pub(in crate::lock) fn send_descriptor(socket: impl AsFd, descriptor: impl AsFd)
     Ok(())
 }
 
-/// Receives the file descriptor of [`send_descriptor`].
+/// Receives the file descriptor sent by [`send_descriptor`].
 pub(in crate::lock) fn receive_descriptor(socket: impl AsFd) -> io::Result<OwnedFd> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = RecvAncillaryBuffer::new(&mut space);

@@ -5,16 +5,15 @@
 //!                 `-- canary (`evermind lock canary`)
 //! ```
 //!
-//! The guard talks to the cluster and to the user. The watchdog terminates the command when the
-//! lease was not extended in time. It does nothing else before: no network, no output, no terminal.
-//! Therefore the command never outlives the lease, even if the guard fails: SIGKILL, a panic,
-//! a stop, or a write that fails or blocks.
+//! The guard talks to the cluster and the user. The watchdog terminates the command if the lease is
+//! not extended in time; until then it uses no network, output or terminal. So the command never
+//! outlives the lease, even if the guard is killed, panics, is stopped, or blocks on a write.
 //!
 //! - The command is in the guard's process group and session, as if `env` had started it. So the
 //!   keys of the terminal, job control, pipelines and `/dev/tty` work as usual.
-//! - The watchdog has its own process group, so that a signal to the job does not end it, and it
+//! - The watchdog has its own process group, so that a signal to the job does not kill it, and it
 //!   blocks all signals. If the guard's group is orphaned (no shell can continue the job), the
-//!   watchdog stays in that group: leaving it would make the group one that Ctrl-Z stops.
+//!   watchdog stays in that group: leaving would make the group stoppable by Ctrl-Z.
 //! - The watchdog is a subreaper: every process that the command starts stays below it, even
 //!   daemons. It reaps them, and finds them in /proc to terminate them.
 //! - When the guard dies, its end of the socket closes, and the watchdog terminates the command.
@@ -38,7 +37,7 @@ pub(super) use process::{is_stopped, run};
 
 use std::process::Command;
 
-/// A command that runs this program again, even if its file was replaced meanwhile.
+/// Returns a command that runs this binary again, even if its file has been replaced.
 fn this_program(subcommand: &str) -> Command {
     use std::os::unix::process::CommandExt as _;
     let path = if cfg!(target_os = "linux") {

@@ -1,5 +1,4 @@
-//! `evermind lock watchdog`: starts the command, and terminates it if the lease is not extended in
-//! time.
+//! `evermind lock watchdog`: runs the command, and terminates it if the lease is not extended.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -26,13 +25,13 @@ use crate::lock::signals;
 
 /// The time between SIGTERM and SIGKILL for processes that the command left running.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(2);
-/// After the guard has died, the command has this long to end, but never longer than its schedule.
+/// Time for the command to exit after the guard has died, capped by the kill schedule.
 const ORPHAN_GRACE: Duration = Duration::from_secs(5);
-/// How long the kernel may take to end killed processes.
+/// Timeout for killed processes to disappear.
 pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The longest sleep. poll(2) does not count the time in which the machine sleeps, but leases do.
+/// Maximum sleep. poll(2) does not count time while the machine is suspended, but leases do.
 const TICK: Duration = Duration::from_millis(200);
-/// The longest sleep while processes end: nothing reports the end of the last one.
+/// Poll interval while processes are exiting: no event reports the exit of the last one.
 const TICK_AT_THE_END: Duration = Duration::from_millis(10);
 
 pub(in crate::lock) fn run() -> Result<ExitCode, Failure> {
@@ -53,7 +52,6 @@ pub(super) fn become_subreaper() {
     let _ = nix::sys::prctl::set_child_subreaper(true);
 }
 
-/// The state of the watchdog process.
 struct Supervisor {
     socket: UnixStream,
     /// The guard's stderr, for warnings after the guard has died.
@@ -63,21 +61,20 @@ struct Supervisor {
     /// The session of the command. A descendant in another session is a daemon.
     session: Pid,
     schedule: KillSchedule,
-    /// Whether the command has been reaped.
+    /// True once the command has been reaped.
     has_exited: bool,
-    /// Whether the guard has died or the lock is lost. Every descendant has to end then, even
-    /// daemons.
+    /// True if the guard has died or the lock is lost. All descendants must exit, even daemons.
     is_lost: bool,
-    /// When processes that the command left running are killed.
+    /// The time to kill processes that the command left running.
     kill_leftovers_at: Option<Moment>,
-    /// When to give up on processes that were killed.
+    /// The time to stop waiting for killed processes.
     give_up_at: Option<Moment>,
     leftovers: Leftovers,
 }
 
 impl Supervisor {
-    /// Receives the guard's stdin and first request, and starts the command. Returns `None` after it
-    /// told the guard why the command was not started, or if the guard has died.
+    /// Receives the guard's stdin and first request, and starts the command. Returns `None` if the
+    /// guard has died, or after reporting why the command was not started.
     fn start(mut socket: UnixStream) -> io::Result<Option<Self>> {
         let stdin = messages::receive_descriptor(&socket)?;
         let mut received = Vec::new();
@@ -144,7 +141,7 @@ impl Supervisor {
         }))
     }
 
-    /// Runs until no process is left that has to end.
+    /// Runs until every process that must be terminated has exited.
     fn run(&mut self, signals: &SignalFd) -> io::Result<()> {
         let mut has_guard = true;
         loop {
@@ -213,8 +210,8 @@ impl Supervisor {
             self.leftovers.terminated = targets.iter().map(|stat| stat.process.clone()).collect();
             self.terminate(&targets);
         }
-        // 3. The grace period has ended: kill what is left, again and again, until it is gone, cannot
-        //    be signalled, or the kernel takes too long.
+        // 3. The grace period has expired: send SIGKILL until every process is gone, cannot be
+        //    signalled, or `KILL_TIMEOUT` passes.
         let Some(give_up_at) = self.give_up_at else {
             return targets.is_empty() && self.finish(Vec::new());
         };
@@ -250,7 +247,7 @@ impl Supervisor {
         true
     }
 
-    /// The processes that have to end: those in the command's session, or all if the lock is lost.
+    /// Returns the processes to terminate: the command's session, or all if the lock is lost.
     fn targets(&self) -> Vec<ProcessStat> {
         let descendants = processes::descendants(Pid::this()).into_iter();
         descendants
@@ -306,7 +303,7 @@ impl Supervisor {
         }
         while let Ok(Some(request)) = messages::take(&mut self.received) {
             match request {
-                // A lost lock stays lost, but the command may have to end sooner.
+                // A lost lock stays lost, but the kill time may move earlier.
                 Request::Reschedule(schedule)
                     if !self.is_lost || schedule.kill_at() < self.schedule.kill_at() =>
                 {
@@ -340,8 +337,7 @@ impl Supervisor {
         }
     }
 
-    /// Sends an event. It is lost if the guard has died, or was stopped for so long that the socket
-    /// is full.
+    /// Sends an event. It is dropped if the guard has died or the socket is full.
     fn report(&self, event: &Event) {
         let _ = (&self.socket).write_all(&messages::line(event));
     }

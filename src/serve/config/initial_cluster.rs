@@ -1,4 +1,4 @@
-//! The founding nodes, as `--initial-cluster` lists them.
+//! The initial members, as listed in `--initial-cluster`.
 
 use std::collections::BTreeMap;
 

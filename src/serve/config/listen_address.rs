@@ -14,7 +14,7 @@ pub(in crate::serve) struct ListenAddress {
 }
 
 impl ListenAddress {
-    /// Blocks during the DNS look-up. Only wrong syntax is a usage error: DNS may not be up yet.
+    /// Resolves the address, blocking on DNS. Only bad syntax is a usage error: DNS may be down.
     pub(super) fn resolve(flag: &'static str, text: String) -> Result<Self, Failure> {
         let is_valid = text.rsplit_once(':').is_some_and(|(host, port)| {
             !host.is_empty() && !host.contains(['/', ' ']) && port.parse::<u16>().is_ok()
@@ -27,7 +27,7 @@ impl ListenAddress {
             );
         }
         let resolved = text.to_socket_addrs().map_err(|error| {
-            Failure::new(format!("{flag} {text}: the DNS look-up failed: {error}")).hint(format!(
+            Failure::new(format!("{flag} {text}: the DNS lookup failed: {error}")).hint(format!(
                 "start the node again when the name resolves, or set {flag} to an IP address"
             ))
         })?;
@@ -38,7 +38,7 @@ impl ListenAddress {
         })
     }
 
-    /// Returns whether only this machine can reach the address.
+    /// Returns `true` if only this machine can reach the address.
     pub(super) fn is_loopback(&self) -> bool {
         self.resolved
             .iter()

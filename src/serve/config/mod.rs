@@ -41,7 +41,7 @@ pub(super) struct ServeConfig {
     pub(super) data_dir: PathBuf,
     pub(super) listen: ListenAddress,
     pub(super) peer_listen: ListenAddress,
-    /// Where the other nodes reach this one: `host:port`.
+    /// The peer address advertised to other nodes, as `host:port`.
     pub(super) advertise_peer: String,
     advertise_http: Option<String>,
     pub(super) region: String,
@@ -126,8 +126,8 @@ impl ServeConfig {
                     "{flag} {address} is reachable from other machines, which requires TLS"
                 ))
                 .hint(format!(
-                    "`evermind tls init` makes the certificates for --tls-cert, --tls-key and --tls-ca; on a network \
-                     that you trust, set {insecure}"
+                    "create certificates with `evermind tls init` and set --tls-cert, --tls-key \
+                     and --tls-ca; or, on a trusted network, set {insecure}"
                 )));
             }
         }
@@ -176,8 +176,7 @@ impl ServeConfig {
         if self.tls.is_some() { "https" } else { "http" }
     }
 
-    /// Where clients reach this node, as `http://host:port`. `listen` is the address that its
-    /// listener is bound to.
+    /// Returns the URL advertised to clients. `listen` is the bound address of the HTTP listener.
     pub(super) fn advertise_http(&self, listen: SocketAddr) -> Result<String, Failure> {
         match &self.advertise_http {
             Some(url) => {
@@ -187,8 +186,7 @@ impl ServeConfig {
                 })?;
                 Ok(endpoint.to_string())
             }
-            // Clients cannot connect to 0.0.0.0. The host that the other nodes use is the best
-            // guess.
+            // Clients cannot connect to 0.0.0.0. The advertised peer host is the best guess.
             None if listen.ip().is_unspecified() => {
                 let host = self.advertise_peer.rsplit_once(':');
                 let host = host.map_or("", |(host, _)| host);
@@ -199,7 +197,7 @@ impl ServeConfig {
     }
 }
 
-/// Where a node is, and how it gets its cluster.
+/// A node's id and peer address, and the cluster that it bootstraps or joins.
 struct Place {
     node_id: Option<NodeId>,
     initial_cluster: BTreeMap<NodeId, String>,
@@ -207,7 +205,7 @@ struct Place {
     advertise_peer: String,
 }
 
-/// The place of a founding node.
+/// Validates the settings of an initial member.
 fn founder(
     node_id: Option<u64>,
     initial_cluster: Option<String>,
@@ -224,13 +222,13 @@ fn founder(
         return Err(Failure::usage(format!(
             "--initial-cluster does not list this node, --node-id {node_id}"
         ))
-        .hint("list every founding node, including this one"));
+        .hint("list all initial members, including this node"));
     };
     Ok(Place {
         node_id: Some(node_id),
         initial_cluster,
         join: None,
-        // A node may move: the others learn its new address from itself.
+        // A node may change its address: it tells its peers the new one.
         advertise_peer: advertise_peer.unwrap_or(listed),
     })
 }
@@ -243,7 +241,7 @@ fn join_config(
     let token = required(token, "--join-token-file", "--join-token-file join-token")?;
     let token: JoinToken = token.parse().map_err(|error| {
         Failure::usage(format!("--join-token: {error}"))
-            .hint("`evermind cluster token` makes one on a node of the cluster")
+            .hint("create a join token with `evermind cluster token`")
     })?;
     if members.iter().any(|member| !member.contains(':')) {
         return Err(
@@ -261,7 +259,7 @@ fn join_config(
     })
 }
 
-/// The address at which the other nodes reach a node that joins.
+/// Returns the peer address that a joining node advertises.
 fn joiner_address(advertised: Option<String>, peer_listen: &str) -> Result<String, Failure> {
     match advertised {
         Some(address) => Ok(address),
@@ -282,7 +280,7 @@ fn required<T>(value: Option<T>, flag: &str, example: &str) -> Result<T, Failure
     })
 }
 
-/// Parses a cluster secret: one line, or two while it is replaced.
+/// Parses a cluster secret: one line, or two during a rotation.
 fn parse_secret(text: &str) -> Result<Secret, Failure> {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     if lines.iter().any(|line| line.len() < SECRET_BYTES_MIN) {
@@ -296,11 +294,10 @@ fn parse_secret(text: &str) -> Result<Secret, Failure> {
         [only] => Ok(Secret::new(only.as_bytes())),
         [first, second] => Ok(Secret::new(first.as_bytes()).or(second.as_bytes())),
         _ => Err(Failure::usage("--cluster-secret has more than two lines")
-            .hint("the first line is the secret, and the second another one that is accepted too")),
+            .hint("the first line is the secret; an optional second line is also accepted during a rotation")),
     }
 }
 
-/// All three files, or none.
 fn tls_files(
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
@@ -314,8 +311,8 @@ fn tls_files(
             authorities,
         })),
         _ => Err(
-            Failure::usage("--tls-cert, --tls-key and --tls-ca belong together")
-                .hint("set all three; `evermind tls init` makes the files"),
+            Failure::usage("--tls-cert, --tls-key and --tls-ca must be set together")
+                .hint("set all three; `evermind tls init` creates the files"),
         ),
     }
 }
@@ -337,7 +334,7 @@ fn leader_preference(number: Option<u8>) -> Result<u8, Failure> {
         return Ok(number);
     }
     Err(Failure::usage("--leader-preference must be 0 to 100")
-        .hint("omit it unless some nodes are to lead more than others"))
+        .hint("omit it unless some nodes should be preferred as leader"))
 }
 
 fn checked_prefix(text: Option<String>) -> Result<String, Failure> {
@@ -351,7 +348,7 @@ fn checked_prefix(text: Option<String>) -> Result<String, Failure> {
     )
 }
 
-/// Checks the bootstrap API key, and returns its hash and identity. The key itself is never stored.
+/// Validates the bootstrap API key, and returns its hash and identity. The key is never stored.
 fn hashed_key(key: &str) -> Result<(KeyHash, IdentityId), Failure> {
     let is_visible = key.bytes().all(|byte| byte.is_ascii_graphic());
     let fault = if (16..=256).contains(&key.len()) && is_visible {
@@ -386,8 +383,7 @@ fn metrics_access(token: Option<&str>, listen: &ListenAddress) -> Result<Metrics
 }
 
 /// Returns the number of threads, by default half the CPU cores. The log, the checkpoint and the
-/// kernel need the others, and each additional thread costs a wake-up whenever work moves between
-/// two.
+/// kernel need the rest, and each extra thread adds wake-ups when work moves between threads.
 fn worker_threads(threads: Option<u16>) -> Result<usize, Failure> {
     match threads {
         Some(threads) if (1..=1024).contains(&threads) => Ok(threads.into()),

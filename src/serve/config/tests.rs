@@ -80,7 +80,7 @@ fn other_machines_can_connect_only_with_a_secret_and_with_tls() {
     settings.tls_cert = Some("a".into());
     settings.tls_key = Some("b".into());
     let failure = ServeConfig::new(settings.clone()).err().unwrap();
-    assert!(failure.message.contains("belong together"));
+    assert!(failure.message.contains("must be set together"));
     settings.tls_ca = Some("c".into());
     assert!(ServeConfig::new(settings).is_ok());
 }

@@ -1,4 +1,4 @@
-//! Chains from another CA than that of `evermind tls init`.
+//! Certificate chains from an external CA.
 
 use std::time::{Duration, SystemTime};
 
@@ -30,8 +30,8 @@ fn authority(
     (signed.unwrap().pem(), Issuer::new(params, key))
 }
 
-/// The files of node 1, whose root CA, intermediate CA and certificate expire after so many days.
-/// The CA file also has an unrelated CA of the same name, which expires tomorrow.
+/// Writes node 1's files. `days` are the lifetimes of the root, intermediate and leaf. The CA file
+/// also contains an unrelated CA of the same name, which expires tomorrow.
 fn files(dir: &TempDir, days: [i64; 3], usages: &[ExtendedKeyUsagePurpose]) -> Files {
     let (root, issuer) = authority("root", days[0], None);
     let (intermediate, issuer) = authority("intermediate", days[1], Some(&issuer));

@@ -9,7 +9,7 @@ use rustls::pki_types::UnixTime;
 
 use super::*;
 
-/// An inbound and an outbound connection of `node` with `peer`, and the peer's ends of them.
+/// Opens an inbound and an outbound connection. Returns the ends of `node`, then of `peer`.
 async fn both_ways(node: &PeerTls, peer: &PeerTls) -> ([PeerStream; 2], [Option<Wrapped>; 2]) {
     let (outbound, accepted) = connect(node, peer, (2, "")).await;
     let (dialed, inbound) = connect(peer, node, (1, "")).await;

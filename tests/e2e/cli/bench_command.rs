@@ -119,7 +119,7 @@ fn failed_requests_are_reported_with_the_figures() {
     let ended = bench(&cluster.urls(), &cluster.api_key, &["--duration", "1s"]);
     ended.failed(
         NOT_ACQUIRED,
-        "requests failed, most often with: rate_limited",
+        "requests failed; most frequent error: rate_limited",
     );
     assert!(ended.stdout.contains("cycles/s"), "{ended:?}");
 }

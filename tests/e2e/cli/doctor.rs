@@ -60,7 +60,7 @@ fn it_finds_what_is_wrong_with_a_cluster() {
     names(
         &doctor(&one, &key, &[]),
         1,
-        "not all voting nodes were asked",
+        "not all voters were queried",
         "--url",
     );
 
@@ -77,14 +77,14 @@ fn it_finds_what_is_wrong_with_a_cluster() {
     names(
         &doctor(&urls, &key, &[]),
         2,
-        "no lock is granted",
+        "no locks can be granted",
         "start node",
     );
     cluster.kill(others.next().expect("the last"));
     names(
         &doctor(&urls, &key, &[]),
         2,
-        "no node answers this machine",
+        "no node is reachable from this machine",
         "start the nodes",
     );
 }
@@ -130,7 +130,7 @@ fn it_finds_nodes_that_do_not_fit_together() {
     names(
         &ended,
         2,
-        "and of this machine differ by",
+        "and this machine differ by",
         "timedatectl set-ntp true",
     );
 }
@@ -145,8 +145,8 @@ fn it_finds_what_is_wrong_with_a_machine() {
     let program = program.get_program().to_str().expect("UTF-8");
     limited.args(["-c", "ulimit -n 256 && exec \"$0\" \"$@\"", program]);
     let ended = with(limited, &node.url, "k", &["--data-dir", dir]);
-    names(&ended, 2, "belongs to no cluster", "findmnt");
+    names(&ended, 2, "is not initialised", "findmnt");
     let mistyped = doctor(&node.url, "k", &["--data-dir", "/no/such/place"]);
-    names(&mistyped, 2, "/no/such/place is no directory", "--data-dir");
-    names(&ended, 2, "the limit on open files is 256", "ulimit -n");
+    names(&mistyped, 2, "/no/such/place is not a directory", "--data-dir");
+    names(&ended, 2, "the open file limit is 256", "ulimit -n");
 }

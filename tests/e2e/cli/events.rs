@@ -151,12 +151,12 @@ fn another_candidate_leads_when_the_leader_is_killed() {
         elect(&cluster, &[&own[..], &["sh", "-c", &script]].concat())
     };
     let observer = elect(&cluster, &["primary", "--observe"]);
-    assert_eq!(observer.line(SOON).as_deref(), Some("nobody leads"));
+    assert_eq!(observer.line(SOON).as_deref(), Some("no leader"));
     let ann = candidate("ann");
     assert_eq!(ann.line(SOON).as_deref(), Some("ann works"));
     let bob = candidate("bob");
     let line = observer.line(SOON).expect("ann leads");
-    assert!(line.starts_with("ann leads, with token "), "{line}");
+    assert!(line.starts_with("ann is the leader, with token "), "{line}");
     assert_eq!(bob.line(Duration::from_secs(3)), None);
 
     ann.signal(Signal::SIGKILL);
@@ -170,14 +170,14 @@ fn another_candidate_leads_when_the_leader_is_killed() {
     );
     assert_eq!(
         observer.line(SOON).as_deref(),
-        Some("ann no longer leads (expired)")
+        Some("ann is no longer the leader (expired)")
     );
     let line = observer.line(SOON).expect("bob leads");
-    assert!(line.starts_with("bob leads, with token "), "{line}");
+    assert!(line.starts_with("bob is the leader, with token "), "{line}");
     bob.signal(Signal::SIGTERM);
     assert_eq!(
         observer.line(SOON).as_deref(),
-        Some("bob no longer leads (released)")
+        Some("bob is no longer the leader (released)")
     );
 }
 

@@ -194,7 +194,7 @@ fn a_licence_is_updated_and_its_keys_stay() {
     // Another one with the same name is allowed, and reported.
     let second = operator(&cluster, &["licences", "create", "--name", "crew"]);
     output(&second);
-    let warning = format!("warning: {id} is named \"crew\" too");
+    let warning = format!("warning: {id} is also named \"crew\"");
     assert!(second.stderr.contains(&warning), "{second:?}");
 
     // What is done twice says so.
@@ -205,10 +205,10 @@ fn a_licence_is_updated_and_its_keys_stay() {
         updated["keys"][0]["id"].as_str().unwrap(),
     ];
     assert!(output(&operator(&cluster, &delete)).starts_with("deleted key_"));
-    assert!(output(&operator(&cluster, &delete)).ends_with("was deleted before"));
+    assert!(output(&operator(&cluster, &delete)).ends_with("was already deleted"));
     let revoke = ["licences", "revoke", id];
     assert!(output(&operator(&cluster, &revoke)).starts_with("revoked lic_"));
-    assert!(output(&operator(&cluster, &revoke)).ends_with("was revoked before"));
+    assert!(output(&operator(&cluster, &revoke)).ends_with("was already revoked"));
     update(&["--limit", "5"]).failed(REFUSED, "revoked");
 }
 

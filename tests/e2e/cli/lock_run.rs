@@ -93,7 +93,7 @@ fn a_lock_that_another_client_released_is_reported_at_the_end() {
     });
     node.run(&["--", "true"]).failed(
         LOST,
-        "error: the lock was lost: another client ended it: gone",
+        "error: the lock was lost: another client released it: gone",
     );
 }
 

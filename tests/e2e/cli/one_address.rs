@@ -63,7 +63,7 @@ fn commands_use_the_view_of_the_leader_or_fail() {
         }
     }
     for words in ["cluster", "cluster wait --timeout 0s"] {
-        through(http(up), words).failed(UNAVAILABLE, "cannot tell");
+        through(http(up), words).failed(UNAVAILABLE, "cannot determine");
     }
     let advice = through(balanced, "optimize");
     assert!(
@@ -97,7 +97,7 @@ fn commands_use_the_view_of_the_leader_or_fail() {
         http(up),
         &format!("cluster demote {up} --force --timeout 0s"),
     )
-    .failed(UNAVAILABLE, "not done");
+    .failed(UNAVAILABLE, "timed out after");
     until("the forced change is recorded", SOON, || {
         cluster.members(leader).contains(&(up, false)).then_some(())
     });

@@ -20,13 +20,13 @@ fn shows_the_loss_of_nodes(width: u16, height: u16) {
     top.see("3 of 3 voting nodes agree on a leader", SOON);
     top.see("nightly-report", SOON);
     cluster.kill(cluster.leader());
-    top.see("silent", SOON);
+    top.see("no reply", SOON);
     top.see("2 of 3 voting nodes agree on a leader", SOON);
     let running = cluster.running()[0];
     cluster.client(running).take("taken-later", "ben", 60_000);
     top.see("taken-later", SOON);
     cluster.kill(cluster.leader());
-    top.see("No lock is granted", SOON);
+    top.see("No locks can be granted", SOON);
     let status = top.end("q", SOON).expect("q ends it");
     assert!(status.success(), "{status}");
 }
