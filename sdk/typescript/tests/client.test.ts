@@ -5,7 +5,7 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 
 import { Evermind, InvalidRequestError, LockNotAcquiredError, type LockOptions } from '@evermind-sh/sdk';
 
-import { Slots } from '../packages/sdk/src/slots.ts';
+import { Slots } from '../packages/sdk/src/http/slots.ts';
 import { problem, scripted } from './harness/node.ts';
 import { client, shared } from './harness/shared.ts';
 import { until } from './harness/until.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 
-import { RetrySchedule, TROUBLE_MAX } from '../../packages/sdk/src/retry.ts';
+import { RetrySchedule, TROUBLE_MAX } from '../../packages/sdk/src/http/retry.ts';
 
 describe('a retry schedule', () => {
   test('doubles the pauses up to a limit, and gives up after thirty seconds', () => {

@@ -30,12 +30,12 @@ import type {
 import { invalid, sendable, text } from './checked.js';
 import { EvermindError, InvalidRequestError, LockNotFoundError } from './errors.js';
 import { type ReadEvents, leaders, watch } from './events.js';
-import { type Fetch, type Reply, hasNumbers, notUnderstood } from './exchange.js';
+import { type Fetch, type Reply, hasNumbers, notUnderstood } from './http/exchange.js';
 import { type HeldLock, Lock, releaseQuietly } from './lock.js';
 import { around, under } from './nested.js';
 import { Session } from './session.js';
 import { pause, throwIfAborted } from './timers.js';
-import { Transport } from './transport.js';
+import { Transport } from './http/transport.js';
 import { uuid } from './uuid.js';
 
 export interface EvermindOptions {

@@ -45,7 +45,7 @@ export {
   type ErrorDetails,
 } from './errors.js';
 export { Evermind, type EvermindOptions } from './evermind.js';
-export type { Fetch, FetchInit } from './exchange.js';
+export type { Fetch, FetchInit } from './http/exchange.js';
 export { createApiKey, deleteApiKey, type ApiKeyOptions, type ApiKeyTerms } from './keys.js';
 export type { HeldLock, Lock } from './lock.js';
 export type { Session } from './session.js';

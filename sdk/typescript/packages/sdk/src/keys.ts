@@ -1,7 +1,7 @@
 import type { ApiKeyResponse, CallOptions } from './contract.js';
 import { type EvermindError, isNothingDone, OutcomeUnknownError, UnavailableError } from './errors.js';
-import { type Fetch, wasNeverSent } from './exchange.js';
-import { Transport } from './transport.js';
+import { type Fetch, wasNeverSent } from './http/exchange.js';
+import { Transport } from './http/transport.js';
 
 /** The licence and the cluster of an API key. */
 export interface ApiKeyOptions extends CallOptions {

@@ -2,9 +2,9 @@
 import { type Moment, deadline, left, monotonic } from './clock.js';
 import type { AcquireResponse, ExtendResponse, Reliance } from './contract.js';
 import { EvermindError, LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
-import { type Reply, hasNumbers, notUnderstood, unanswered } from './exchange.js';
+import { type Reply, hasNumbers, notUnderstood, unanswered } from './http/exchange.js';
 import { follow, later } from './timers.js';
-import type { Transport } from './transport.js';
+import type { Transport } from './http/transport.js';
 
 /**
  * Time without a response to an extension after which another node is asked, in ms: a tenth of the lease,

@@ -1,10 +1,10 @@
 import { type Moment, deadline, left, monotonic } from './clock.js';
 import type { Reliance, SessionResponse } from './contract.js';
 import { EvermindError, LockLostError } from './errors.js';
-import { type Reply, hasNumbers, notUnderstood } from './exchange.js';
+import { type Reply, hasNumbers, notUnderstood } from './http/exchange.js';
 import { DOUBT_MAX, TICK } from './lock.js';
 import { later } from './timers.js';
-import type { Transport } from './transport.js';
+import type { Transport } from './http/transport.js';
 
 /** Pause after a sign of life that failed, in ms. */
 const AGAIN = 500;

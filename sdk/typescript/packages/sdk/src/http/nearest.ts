@@ -1,7 +1,7 @@
-import { monotonic } from './clock.js';
+import { monotonic } from '../clock.js';
 import type { Endpoints } from './endpoints.js';
 import type { Fetch } from './exchange.js';
-import { later } from './timers.js';
+import { later } from '../timers.js';
 
 /** How often the nodes are measured while the client is used, in ms. */
 const MEASURE_EVERY = 60_000;

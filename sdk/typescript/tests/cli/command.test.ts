@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 
-import { evermind, rust, type Said, start } from './harness/command.ts';
-import { freePort } from './harness/ports.ts';
-import { client } from './harness/shared.ts';
+import { evermind, rust, type Said, start } from '../harness/command.ts';
+import { freePort } from '../harness/ports.ts';
+import { client } from '../harness/shared.ts';
 
 /** Replaces the values that differ between two runs. */
 function normalized({ code, stdout, stderr }: Said): object {
@@ -180,7 +180,7 @@ describe.concurrent('lock acquire, extend, release', () => {
 });
 
 test('durations have the same format as in the server’s own command', async () => {
-  const duration = await import('../packages/evermind/src/duration.ts');
+  const duration = await import('../../packages/evermind/src/duration.ts');
   for (const [text, ms] of [
     ['0', 0],
     ['1500ms', 1_500],
@@ -205,7 +205,7 @@ test('durations have the same format as in the server’s own command', async ()
 });
 
 test('retries never wait longer than the window', async () => {
-  const { retriesFor } = await import('../packages/evermind/src/acquire-options.ts');
+  const { retriesFor } = await import('../../packages/evermind/src/acquire-options.ts');
   for (const [asked, attempts, window] of [
     [0, 0, 0],
     [1, 1, 1],

@@ -5,10 +5,10 @@ import { promisify } from 'node:util';
 
 import { expect, test } from 'vitest';
 
-import { binary } from './harness/binary.ts';
-import { shared } from './harness/shared.ts';
+import { binary } from '../harness/binary.ts';
+import { shared } from '../harness/shared.ts';
 
-const BIN = fileURLToPath(new URL('../packages/evermind/dist/bin.js', import.meta.url));
+const BIN = fileURLToPath(new URL('../../packages/evermind/dist/bin.js', import.meta.url));
 /** Runs the table of cases that the server's own command is tested with too. */
 const TABLE = join(dirname(binary()), 'examples', 'terminal-table');
 

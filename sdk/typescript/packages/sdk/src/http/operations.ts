@@ -1,5 +1,5 @@
-import { type Moment, left, moment } from './clock.js';
-import { randomHex } from './uuid.js';
+import { type Moment, left, moment } from '../clock.js';
+import { randomHex } from '../uuid.js';
 
 /**
  * The most operations of one counter in flight. The settled ones between them then fit into the 16 ranges that

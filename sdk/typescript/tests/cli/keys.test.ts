@@ -11,10 +11,10 @@ import {
   QuotaExceededError,
 } from '@evermind-sh/sdk';
 
-import { evermind, rust, type Said, start } from './harness/command.ts';
-import { licence } from './harness/licence.ts';
-import { client, shared } from './harness/shared.ts';
-import { until } from './harness/until.ts';
+import { evermind, rust, type Said, start } from '../harness/command.ts';
+import { licence } from '../harness/licence.ts';
+import { client, shared } from '../harness/shared.ts';
+import { until } from '../harness/until.ts';
 
 /** Whether the cluster accepts a key. */
 async function isValid(apiKey: string): Promise<boolean> {

@@ -6,12 +6,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { describe, test } from 'vitest';
 
-import { Cluster } from './harness/cluster.ts';
-import { evermind, inShell, onTerminal, type Running, type Said, start } from './harness/command.ts';
-import { licence } from './harness/licence.ts';
-import { granted, scripted } from './harness/node.ts';
-import { client } from './harness/shared.ts';
-import { until } from './harness/until.ts';
+import { Cluster } from '../harness/cluster.ts';
+import { evermind, inShell, onTerminal, type Running, type Said, start } from '../harness/command.ts';
+import { licence } from '../harness/licence.ts';
+import { granted, scripted } from '../harness/node.ts';
+import { client } from '../harness/shared.ts';
+import { until } from '../harness/until.ts';
 
 /** A directory for the output of a script. */
 async function directory(onTestFinished: (clean: () => Promise<void>) => void): Promise<string> {

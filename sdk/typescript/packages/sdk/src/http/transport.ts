@@ -1,6 +1,6 @@
-import { monotonic } from './clock.js';
+import { monotonic } from '../clock.js';
 import { Endpoints } from './endpoints.js';
-import { type EvermindError, errorOf, isNothingDone } from './errors.js';
+import { type EvermindError, errorOf, isNothingDone } from '../errors.js';
 import {
   type Fetch,
   type FetchInit,
@@ -14,7 +14,7 @@ import { Nearest } from './nearest.js';
 import { type Counter, Operation } from './operations.js';
 import { RetrySchedule } from './retry.js';
 import { waitSlots } from './slots.js';
-import { follow, later, pause, throwIfAborted } from './timers.js';
+import { follow, later, pause, throwIfAborted } from '../timers.js';
 
 /** A server responds within the waiting window and 10 s. The rest is for the network. */
 const GRACE = 12_000;

@@ -1,7 +1,7 @@
-import { type Moment, moment } from './clock.js';
-import type { Problem } from './contract.js';
-import { type EvermindError, errorOf } from './errors.js';
-import { follow } from './timers.js';
+import { type Moment, moment } from '../clock.js';
+import type { Problem } from '../contract.js';
+import { type EvermindError, errorOf } from '../errors.js';
+import { follow } from '../timers.js';
 
 /** The part of `fetch` that is used. */
 export type Fetch = (url: string, init: FetchInit) => Promise<Response>;

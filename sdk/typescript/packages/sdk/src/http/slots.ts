@@ -1,4 +1,4 @@
-import { onAbort } from './timers.js';
+import { onAbort } from '../timers.js';
 
 /**
  * The number of calls in this process that can wait for a lock at once. Each has two or three open requests.
