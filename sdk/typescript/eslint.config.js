@@ -11,7 +11,7 @@ export default tseslint.config(
     },
   },
   {
-    // The client runs everywhere: nothing of Node's.
+    // The client runs everywhere: no Node APIs.
     files: ['packages/sdk/src/**/*.ts'],
     rules: {
       'no-restricted-imports': ['error', { patterns: ['node:*'] }],

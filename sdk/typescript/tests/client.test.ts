@@ -49,14 +49,14 @@ describe('an invalid option', () => {
   });
 });
 
-test('a client that the cluster has forgotten continues under a new id', async () => {
+test('a client whose record has expired continues under a new id', async () => {
   let known: string | undefined;
   const statuses: number[] = [];
   const forgotten = client({
     fetch: async (url, init) => {
       const id = init.headers['Evermind-Client'] ?? '';
       known ??= id;
-      // The cluster does not know this id, as if it had forgotten the client after the acquire.
+      // The cluster has no record of this id, as if it had expired after the acquire.
       const headers = { ...init.headers, 'Evermind-Client': id === known ? id.replace(/./g, 'f') : id };
       const response = await fetch(url, statuses.length === 0 ? init : { ...init, headers });
       statuses.push(response.status);
@@ -143,7 +143,7 @@ describe('a signal', () => {
     expect(await evermind.withLock({ key, signal }, () => 1)).toBe(1);
   });
 
-  test('that is aborted ends all its calls with its reason', async () => {
+  test('that is aborted cancels all its calls with its reason', async () => {
     const controller = new AbortController();
     const { signal } = controller;
     const key = 'signal/all';
@@ -247,7 +247,7 @@ describe('a nested lock', () => {
     expect(await Promise.all(both)).toEqual([1, 2]);
   });
 
-  test('can be acquired after the routine has ended', async () => {
+  test('can be acquired after the routine has returned', async () => {
     const key = 'nested/behind';
     let later: Promise<number> | undefined;
     await evermind.withLock({ key }, ({ signal }) => {

@@ -9,9 +9,9 @@ import { type Announcement, Cluster } from './harness/cluster.ts';
 
 type Node = Announcement['nodes'][number];
 
-/** A directory for pictures of the console; unset, none are made. */
+/** The directory for screenshots of the console. If unset, none are taken. */
 const PICTURES = process.env['EVERMIND_PICTURES'];
-/** The most that the console may load, in bytes. */
+/** The maximum download size of the console, in bytes. */
 const BYTES_MAX = 80_000;
 
 describe('the console', () => {
@@ -95,7 +95,7 @@ describe('the console', () => {
     await context.close();
   });
 
-  test('shows a lock and its queue, and ends both', async ({ expect }) => {
+  test('shows a lock and its queue, evicts a waiter and force-releases the lock', async ({ expect }) => {
     const { adminToken, apiKey } = cluster.announcement;
     const evermind = cluster.client();
     const [team, operator] = await Promise.all([
@@ -179,7 +179,9 @@ describe('the console', () => {
     await page.context().close();
   });
 
-  test('goes on without the leader, and says where to go when its own node is gone', async ({ expect }) => {
+  test('survives the loss of the leader, and links to other nodes when its own node is down', async ({
+    expect,
+  }) => {
     const doomed = await Cluster.start();
     try {
       const leader = await doomed.leader();

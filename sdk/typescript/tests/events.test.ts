@@ -32,7 +32,7 @@ describe.concurrent('events', () => {
     expect(seen.every(({ key }) => key === 'events/a')).toBe(true);
   });
 
-  test('start again as soon as no node has the cursor', async ({ expect }) => {
+  test('restart as soon as no node has the cursor', async ({ expect }) => {
     const asked: string[] = [];
     const lagging = client({
       fetch: (url, init) => {
@@ -63,7 +63,7 @@ describe.concurrent('events', () => {
     const leaders = await Promise.all(['a', 'b', 'c'].map(campaign));
     await until('the observer sees the end', () => seen.at(-1) === undefined);
     leaders.sort((one, other) => one.fencingToken - other.fencingToken);
-    // Until the first one, nobody leads.
+    // There is no leader before the first candidate.
     if (seen[0] === undefined) seen.shift();
     expect(seen).toMatchObject(leaders.flatMap((leader) => [leader, undefined]));
     stop.abort(new Error('enough'));

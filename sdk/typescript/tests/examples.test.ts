@@ -40,7 +40,7 @@ describe('a cron job that must not overlap', () => {
 });
 
 describe('a queue worker with fencing', () => {
-  test('stores its result once, and rejects that of a stale worker', async ({ onTestFinished }) => {
+  test('stores its result once, and rejects the result of a stale worker', async ({ onTestFinished }) => {
     const { pool, stop } = await postgres();
     onTestFinished(stop);
     await pool.query(SCHEMA);
@@ -128,8 +128,8 @@ describe('a route handler', () => {
   });
 });
 
-describe('locks beyond one holder of one key', () => {
-  test('each example holds what it says', async () => {
+describe('the sharing examples', () => {
+  test('each example holds the documented locks', async () => {
     const evermind = client({ prefix: 'sharing-example/' });
     const shows = (key: string, lock: object) => async () => {
       expect(await evermind.getLock({ key })).toMatchObject(lock);

@@ -55,7 +55,7 @@ describe('a call', () => {
     expect(node.seen).toHaveLength(2);
   });
 
-  test('fails if the server asks for a pause beyond the retry limit', async () => {
+  test('fails if the server requests a delay beyond the retry limit', async () => {
     const node = await scripted(() => problem(429, 'limit_reached', { 'Retry-After': '60' }));
     const call = new Evermind({ apiKey, endpoint: node.url }).extend({ key: 'k', uuid: 'u', extendBy: 1 });
     const error: unknown = await call.catch((error: unknown) => error);
@@ -152,7 +152,7 @@ describe('a grant without a response', () => {
 });
 
 describe('an extension', () => {
-  test('without a new end is rejected', async () => {
+  test('without a new expiry is rejected', async () => {
     const node = await scripted(() => ({ status: 200, body: { extended: true, fencingToken: 7 } }));
     const call = new Evermind({ apiKey, endpoint: node.url }).extend({ key: 'k', uuid: 'u', extendBy: 1 });
     await expect(call).rejects.toMatchObject({ code: 'not_understood' });
@@ -160,8 +160,8 @@ describe('an extension', () => {
 });
 
 describe('giving up', () => {
-  // Each takes thirty seconds, so they run at the same time.
-  test('happens after thirty seconds of failures', async () => {
+  // Each takes 30 s, so they run at the same time.
+  test('happens after 30 s of failures', async () => {
     const dead = `http://127.0.0.1:${await freePort()}`;
     const unknown = await scripted(({ path }) =>
       path === '/lock/release' ? problem(404, 'lock_not_found') : problem(504, 'outcome_unknown'),
@@ -257,7 +257,7 @@ describe('the deadline of a lock', () => {
       if (seen.path === '/lock/release') return { status: 200, body: { released: true, message: null } };
       return { status: 200, body: { extended: true, message: null, expiresIn: 3_000, fencingToken: 7 } };
     });
-    // By 1 ms is only a question.
+    // An extension by 1 ms only confirms that the lock is held.
     const isExtension = ({ path, body }: Seen) =>
       path === '/lock/extend' && (JSON.parse(body) as { extendBy: number }).extendBy > 1;
     await new Evermind({ apiKey, endpoint: node.url }).withLock({ key: 'k', lease: 3_000 }, () =>
@@ -311,7 +311,7 @@ describe('the deadline of a lock', () => {
       },
     );
     await expect(call).rejects.toMatchObject({ name: 'LockLostError', cause: { code: 'lock_not_found' } });
-    // The question and the extension that was due. Another one would follow after 500 ms.
+    // The confirmation and the extension that was due. Another one would follow after 500 ms.
     expect(extensions).toBeLessThanOrEqual(2);
   });
 

@@ -130,7 +130,7 @@ describe('acquire, extend, release', () => {
     expect(second.cursor).toBeNull();
   });
 
-  test('the use of locks is known', async () => {
+  test('lock statistics are reported', async () => {
     const key = 'api/used';
     const { config } = await evermind.acquire({ key, lease: 60_000 });
     await evermind.release({ key, uuid: config.uuid });

@@ -85,7 +85,7 @@ describe.concurrent('a wait longer than a minute', () => {
     await until('the lock is free', async () => (await evermind.getLock({ key })) === null);
   });
 
-  test('ends with its window', async ({ expect }) => {
+  test('times out after its window', async ({ expect }) => {
     const evermind = client();
     const key = 'long/refused';
     await evermind.acquire({ key, lease: 600_000 });

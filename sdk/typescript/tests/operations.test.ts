@@ -19,13 +19,13 @@ afterEach(() => {
   vi.restoreAllMocks();
 });
 
-/** A node that carries out everything. */
+/** A node that accepts every request. */
 function willing(seen: Seen): Answer {
   if (seen.path === '/lock/acquire') return granted(seen);
   return seen.path === '/lock/extend' ? extended : released;
 }
 
-/** A client of a node that gives these answers first, and then carries out everything. */
+/** A client of a node that sends these responses first, and then accepts every request. */
 async function answering(...script: Answer[]) {
   const node = await scripted((seen, nth) => script[nth - 1] ?? willing(seen));
   return { node, evermind: new Evermind({ apiKey, endpoint: node.url }) };
@@ -99,7 +99,7 @@ describe('an operation', () => {
   });
 });
 
-describe('a client that heard nothing for 30 s', () => {
+describe('a client without a response for 30 s', () => {
   test.each([
     ['monotonic', performance, 'now'],
     // The monotonic clock stood still, because the machine slept.
@@ -133,8 +133,8 @@ describe('a client that heard nothing for 30 s', () => {
   });
 });
 
-describe('an operation of a forgotten client', () => {
-  test.each(Object.entries(calls))('%s: the only try is sent again by a new client', async (_, call) => {
+describe('an operation of an expired client', () => {
+  test.each(Object.entries(calls))('%s: the only attempt is sent again by a new client', async (_, call) => {
     const { node, evermind } = await answering(released, expired);
     await calls.release(evermind);
     await call(evermind);
@@ -146,7 +146,7 @@ describe('an operation of a forgotten client', () => {
     expect(operations(node)).toEqual(['1/1;open', '2/2', '1/1;open', '2/2']);
   });
 
-  test('counts as the only try again under a new client', async () => {
+  test('counts as the only attempt again under a new client', async () => {
     const { node, evermind } = await answering(expired, expired);
     await calls.extend(evermind);
     expect(new Set(clients(node)).size).toBe(3);
@@ -167,7 +167,7 @@ describe('an operation of a forgotten client', () => {
     expect(operations(node)[3]).not.toContain('open');
   });
 
-  test('ignores what a slow node says of the old client', async () => {
+  test('ignores a late response to the old client', async () => {
     vi.spyOn(Math, 'random').mockReturnValue(0);
     const seen: Seen[] = [];
     const script = async (request: Seen): Promise<Answer> => {
@@ -224,7 +224,7 @@ describe('an operation of a forgotten client', () => {
         expect(new Set(clients(node)).size).toBe(2);
       }
     }
-    // A proxy's page says nothing about the lock.
+    // A proxy's page proves nothing about the lock.
     const { evermind } = await answering('cut', expired, { status: 404, body: '<html>' });
     await expect(calls.release(evermind)).rejects.toMatchObject({ code: 'http_404' });
   });
@@ -236,7 +236,7 @@ describe('an operation of a forgotten client', () => {
     }
   });
 
-  test('a lock is lost only if its lease may have ended before the release', async () => {
+  test('a lock is lost only if its lease may have expired before the release', async () => {
     const real = Date.now;
     for (const slept of [0, 15_000]) {
       const script: Answer[] = ['cut', expired, free];

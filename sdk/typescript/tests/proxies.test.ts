@@ -79,7 +79,7 @@ describe('a proxy whose node is down', () => {
     expect(other.seen).toHaveLength(0);
   });
 
-  test('fails after thirty seconds if there is no other endpoint', async () => {
+  test('fails after 30 s if there is no other endpoint', async () => {
     const proxy = await scripted(() => ({ status: 502, body: 'bad gateway' }));
     const call = new Evermind({ apiKey, endpoint: proxy.url }).release({ key: 'k', uuid: 'u' });
     const error: unknown = await call.catch((error: unknown) => error);

@@ -40,11 +40,11 @@ describe.concurrent('a session', () => {
     await expect(late).rejects.toMatchObject({ code: 'session_not_found' });
   });
 
-  test('tells its user when the cluster has ended it', async ({ expect }) => {
+  test('aborts its signal when it was closed in the cluster', async ({ expect }) => {
     const session = await evermind.session({ ttl: 60_000 });
     const { apiKey, endpoints } = shared();
     const headers = { Authorization: `Bearer ${apiKey}`, 'Content-Type': 'application/json' };
-    // Too long until the next sign of life: the deadline has to show it as well.
+    // Too long until the next keep-alive: the deadline has to show it as well.
     const short = await evermind.session({ ttl: 1_000 });
     for (const { id } of [session, short]) {
       const body = JSON.stringify({ session: id });
@@ -56,7 +56,7 @@ describe.concurrent('a session', () => {
     await session.close();
   });
 
-  test('moves to another node once if its node asks for that', async ({ expect }) => {
+  test('moves to another node once if its node requests it', async ({ expect }) => {
     const hosts: string[] = [];
     const busy: typeof fetch = (url) => {
       hosts.push(new URL(url as string).host);
@@ -69,7 +69,7 @@ describe.concurrent('a session', () => {
     expect(hosts[3]).toBe(hosts[2]);
   });
 
-  test('ends even if no node can be reached', async ({ expect }) => {
+  test('expires even if no node can be reached', async ({ expect }) => {
     let cut = false;
     const cuttable: typeof fetch = (url, init) =>
       cut ? Promise.reject(new TypeError('cut')) : fetch(url, init);

@@ -11,7 +11,7 @@ export function checkoutRoute(
     const { cart } = await context.params;
     try {
       const order = await evermind.withLock(
-        // A second request waits for at most two seconds, and ends when the browser disconnects.
+        // A second request waits for at most 2 s, and is cancelled when the browser disconnects.
         { key: `checkout/${cart}`, retryAttempts: 4, signal: request.signal },
         ({ fencingToken, signal }) => checkout(cart, fencingToken, signal),
       );

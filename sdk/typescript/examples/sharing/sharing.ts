@@ -1,4 +1,4 @@
-// Locks beyond one holder of one key.
+// Owners, shared locks, semaphores, multi-key locks, sessions, elections and events.
 import type { Evermind, HeldLock } from 'evermind';
 
 type Work = () => Promise<void>;
@@ -11,7 +11,7 @@ export const deploy = (evermind: Evermind, owner: string, version: string, work:
 export const read = (evermind: Evermind, work: Work) =>
   evermind.withLock({ key: 'catalogue', mode: 'shared' }, work);
 
-/** The check of a store: it admits all present readers, and no holder from before them. */
+/** A store's fencing check: accepts all current readers, and rejects every earlier holder. */
 export function fence(): (lock: Pick<HeldLock, 'fencingToken' | 'fenceFrom'>) => boolean {
   let mark = 0;
   return ({ fencingToken, fenceFrom }) => {
@@ -28,7 +28,7 @@ export const exportTable = (evermind: Evermind, work: Work) =>
 export const transfer = (evermind: Evermind, from: string, to: string, work: Work) =>
   evermind.withLock({ keys: [`account/${from}`, `account/${to}`] }, work);
 
-/** One session keeps any number of shards. */
+/** One session keeps any number of shard locks alive. */
 export async function serveShards(evermind: Evermind, shards: string[], work: Work): Promise<void> {
   const session = await evermind.session({ ttl: 15_000 });
   try {
@@ -43,7 +43,7 @@ export async function serveShards(evermind: Evermind, shards: string[], work: Wo
 export const schedule = (evermind: Evermind, host: string, work: Work) =>
   evermind.elect('scheduler', { value: host }, work);
 
-/** Resolves when the next deployment has ended. */
+/** Resolves when the next deployment releases its lock. */
 export async function deployed(evermind: Evermind): Promise<void> {
   for await (const { type } of evermind.events({ key: 'deploy' })) if (type === 'released') return;
 }

@@ -3,7 +3,7 @@ import { defineConfig } from 'tsdown';
 export default defineConfig({
   entry: 'src/index.ts',
   format: ['esm', 'cjs'],
-  // Node, Deno, Bun, browsers and edge runtimes: nothing of any of them beyond fetch and Web Crypto.
+  // Node, Deno, Bun, browsers and edge runtimes: only fetch and Web Crypto are used.
   platform: 'neutral',
   target: 'es2022',
   fixedExtension: false,

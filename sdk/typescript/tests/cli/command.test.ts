@@ -135,7 +135,7 @@ describe.concurrent('lock acquire, extend, release', () => {
     }
   });
 
-  test('a wait of more than two seconds is announced', async ({ expect }) => {
+  test('a wait of more than 2 s prints a notice', async ({ expect }) => {
     const key = 'command/notice';
     await client().acquire({ key, lease: 600_000 });
     const said = await start(['lock', 'acquire', key, '--wait', '2500ms']).ended;
@@ -145,7 +145,7 @@ describe.concurrent('lock acquire, extend, release', () => {
     );
   });
 
-  test('without any node the exit code is 69, after thirty seconds', async ({ expect }) => {
+  test('without any node the exit code is 69, after 30 s', async ({ expect }) => {
     const url = `http://127.0.0.1:${await freePort()}`;
     const [ours, theirs] = await both('command/dead', ['lock', 'release', 'KEY', '--uuid', 'u'], {
       EVERMIND_BASE_URL: url,
@@ -172,7 +172,7 @@ describe.concurrent('lock acquire, extend, release', () => {
     }
   });
 
-  test('a closed stdout ends the command with an error', async ({ expect }) => {
+  test('a closed stdout makes the command fail', async ({ expect }) => {
     const { child, ended } = start(['lock', 'run', '--help']);
     child.stdout?.destroy();
     expect(await ended).toMatchObject({ code: 1, stderr: 'error: cannot write to stdout: write EPIPE\n' });

@@ -16,7 +16,7 @@ import { licence } from '../harness/licence.ts';
 import { client, shared } from '../harness/shared.ts';
 import { until } from '../harness/until.ts';
 
-/** Whether the cluster accepts a key. */
+/** Returns true if the cluster accepts a key. */
 async function isValid(apiKey: string): Promise<boolean> {
   try {
     await client({ apiKey }).cluster();
@@ -55,7 +55,7 @@ describe.concurrent('API keys', () => {
     expect(await isValid(apiKey)).toBe(true);
     await deleteApiKey({ licenceKey, apiKey, endpoint: endpoints });
     await until('the key is rejected', async () => !(await isValid(apiKey)));
-    // A second deletion succeeds, but that of another licence's key does not.
+    // A second deletion succeeds, but deleting another licence's key fails.
     await deleteApiKey({ licenceKey, apiKey, endpoint: endpoints });
     const other = deleteApiKey({ licenceKey, apiKey: shared().apiKey, endpoint: endpoints });
     await expect(other).rejects.toMatchObject({

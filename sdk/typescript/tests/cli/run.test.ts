@@ -35,7 +35,7 @@ async function started(running: Running, path: string): Promise<string> {
   });
 }
 
-/** Whether a process runs. A zombie does not count. */
+/** Returns true if a process is running. A zombie does not count. */
 async function isRunning(pid: string): Promise<boolean> {
   const stat = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
   return stat !== '' && !stat.includes(') Z ');
@@ -136,7 +136,7 @@ describe.concurrent('lock run', () => {
     },
   );
 
-  test('a signal during the wait ends it, and leaves the queue empty', async ({ expect }) => {
+  test('a signal during the wait cancels it, and leaves the queue empty', async ({ expect }) => {
     const key = 'run/line';
     const { apiKey, used } = await licence(key);
     const own = client({ apiKey });
@@ -259,7 +259,10 @@ describe.concurrent('lock run', () => {
     expect(await client().getLock({ key: `run/${name}` })).toBeNull();
   });
 
-  test('SIGKILL of the guard ends the command and its processes', async ({ expect, onTestFinished }) => {
+  test('SIGKILL of the guard terminates the command and its processes', async ({
+    expect,
+    onTestFinished,
+  }) => {
     const path = await directory(onTestFinished);
     const script = `setsid sh -c 'echo $$ > ${path}/daemon; exec sleep 60' & trap '' TERM; while [ ! -s ${path}/daemon ]; do sleep 0.02; done; echo $$ > ${path}/pid; while :; do sleep 0.05; done`;
     const running = start(['lock', 'run', 'run/killed', '--lease', '6s', '--', 'sh', '-c', script]);
@@ -288,7 +291,7 @@ describe.concurrent('lock run', () => {
     expect((await running.ended).code).toBe(76);
   });
 
-  test('a watch that is killed is replaced', async ({ expect, onTestFinished }) => {
+  test('a watchdog that is killed is replaced', async ({ expect, onTestFinished }) => {
     const path = await directory(onTestFinished);
     const script = `echo $$ > ${path}/pid; while :; do sleep 0.05; done`;
     const running = start(['lock', 'run', 'run/watch', '--lease', '10s', '--', 'sh', '-c', script]);
@@ -300,7 +303,7 @@ describe.concurrent('lock run', () => {
     const first = watches();
     expect(first).toMatch(/^\d+$/);
     process.kill(Number(first), 'SIGKILL');
-    await until('there is a new watch', () => /^\d+$/.test(watches()) && watches() !== first);
+    await until('there is a new watchdog', () => /^\d+$/.test(watches()) && watches() !== first);
     // Time to receive its first message.
     await sleep(300);
     running.child.kill('SIGKILL');

@@ -85,7 +85,7 @@ export class Cluster {
       try {
         process.kill(pid, signal);
       } catch {
-        // Gone.
+        // The process has exited.
       }
     }
   }

@@ -80,7 +80,7 @@ export function problem(status: number, code: string, headers: Record<string, st
   return { status, body, headers };
 }
 
-/** The same with `softFail`. */
+/** An error response with `softFail`. */
 export function softened(failure: Spoken): Spoken {
   return { ...failure, status: 200 };
 }

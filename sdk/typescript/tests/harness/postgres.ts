@@ -8,7 +8,7 @@ import pg from 'pg';
 import { freePort } from './ports.ts';
 import { until } from './until.ts';
 
-/** Debian's directory for the server's programs, which are not in PATH. */
+/** Debian's directory for the server's binaries, which are not in PATH. */
 const DEBIAN = '/usr/lib/postgresql';
 
 /** Starts a PostgreSQL server for a test. */

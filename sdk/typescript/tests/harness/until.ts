@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** The default timeout in ms: on a busy machine even the start of a program takes seconds. */
+/** The default timeout in ms: on a busy machine even the start of a process takes seconds. */
 const PATIENCE = 60_000;
 
 /** Polls until the result is neither undefined nor false. Fails with `what` after the timeout. */

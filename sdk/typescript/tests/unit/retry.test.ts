@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { RetrySchedule, TROUBLE_MAX } from '../../packages/sdk/src/http/retry.ts';
 
 describe('a retry schedule', () => {
-  test('doubles the pauses up to a limit, and gives up after thirty seconds', () => {
+  test('doubles the pauses up to a limit, and gives up after 30 s', () => {
     const retries = new RetrySchedule(0, 0);
     const pauses: number[] = [];
     let now = 0;
@@ -26,7 +26,7 @@ describe('a retry schedule', () => {
 
   test('does not count waiting as a failure', () => {
     const retries = new RetrySchedule(0, 300_000);
-    // The node died one second before the end of the window. The thirty seconds start then.
+    // The node died one second before the end of the window. The 30 s start then.
     const died = 299_000;
     expect(retries.failed(0, died, true, 0, 0)).toBe(0);
     expect(retries.failed(died, died + 29_000, false, 0, 0)).toBe(0);
@@ -39,11 +39,11 @@ describe('a retry schedule', () => {
     const retries = new RetrySchedule(0, 60_000);
     retries.failed(0, 500, true, 0, 0);
     expect(retries.failed(29_000, 30_001, true, 0, 0)).toBe(0);
-    // It lasted for half a minute, but broke after the window: the thirty seconds do not start again.
+    // It lasted for 30 s, but broke after the window: the 30 s do not start again.
     expect(retries.failed(30_001, 60_001, true, 0, 0)).toBeUndefined();
   });
 
-  test('respects the pause that the server asks for, but not beyond the limit', () => {
+  test('respects the delay that the server requests, but not beyond the limit', () => {
     expect(new RetrySchedule(0, 0).failed(0, 0, false, 3_000, 0)).toBe(3_000);
     expect(new RetrySchedule(0, 0).failed(0, 0, false, 31_000, 0)).toBeUndefined();
   });

@@ -36,7 +36,9 @@ export function acquireOptions(key: string, args: Arguments): LockOptions & { le
   };
 }
 
-/** The user, the host, and the script or shell that runs this command. Undefined if no server would accept it. */
+/**
+ * Returns the default owner label, `user@host:ppid`, or undefined if the server would reject it.
+ */
 function thisProcess(): string | undefined {
   const user = process.env['USER'] ?? String(process.getuid?.() ?? '');
   const owner = `${user}@${hostname()}:${process.ppid}`;
@@ -50,7 +52,7 @@ function object(text: string | undefined): Record<string, unknown> | undefined {
     if (typeof value === 'object' && value !== null && !Array.isArray(value))
       return value as Record<string, unknown>;
   } catch {
-    // The same error as for other JSON.
+    // Reported below, like valid JSON that is not an object.
   }
   throw Failure.usage('--metadata must be a JSON object, for example {"job":7}');
 }

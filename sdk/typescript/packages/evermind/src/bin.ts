@@ -22,7 +22,7 @@ async function main(words: readonly string[]): Promise<void> {
   const [first = '', second = ''] = words;
   const typed = `${first} ${second}`;
   const name = Object.hasOwn(COMMANDS, typed) ? (typed as CommandName) : undefined;
-  // The words after -- belong to another program.
+  // The words after -- belong to the child command.
   const own = words.includes('--') ? words.slice(0, words.indexOf('--')) : words;
   if (own.includes('--help') || own.includes('-h') || first === 'help') return write(`${help(name)}\n`);
   if (first === '--version' || first === '-V') return write(`evermind ${packageJson.version}\n`);

@@ -22,7 +22,7 @@ export function parse(text: string): number {
   return ms;
 }
 
-/** Formats ms for people: `850ms`, `12.3s`, `2m05s`, `1h00m`. */
+/** Formats ms for display: `850ms`, `12.3s`, `2m05s`, `1h00m`. */
 export function show(ms: number): string {
   const whole = (value: number) => Math.floor(value);
   const two = (value: number) => String(whole(value)).padStart(2, '0');

@@ -66,7 +66,7 @@ export class Failure extends Error {
     return new Failure(message, EXIT.usage, hint);
   }
 
-  /** Writes the message to stderr, and sets the exit code for when the process ends by itself. */
+  /** Writes the message to stderr, and sets the exit code for when the process exits. */
   report(): void {
     say(`error: ${this.message}`);
     if (this.hint !== undefined) say(`hint: ${this.hint}`);
@@ -74,7 +74,7 @@ export class Failure extends Error {
   }
 }
 
-/** Who holds the lock, if the server says so. */
+/** Describes the holder of the lock, if the error response has one. */
 function holderOf({ body }: EvermindError): string {
   const holder = typeof body === 'object' ? body.holder : undefined;
   if (holder === undefined) return '';
@@ -89,7 +89,7 @@ const OPERATOR = "ask the cluster's operator for an active licence";
 const LATER = 'try again later';
 const OTHERWISE: [number, string] = [EXIT.other, "the nodes' logs may say more"];
 
-/** Exit codes and hints by the code of the API, equal to those of the server's own command. */
+/** Exit codes and hints by the code of the API, the same as in the server's own command. */
 const BY_CODE: Record<string, [number, string]> = {
   lock_held: [EXIT.notAcquired, 'wait longer, for example with --wait 30s'],
   evicted: [EXIT.notAcquired, 'ask who looks after the lock before you try again'],

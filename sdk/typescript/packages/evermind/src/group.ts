@@ -12,7 +12,7 @@ const LEFTOVER_GRACE = 2_000;
 const KILLED_MAX = 2_000;
 /** Higher file descriptors are not inherited by the command. */
 const DESCRIPTORS_MAX = 256;
-/** Polling interval in ms: the system does not report the end of the last process. */
+/** Polling interval in ms: the system does not report the exit of the last process. */
 const POLL_INTERVAL = 20;
 
 /**
@@ -50,7 +50,7 @@ export interface End {
 
 /** Processes that a command left running. */
 export interface Leftovers {
-  /** Terminated. */
+  /** Processes that were terminated. */
   readonly ended: readonly Process[];
   /** Daemons in their own session, which are not terminated. */
   readonly escaped: readonly Process[];
@@ -61,7 +61,7 @@ export interface Leftovers {
 /**
  * A command and all processes that it starts.
  *
- * On Linux it runs in this process's own group, as without this program, so that terminal keys, job control,
+ * On Linux it runs in this process's own group, as if it were run directly, so that terminal keys, job control,
  * pipelines and /dev/tty work. Its processes are found in /proc. Elsewhere it leads its own process group,
  * and its own session, because Node offers no other way.
  */
@@ -123,14 +123,16 @@ export class Group {
     return this.#id;
   }
 
-  /** If the command is stopped: whether it handles a Ctrl-Z itself. */
+  /**
+   * Returns undefined unless the command is stopped. `handles` is true if it handles Ctrl-Z itself.
+   */
   stopped(): { handles: boolean } | undefined {
     if (!hasProc || find(this.#id)?.state !== 'T') return undefined;
     let status = '';
     try {
       status = readFileSync(`/proc/${this.#id}/status`, 'utf8');
     } catch {
-      // Gone.
+      // The process has exited.
     }
     const caught = BigInt(`0x${/^SigCgt:\s*([0-9a-f]+)$/m.exec(status)?.[1] ?? '0'}`);
     return { handles: ((caught >> BigInt(constants.signals.SIGTSTP - 1)) & 1n) === 1n };
@@ -141,7 +143,7 @@ export class Group {
     try {
       process.kill(hasProc ? this.#id : -this.#id, signal);
     } catch {
-      // Gone, or another user's process.
+      // The process has exited, or belongs to another user.
     }
   }
 
@@ -219,7 +221,7 @@ export function closeStdio(): void {
   for (const descriptor of [0, 1]) {
     try {
       closeSync(descriptor);
-      // Reuses the lowest free number, which is the same.
+      // Reuses the lowest free number, which is the one just closed.
       openSync('/dev/null', descriptor === 0 ? 'r' : 'w');
     } catch {
       // It stays open.
@@ -236,7 +238,7 @@ function cannotRun(program: string, error: NodeJS.ErrnoException): Failure {
   const message = `cannot run ${program}: ${error.message}`;
   return error.code === 'ENOENT'
     ? new Failure(message, EXIT.notFound, 'check that it is installed and in PATH', { cause: error })
-    : new Failure(message, EXIT.notStarted, 'check that it is a program that this user may execute', {
+    : new Failure(message, EXIT.notStarted, 'check that it is a file that this user may execute', {
         cause: error,
       });
 }

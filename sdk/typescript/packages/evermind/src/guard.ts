@@ -11,7 +11,7 @@ import { now, type Watch } from './watch.js';
 
 /** Time between SIGTERM and SIGKILL in ms; less for a short lease. */
 const TERM_GRACE_MAX = 5_000;
-/** Time between SIGKILL and the end of the lease in ms; less for a short lease. */
+/** Time between SIGKILL and the lease's expiry in ms; less for a short lease. */
 const KILL_GRACE_MAX = 250;
 /** The longest timer in ms. Timers stop while the machine sleeps, but leases do not. */
 const TICK = 200;
@@ -20,9 +20,9 @@ const STOP_TICK = 10;
 const STOP_MAX = 1_000;
 /** A larger change of the remaining time, in ms, means that the wall clock was set. */
 const STEP = 100;
-/** A smaller change of the deadline, in ms, is not sent to the watch. */
+/** A smaller change of the deadline, in ms, is not sent to the watchdog. */
 const DEADLINE_STEP = 20;
-/** Time for the client to ask the cluster whether the lock is still held, in ms. */
+/** Time for the client to confirm with the cluster that the lock is still held, in ms. */
 const DOUBT_MAX = 1_200;
 
 /** Keeps the lock while a command runs, and terminates the command if the lock is lost. */
@@ -35,16 +35,18 @@ export class Guard {
   #timer: NodeJS.Timeout | undefined;
   /** The newest deadline before the lock was lost (ms of the monotonic clock). */
   #until = -Infinity;
-  /** The deadline that the watch has (on its clock). */
+  /** The last deadline sent to the watchdog, on the watchdog's clock. */
   #sentUntil = -Infinity;
-  /** Until then the remaining time may be wrong, because the wall clock was set. */
+  /** Time until which the remaining lease is uncertain, because the wall clock was set. */
   #doubtUntil: number | undefined;
-  /** Why the lock was lost, and when to kill the command (ms of the monotonic clock). */
+  /**
+   * The reason for losing the lock, and the time to kill the command (ms of the monotonic clock).
+   */
   #lost: { why: string; killAt: number } | undefined;
   #trouble = 'no response in time';
-  /** The command must stop by then after a Ctrl-Z. */
+  /** Deadline for the command to stop after a Ctrl-Z. */
   #stopsUntil = -Infinity;
-  /** The command must resume by then after this process was resumed. */
+  /** Deadline for the command to resume after this process was resumed. */
   #resumesUntil = -Infinity;
   /** Messages for stderr. They are written at the end, because a write can block or stop this process. */
   readonly #messages: string[] = [];
@@ -111,7 +113,7 @@ export class Guard {
     })();
   };
 
-  /** This process was resumed, by a shell or by another process. */
+  /** Handles SIGCONT, from a shell or another process. */
   readonly #onContinue = (): void => {
     this.#trouble = 'it was stopped, or had no response, for too long';
     this.#resumesUntil = performance.now() + STOP_MAX;
@@ -245,17 +247,20 @@ export class Guard {
   }
 }
 
-/** How long before its lease ends a command is terminated, in ms. */
+/** Returns the time between SIGTERM and the lease's expiry, in ms. */
 export function termGrace(lease: number): number {
   return Math.min(TERM_GRACE_MAX, lease / 4);
 }
 
-/** How long before its lease ends a command is killed, in ms. */
+/** Returns the time between SIGKILL and the lease's expiry, in ms. */
 export function killGrace(lease: number): number {
   return Math.min(KILL_GRACE_MAX, lease / 20);
 }
 
-/** Whether the parent is in the same session: a shell, which notices when this process stops. */
+/**
+ * Returns true if the parent is in the same session: a shell, which notices when this process
+ * stops.
+ */
 function hasShell(): boolean {
   const [self, parent] = [find(process.pid), find(process.ppid)];
   return self !== undefined && self.session === parent?.session;

@@ -1,7 +1,7 @@
 import { EXIT_CODES } from './exit.js';
 import { type CommandName, type Options, OPTIONS } from './options.js';
 
-/** The text of a command's help beside its options. */
+/** The text of a command's help in addition to its options. */
 interface Text {
   readonly summary: string;
   /** The arguments in its usage line. */
@@ -49,7 +49,7 @@ command has no controlling terminal, and Ctrl-Z stops it with its process group.
 /** The column of the descriptions. */
 const COLUMN = 24;
 
-/** The general help, or that of one command. */
+/** The general help, or the help of one command. */
 export function help(name?: CommandName): string {
   if (name === undefined) return overview();
   const { summary, usage, details } = TEXTS[name];

@@ -44,7 +44,7 @@ export function extend(words: readonly string[]): Promise<void> {
   });
 }
 
-/** `evermind lock release KEY --uuid UUID`: also ends a wait. */
+/** `evermind lock release KEY --uuid UUID`: also cancels a wait. */
 export function release(words: readonly string[]): Promise<void> {
   const args = new Arguments('lock release', words);
   const [key = ''] = args.positionals('KEY');
@@ -56,7 +56,7 @@ export function release(words: readonly string[]): Promise<void> {
   }));
 }
 
-/** Prints the response, for people or as JSON. With --json, also prints the body of an error response. */
+/** Prints the response, as text or as JSON. With --json, also prints the body of an error response. */
 async function print(args: Arguments, call: () => Promise<{ body: object; text: string }>): Promise<void> {
   const json = args.flag('json');
   try {

@@ -4,7 +4,7 @@ export interface Option {
   readonly short?: string;
   /** The placeholder of its value in the help text. */
   readonly value?: string;
-  /** An option without a text is not shown. */
+  /** The help text. An option without one is hidden. */
   readonly help?: string;
 }
 
@@ -23,7 +23,7 @@ const JSON_OUTPUT = {
   json: { type: 'boolean', help: "Print the server's response as JSON" },
 } as const;
 
-/** How a command finds the cluster, and its API key. */
+/** Options for the cluster's addresses and the API key. */
 const CONNECTION = {
   ...NODES,
   'api-key': { type: 'string', value: 'KEY', help: 'API key [env: EVERMIND_API_KEY]' },
@@ -50,10 +50,10 @@ const ACQUIRE = {
   fifo: { type: 'boolean', help: 'Grant the lock in order of arrival' },
   shared: {
     type: 'boolean',
-    help: 'Let others who ask for it hold the lock at the same time, as for reading',
+    help: 'Take a shared (read) lock, which other shared holders can hold at the same time',
   },
   limit: { type: 'string', value: 'N', help: 'Use a semaphore with this many permits instead of a lock' },
-  permits: { type: 'string', value: 'N', help: 'How many of its permits to take [default: 1]' },
+  permits: { type: 'string', value: 'N', help: 'Number of semaphore permits to take [default: 1]' },
   'max-hold': {
     type: 'string',
     value: 'TIME',
@@ -62,7 +62,7 @@ const ACQUIRE = {
   'lock-delay': {
     type: 'string',
     value: 'TIME',
-    help: 'Keep the lock closed for this long if its lease expires, up to 1m',
+    help: 'Time for which the lock is not granted again after its lease expires, up to 1m',
   },
   uuid: {
     type: 'string',
@@ -72,12 +72,12 @@ const ACQUIRE = {
   owner: {
     type: 'string',
     value: 'TEXT',
-    help: 'Who asks, for others who want the lock; by default user@host:pid',
+    help: 'Owner label shown to other clients [default: user@host:pid]',
   },
   metadata: {
     type: 'string',
     value: 'JSON',
-    help: 'Anything else to show them, as a JSON object of up to 1024 bytes',
+    help: 'Metadata shown to other clients: a JSON object of up to 1024 bytes',
   },
 } as const;
 

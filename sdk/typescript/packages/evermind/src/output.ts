@@ -1,13 +1,13 @@
 /** Control characters except the newline, and characters that are invisible or change the direction of text. */
 const UNSAFE = /(?!\n)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
-/** Makes text safe for a terminal. The escapes are those of JSON, so a document keeps its value. */
+/** Makes text safe for a terminal. The escapes are valid JSON, so a document keeps its value. */
 export function escape(text: string): string {
   const unit = (half: string) => `\\u${half.charCodeAt(0).toString(16).padStart(4, '0')}`;
   return text.replace(UNSAFE, (found) => found.split('').map(unit).join(''));
 }
 
-/** Writes a message to stderr. Further lines are indented, so that they cannot pass for another message. */
+/** Writes a message to stderr. Further lines are indented, so that they cannot be mistaken for another message. */
 export function say(message: string): void {
   process.stderr.write(`${escape(message).replaceAll('\n', '\n  ')}\n`);
 }
@@ -27,7 +27,7 @@ export function ignoreErrors(): void {
   for (const stream of [process.stderr, process.stdout]) stream.on('error', () => undefined);
 }
 
-/** The wait after which a command says what it waits for, in ms. */
+/** Delay before a waiting command prints a notice, in ms. */
 const NOTICE_AFTER = 2_000;
 
 /** Waits for a lock, with a notice on stderr if that takes long. */

@@ -15,7 +15,7 @@ export interface Process {
   readonly startTime: number;
 }
 
-/** Whether the system has a /proc. */
+/** True if the system has a /proc. */
 export const hasProc = process.platform === 'linux';
 
 /** Finds a running process. A zombie does not count. */
@@ -41,7 +41,7 @@ export function find(pid: number | string): Process | undefined {
   };
 }
 
-/** The environment variable with the marks of the `lock run` commands around a process. */
+/** The environment variable with the marks of the `lock run` commands that are ancestors of a process. */
 export const MARKS = 'EVERMIND_LOCK_RUNS';
 
 /**
@@ -69,12 +69,12 @@ function isMarked(pid: number, mark: string): boolean {
   try {
     return readFileSync(`/proc/${pid}/environ`, 'latin1').includes(mark);
   } catch {
-    // Another user's process, or gone.
+    // The process belongs to another user, or has exited.
     return false;
   }
 }
 
-/** Sends a signal to each process. Returns those of another user, which cannot be signalled. */
+/** Sends a signal to each process. Returns the processes of other users, which cannot be signalled. */
 export function signalAll(processes: readonly Process[], signal: NodeJS.Signals): Process[] {
   return processes.filter(({ pid }) => {
     try {

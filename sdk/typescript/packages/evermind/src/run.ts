@@ -84,7 +84,7 @@ export async function run(words: readonly string[]): Promise<void> {
     try {
       await watch.ready;
       process.on('SIGTSTP', onStop);
-      // The lease may have expired while the watch started.
+      // The lease may have expired while the watchdog started.
       const remaining = lock.remaining();
       if (remaining <= termGrace(request.lease)) {
         throw new Failure(
@@ -117,7 +117,7 @@ export async function run(words: readonly string[]): Promise<void> {
   exitLike(end);
 }
 
-/** Exits as the command did. */
+/** Exits with the command's exit code or signal. */
 function exitLike({ code, signal }: End): void {
   process.exitCode = code;
   if (signal !== null) killBy(signal);

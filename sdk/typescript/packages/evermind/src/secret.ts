@@ -26,7 +26,7 @@ export function findMistake(kind: SecretKind, text: string): { message: string; 
   return { message: `${key} is mistyped: its checksum is wrong; copy it again`, hint };
 }
 
-/** Whether the checksum is right. It includes the prefix. */
+/** Returns true if the key's checksum, which covers the prefix, is correct. */
 function isValid(kind: SecretKind, text: string): boolean {
   const { prefix } = KINDS[kind];
   if (!text.startsWith(prefix) || text.length !== prefix.length + DIGITS) return false;

@@ -1,6 +1,6 @@
 import { constants } from 'node:os';
 
-/** The signals that are forwarded to the command: all that end a program and can be caught. */
+/** The signals that are forwarded to the command: all catchable signals that terminate a process. */
 const NAMES = [
   'SIGHUP',
   'SIGINT',
@@ -20,10 +20,10 @@ const NAMES = [
   'SIGWINCH',
 ] as const;
 
-/** Those that this system supports. */
+/** The forwarded signals that this system supports. */
 export const FORWARDED: readonly NodeJS.Signals[] = NAMES.filter((name) => name in constants.signals);
 
-/** Signals that write a core file. This program must not write one. */
+/** Signals that write a core file. This process must not write one. */
 const CORE_SIGNALS: readonly string[] = [
   'SIGQUIT',
   'SIGILL',
@@ -43,7 +43,7 @@ export function exitCode(signal: NodeJS.Signals): number {
 }
 
 /**
- * Ends this process by the signal: after a Ctrl-C, a shell ends a script or loop only if it sees that its
+ * Kills this process with the signal: after a Ctrl-C, a shell aborts a script or loop only if it sees that its
  * command was killed by the signal.
  */
 export function killBy(signal: NodeJS.Signals): void {
@@ -63,8 +63,8 @@ export function restore(signal: NodeJS.Signals): void {
 }
 
 /**
- * The signals that were ignored at the start and must stay ignored. Node resets them before any program runs,
- * so only `nohup` can be recognised: shells set `_` to the program that they start.
+ * The signals that were ignored at the start and must stay ignored. Node resets them before any script runs,
+ * so only `nohup` can be recognised: shells set `_` to the binary that they start.
  */
 export function ignoredAtStart(): NodeJS.Signals[] {
   return /(^|\/)nohup$/.test(process.env['_'] ?? '') ? ['SIGHUP'] : [];

@@ -6,29 +6,32 @@ import { EXIT, Failure } from './exit.js';
 import { find, hasProc, list, type Process, processesOf, signalAll } from './processes.js';
 import { FORWARDED } from './signals.js';
 
-/** The hidden command that starts the watch. */
+/** The hidden command that starts the watchdog. */
 export const WATCH = 'lock-run-watch';
 /** Time for the command to exit after the guard died, in ms; never longer than its lease. */
 const ORPHAN_GRACE = 5_000;
 /** Interval between checks for remaining processes, in ms. */
 const POLL_INTERVAL = 50;
-/** Time for the watch to start, on a busy machine too, and to answer, in ms. */
+/** Timeouts for the watchdog to start, even on a busy machine, and to respond, in ms. */
 const START_MAX = 30_000;
 const ANSWER_MAX = 1_000;
-/** How often a watch that died is replaced. */
+/** Maximum number of restarts of a watchdog that died. */
 const REPLACED_MAX = 5;
-/** The watch handles these, so that they do not stop it. */
+/** Stop signals, which the watchdog handles so that they do not stop it. */
 const STOPPING: readonly NodeJS.Signals[] = ['SIGTSTP', 'SIGTTIN', 'SIGTTOU'];
 
-/** A message from the guard to the watch. Times are ms of the monotonic clock, which all processes share. */
+/**
+ * A message from the guard to the watchdog. Times are ms of the monotonic clock, which all
+ * processes share.
+ */
 interface Order {
   /** The pid of the command. */
   readonly command?: number;
-  /** When the command is killed. */
+  /** The time at which the command gets SIGKILL. */
   readonly until?: number;
-  /** When the command is terminated, unless the guard sends a later time before. */
+  /** The time at which the command gets SIGTERM, unless the guard postpones it. */
   readonly terminate?: number;
-  /** Asks whether the watch has received a signal too. */
+  /** A ping, used to check whether the watchdog has received a signal too. */
   readonly ping?: number;
 }
 
@@ -38,11 +41,12 @@ export function now(): number {
 }
 
 /**
- * The guard's side of the watch: a process that terminates the command if the guard cannot, because it was
- * killed or stopped, or blocks in a write. The pipe to the watch closes when the guard dies.
+ * The guard's handle to the watchdog: a process that terminates the command if the guard cannot,
+ * because the guard was killed or stopped, or blocks in a write. The pipe to the watchdog closes
+ * when the guard dies.
  *
- * The watch is in the guard's process group, so it also shows which signals the whole group received
- * (Ctrl-C): those must not be forwarded to the command.
+ * The watchdog is in the guard's process group, so it also shows which signals the whole group
+ * received (Ctrl-C). Those signals must not be forwarded to the command.
  */
 export class Watch {
   readonly #mark: string;
@@ -53,9 +57,9 @@ export class Watch {
   #replaced = 0;
   #over = false;
   readonly #answers = new Map<number, (group: boolean) => void>();
-  /** Signals that the watch received and that were not asked for yet. */
+  /** Signals that the watchdog received and that the guard has not checked yet. */
   readonly #seen: string[] = [];
-  /** Called when the watch cannot be replaced any more. */
+  /** Called when the watchdog cannot be restarted any more. */
   onLost: () => void = () => undefined;
 
   constructor(mark: string) {
@@ -63,7 +67,7 @@ export class Watch {
     this.#start();
   }
 
-  /** Resolves when the watch is running. */
+  /** Resolves when the watchdog is running. */
   get ready(): Promise<void> {
     return this.#ready;
   }
@@ -113,7 +117,7 @@ export class Watch {
     this.#child.stdin?.write(`${JSON.stringify(order)}\n`, () => undefined);
   }
 
-  /** Whether the whole process group received a signal that this process received. */
+  /** Resolves to true if the whole process group received a signal that this process received. */
   async reachedGroup(signal: NodeJS.Signals): Promise<boolean> {
     if (!hasProc) return false;
     const ping = ++this.#pings;
@@ -138,7 +142,7 @@ export class Watch {
     if (word === 'pong') this.#answers.get(Number(ping))?.(true);
     else if (word) {
       this.#seen.push(word);
-      // Only the watch received it: nothing will ask for it.
+      // Only the watchdog received the signal, so the guard will never check it.
       setTimeout(() => {
         const at = this.#seen.indexOf(word);
         if (at >= 0) this.#seen.splice(at, 1);
@@ -146,7 +150,7 @@ export class Watch {
     }
   }
 
-  /** Ends the watch after the command has exited. */
+  /** Stops the watchdog after the command has exited. */
   async end(): Promise<void> {
     this.#over = true;
     const child = this.#child;
@@ -157,7 +161,7 @@ export class Watch {
   }
 }
 
-/** The process of the watch: see {@link Watch}. */
+/** The main function of the watchdog process: see {@link Watch}. */
 export async function watch(mark: string): Promise<void> {
   const report = (line: string): void => {
     process.stdout.write(`${line}\n`, () => undefined);
@@ -181,7 +185,7 @@ export async function watch(mark: string): Promise<void> {
       try {
         process.kill(-order.command, signal);
       } catch {
-        // Gone.
+        // The process has exited.
       }
     }
   };
@@ -214,7 +218,7 @@ export async function watch(mark: string): Promise<void> {
   lines.on('line', (line) => {
     const { ping, ...more } = JSON.parse(line) as Order;
     if (ping !== undefined) {
-      // A signal that arrived before the question is reported before the answer.
+      // A signal that arrived before the ping is reported before the reply.
       setImmediate(() => {
         setImmediate(report, `pong ${ping}`);
       });

@@ -1,6 +1,6 @@
 import { InvalidRequestError } from './errors.js';
 
-/** The error for an invalid option. */
+/** Creates the error for an invalid option. */
 export function invalid(message: string): InvalidRequestError {
   return new InvalidRequestError(message, { code: 'invalid_request' });
 }
@@ -23,8 +23,8 @@ export function sendable<T extends object>(body: T): T {
 /**
  * Returns a string for a URL query unchanged.
  *
- * @throws {@link InvalidRequestError} if it is not a string, or has half of a surrogate pair: the URL would
- * have another character, and so another key.
+ * @throws {@link InvalidRequestError} if it is not a string, or has an unpaired surrogate: URL encoding would
+ * replace that character, and so change the key.
  */
 export function text(name: string, value: unknown): string {
   if (typeof value !== 'string') throw invalid(`${name} must be a string`);

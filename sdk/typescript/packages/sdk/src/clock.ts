@@ -20,9 +20,9 @@ export function moment(): Moment {
 }
 
 /**
- * The end of the time in which a grant is valid: the moment before its request was sent, plus the cluster's
- * time until the grant (`waited`) and from then on (`expiresIn`), less 1% of both, because the cluster's
- * clock may run that much faster.
+ * Returns the local deadline of a grant: the time just before its request was sent, plus the wait
+ * (`waited`) and the remaining lease (`expiresIn`), both in ms. Subtracts 1% of their sum, because
+ * the cluster's clock may run that much faster.
  */
 export function deadline(sent: Moment, waited: number, expiresIn: number): Moment {
   const span = (waited + expiresIn) * (1 - DRIFT);
@@ -30,9 +30,9 @@ export function deadline(sent: Moment, waited: number, expiresIn: number): Momen
 }
 
 /**
- * The time until `end` in ms, by the clock that reaches it first; negative after that. If only the wall clock
- * has passed it, the clock was set or the machine slept: then only the cluster knows whether the lock is
- * held.
+ * Returns the ms until `end`, by whichever clock reaches it first; negative after `end`. If only
+ * the wall clock has passed `end`, the clock was set or the machine slept, and only the cluster can
+ * confirm that the lock is still held.
  */
 export function left(end: Moment): number {
   return Math.min(end.monotonic - monotonic(), end.wall - Date.now());

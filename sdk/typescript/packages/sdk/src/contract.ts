@@ -2,28 +2,34 @@ import type { components } from './generated/schema.js';
 
 type Schemas = components['schemas'];
 
-/** Options of every call. After an abort the call rejects with the signal's reason. */
+/** Options that every call accepts. */
 export interface CallOptions {
+  /** Cancels the call, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | null | undefined;
 }
 
 /** Also allows `undefined` for optional fields. */
 type Loose<T> = { readonly [K in keyof T]: T[K] | (undefined extends T[K] ? undefined : never) };
 
-/** One lock, or 2 to 64 different ones, of which the client gets all together or none. */
+/**
+ * The locks of a request: one `key`, or 2 to 64 distinct `keys` that are granted all together or
+ * not at all. A key is 1 to 512 bytes of UTF-8 without control characters.
+ */
 export type Locks =
   | { readonly key: string; readonly keys?: undefined }
   | { readonly keys: readonly string[]; readonly key?: undefined };
 
 type Without<T, K extends string> = Loose<Omit<T, K | 'key' | 'keys'>>;
 
-/** Missing fields have the server's defaults. */
+/**
+ * Options of {@link Evermind.acquire}. Times are in ms. Omitted fields use the server's defaults.
+ */
 export type AcquireOptions = Without<Schemas['AcquireRequest'], never> & CallOptions & Locks;
 
 /** Options of {@link Evermind.lock} and {@link Evermind.withLock}. */
 export type LockOptions = LockTerms & Locks;
 
-/** See {@link LockOptions}. */
+/** Options of {@link Evermind.lock} and {@link Evermind.withLock}, except for the keys. */
 export interface LockTerms
   extends Without<Schemas['AcquireRequest'], 'softFail' | 'uuid' | 'session'>, CallOptions {
   /**
@@ -38,59 +44,71 @@ export interface LockTerms
   readonly adopt?: boolean | undefined;
 }
 
-/** Of several locks that were acquired together, one key is enough. */
+/** Options of {@link Evermind.extend}. To extend a multi-key grant, any one key is enough. */
 export type ExtendOptions = Without<Schemas['ExtendRequest'], never> & CallOptions & Locks;
 
-/** Of several locks that were acquired together, one key is enough. */
+/** Options of {@link Evermind.release}. To release a multi-key grant, any one key is enough. */
 export type ReleaseOptions = Without<Schemas['ReleaseRequest'], never> & CallOptions & Locks;
 
+/** Options of {@link Evermind.getLock}. */
 export interface GetLockOptions extends CallOptions {
+  /** The key of the lock, without the client's prefix. */
   readonly key: string;
-  /** Allow a stale read from the node's local state. */
+  /** True to read the node's local state, which may be stale. By default reads are linearizable. */
   readonly stale?: boolean | undefined;
 }
 
+/** Options of {@link Evermind.listLocks}. */
 export interface ListLocksOptions extends CallOptions {
-  /** Only locks whose keys start with this. */
+  /** Lists only locks whose keys start with this prefix. */
   readonly prefix?: string | undefined;
-  /** The `cursor` of the previous page. */
+  /** The `cursor` of the previous page. Omit it for the first page. */
   readonly cursor?: string | null | undefined;
-  /** Maximum number of locks: 1 to 1000. */
+  /** Maximum number of locks in the page: 1 to 1000. Default: 100. */
   readonly limit?: number | undefined;
-  /** Allow a stale read from the node's local state. */
+  /** True to read the node's local state, which may be stale. By default reads are linearizable. */
   readonly stale?: boolean | undefined;
 }
 
+/** Options of {@link Evermind.optimize} and {@link Evermind.retryCosts}. */
 export interface OptimizeOptions extends CallOptions {
-  /** Only locks whose keys start with this. */
+  /** Includes only locks whose keys start with this prefix. */
   readonly prefix?: string | undefined;
 }
 
-/** How locks were used in the last 15 to 30 minutes, and what to change: see docs/optimization.md. */
+/**
+ * Usage statistics of the busiest locks over the last 15 to 30 minutes, with recommended settings.
+ * See docs/optimization.md.
+ */
 export type LockStatistics = Schemas['LockStatistics'];
 
-/** What waiting has cost at one node, and the retry settings that wait as long for fewer attempts. */
+/**
+ * The attempts charged for waits at one node, with retry settings that wait equally long for fewer
+ * attempts.
+ */
 export type RetryCosts = Schemas['RetryCosts'];
 
-/** A lease, as reported in a response. */
+/** The local deadline of a lease or session. */
 export interface Reliance {
   /**
-   * The time in ms for which the lock is certainly held: until the moment before the request was sent +
-   * `waited` + `expiresIn`, less 1%, by the monotonic or the wall clock, whichever reaches it first. Negative
-   * after that. Reads the clocks on each call, and is not part of the JSON. If only the wall clock has passed
-   * the deadline, the lock may still be held: `withLock` and `lock` then ask the cluster.
+   * Returns the time in ms for which the lock is guaranteed to be held; negative after the
+   * deadline. The deadline is the time just before the request was sent + `waited` + `expiresIn`,
+   * less 1% for clock drift, on the monotonic or the wall clock, whichever reaches it first.
+   *
+   * Reads the clocks on each call, and is not part of the JSON. If only the wall clock has passed
+   * the deadline, the lock may still be held: `withLock` and `lock` then check with the cluster.
    */
   readonly remaining: () => number;
 }
 
-/** A granted lock. */
+/** The response to a successful acquire. */
 export type AcquireResponse = Schemas['AcquireResponse'] & Reliance & { readonly acquired: true };
-/** An extended lease. */
+/** The response to a successful extend. */
 export type ExtendResponse = Schemas['ExtendResponse'] & Reliance & { readonly extended: true };
-/** A released lock, or an ended wait. */
+/** The response to a successful release, which freed a lock or cancelled a wait. */
 export type ReleaseResponse = Schemas['ReleaseResponse'] & { readonly released: true };
 
-/** An error of the API: the fields of RFC 9457 and those of the operation. */
+/** An error response of the API: the RFC 9457 fields plus the operation's own fields. */
 export type Problem = Schemas['Problem'];
 /** A failed acquire with `softFail`. */
 export type AcquireFailure = Problem & { readonly acquired: false | null };
@@ -99,33 +117,39 @@ export type ExtendFailure = Problem & { readonly extended: false | null };
 /** A failed release with `softFail`. */
 export type ReleaseFailure = Problem & { readonly released: false | null };
 
-/** A change of a lock. */
+/** An event of a lock, such as a grant, a release or an expiry. */
 export type LockEvent = Schemas['LockEvent'];
 
-/** Which locks to watch. */
+/** Options of {@link Evermind.events}. */
 export interface WatchOptions extends CallOptions {
-  /** Only this lock. */
+  /** Watches only the lock with this key. */
   readonly key?: string | undefined;
-  /** Only locks whose keys start with this. */
+  /** Watches only locks whose keys start with this prefix. Ignored if `key` is set. */
   readonly prefix?: string | undefined;
-  /** Only these. Default: all but `extended` and `session_ended`. */
+  /** The event types to yield. Default: all except `extended` and `session_ended`. */
   readonly types?: readonly LockEvent['type'][] | undefined;
 }
 
 /** Options of {@link Evermind.elect}. */
 export interface ElectOptions extends CallOptions {
-  /** What observers see of this candidate, for example its address: 1 to 128 bytes. */
+  /**
+   * The value that observers see while this candidate leads, such as its address: 1 to 128 bytes.
+   */
   readonly value?: string | undefined;
-  /** The time in ms after which another candidate takes over from a leader that has failed. Default: 10,000. */
+  /**
+   * The leader's lease in ms: the longest time until another candidate takes over from a failed
+   * leader. 1 to 86,400,000. Default: 10,000.
+   */
   readonly lease?: number | undefined;
 }
 
 /** The leader of an election. */
 export interface Leader {
-  /** Higher than that of every earlier leader. */
+  /** The leader's fencing token. It is higher than the token of every earlier leader. */
   readonly fencingToken: number;
-  /** The `value` of the candidate. */
+  /** The `value` that the leader passed to {@link Evermind.elect}. */
   readonly value: string | undefined;
+  /** The `metadata` of the leader's lock, if any. */
   readonly metadata: LockEvent['metadata'];
 }
 
@@ -133,13 +157,14 @@ export interface Leader {
 export type LockView = Schemas['LockView'];
 /** A page of an identity's locks. `cursor` requests the next page, and is null on the last one. */
 export type LocksPage = Schemas['LocksPage'];
-/** The cluster, as known to one node. */
+/** The cluster's members and leader, as reported by one node. */
 export type ClusterStatus = Schemas['ClusterStatus'];
 /** An open session. */
 export type SessionResponse = Schemas['SessionResponse'];
-/** Options of {@link Evermind.session}. `ttl`: how long it lasts without a sign of life, in ms. Default: 15,000. */
+/** Options of {@link Evermind.session}. */
 export interface SessionOptions
   extends Omit<Loose<Schemas['SessionRequest']>, 'softFail' | 'ttl'>, CallOptions {
+  /** Time in ms after which the session expires without a keep-alive: 1,000 to 86,400,000. Default: 15,000. */
   readonly ttl?: number | undefined;
 }
 /** A new API key. */

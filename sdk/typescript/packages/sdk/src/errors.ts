@@ -5,16 +5,19 @@ const KINDS = Symbol.for('evermind.error.kinds');
 
 /** The details of an error. */
 export interface ErrorDetails {
-  /** The API's `code`, or one of this client's own. */
+  /** The error code from the API, or a client-side code such as `lock_lost` or `unreachable`. */
   readonly code: string;
-  /** The HTTP status, or the one that `softFail` replaced. Missing if no node answered. */
+  /**
+   * The HTTP status; with `softFail`, the status that 200 replaced. Missing if no node responded.
+   */
   readonly status?: number | undefined;
   /** Identifies the request in the server's logs. */
   readonly requestId?: string | undefined;
-  /** The pause that the server asked for, in ms. */
+  /** The delay before a retry that the server requested with `Retry-After`, in ms. */
   readonly retryAfter?: number | undefined;
-  /** The response body: an object of the API, or the text of another server (a proxy). */
+  /** The response body: the API's error object, or the text from another server such as a proxy. */
   readonly body?: Problem | string | undefined;
+  /** The underlying error, if any. */
   readonly cause?: unknown;
 }
 
@@ -45,13 +48,16 @@ export class EvermindError extends Error implements ErrorDetails {
     return { name, message, code, status, requestId, retryAfter, body };
   }
 
-  /** Whether `value` is an instance of this class or of a subclass, from any copy of this package. */
+  /**
+   * Returns true if `value` is an instance of this class or a subclass, from any copy of this
+   * package.
+   */
   static is<T extends typeof EvermindError>(this: T, value: unknown): value is InstanceType<T> {
     return value instanceof this;
   }
 
   static override [Symbol.hasInstance](value: unknown): boolean {
-    // A subclass of the application has no kind: the prototype chain decides.
+    // An application's own subclass has no kind, so use the prototype chain.
     if (!Object.hasOwn(this, KINDS)) return Function.prototype[Symbol.hasInstance].call(this, value);
     const kinds = (value as { [KINDS]?: unknown } | null | undefined)?.[KINDS];
     return Array.isArray(kinds) && kinds.includes((this as unknown as { [KINDS]: string })[KINDS]);
@@ -59,8 +65,8 @@ export class EvermindError extends Error implements ErrorDetails {
 }
 
 /**
- * The lock was still held after the wait (`lock_held`), or an operator ended the wait (`evicted`: do not repeat it
- * without asking). `body.holder` describes its holder.
+ * The lock was still held when the wait timed out (`lock_held`), or the waiter was evicted
+ * (`evicted`: do not retry automatically). `body.holder` describes the holder.
  */
 export class LockNotAcquiredError extends EvermindError {}
 /** Another uuid holds the lock, or this one is still waiting for it (`not_owner`). */
@@ -68,8 +74,9 @@ export class NotOwnerError extends EvermindError {}
 /** The lock is free: it was never acquired, was released, or has expired (`lock_not_found`). */
 export class LockNotFoundError extends EvermindError {}
 /**
- * The lock was held, and was lost or may have been lost (`lock_lost`; `grant_ended` if the server reports
- * it; `force_released` if an operator released it). The last work under the lock may have overlapped with another holder.
+ * The lock was held, but is or may be lost: `lock_lost` if the client detected it, `grant_ended` if
+ * the server reported it, `force_released` after a forced release. The last work under the lock may
+ * have overlapped with another holder.
  */
 export class LockLostError extends EvermindError {}
 /** The licence's quota is used up (`quota_exceeded`). */
@@ -81,12 +88,12 @@ export class AuthError extends EvermindError {}
 /** Too many requests, waits, locks or operations (`rate_limited`, `limit_reached`). */
 export class RateLimitedError extends EvermindError {}
 /**
- * The cluster could not serve the request, and nothing was done (`no_leader`, `not_ready`, `restoring`,
- * `stopping`); or no node answered (`unreachable`), and a request that was sent before its connection broke may
- * have been carried out.
+ * The cluster is unavailable. With `no_leader`, `not_ready`, `restoring` or `stopping`, the request
+ * had no effect. With `unreachable`, no node responded, and a request that was sent before its
+ * connection broke may have taken effect.
  */
 export class UnavailableError extends EvermindError {}
-/** The request may have been carried out (`outcome_unknown`). */
+/** The request may or may not have taken effect (`outcome_unknown`). */
 export class OutcomeUnknownError extends EvermindError {}
 /**
  * The request is invalid, so a retry cannot succeed (`invalid_request`, `body_too_large`,
@@ -146,7 +153,8 @@ const BY_CODE: Record<string, typeof EvermindError> = {
 };
 
 /**
- * Whether the server reports that it did nothing, so that even a request that must not repeat can be retried.
+ * Returns true if the server reported that the request had no effect, so that even a non-idempotent
+ * request can be retried.
  */
 export function isNothingDone(error: EvermindError | undefined): boolean {
   return ['no_leader', 'not_ready', 'restoring', 'stopping', 'internal'].includes(error?.code ?? '');

@@ -1,25 +1,25 @@
 import type { Leader, LockEvent } from './contract.js';
 import type { EvermindError } from './errors.js';
 
-/** The longest wait of one request, in ms: proxies close idle ones after half a minute. */
+/** Longest long poll, in ms. Proxies often close idle requests after 30 s. */
 const WAIT = 20_000;
 
-/** Asks a node for events: the query, and how long the node may wait for them in ms. */
+/** Polls a node for the events that match `query`, waiting up to `wait` ms for one. */
 export type ReadEvents = (
   query: Record<string, string>,
   wait: number,
 ) => Promise<{ readonly events: readonly LockEvent[]; readonly cursor: string }>;
 
-/** Yields events from now on. Wherever they begin, the first one is what `present` returns. */
+/** Yields new events. At the start and after each gap, first yields the result of `current`. */
 export async function* watch(
   read: ReadEvents,
   query: Record<string, string>,
-  present?: () => Promise<LockEvent>,
+  current?: () => Promise<LockEvent>,
 ): AsyncGenerator<LockEvent, never, undefined> {
   for (;;) {
-    // At once, so that a request that has to be repeated goes on from here.
+    // Get a cursor first, so that a retried poll resumes from here.
     let { cursor } = await read(query, 0);
-    if (present) yield await present();
+    if (current) yield await current();
     try {
       for (;;) {
         const next = await read({ ...query, after: cursor }, WAIT);
@@ -37,7 +37,7 @@ export async function* watch(
 export async function* leaders(
   events: AsyncIterable<LockEvent>,
 ): AsyncGenerator<Leader | undefined, void, undefined> {
-  // The lock is read after the events began, so its grant may come again.
+  // The lock is read after the cursor was taken, so its grant may be reported twice.
   let newest = 0;
   let leads: boolean | undefined;
   for await (const { type, fencingToken = 0, owner, metadata } of events) {

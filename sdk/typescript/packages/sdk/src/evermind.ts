@@ -38,6 +38,7 @@ import { pause, throwIfAborted } from './timers.js';
 import { Transport } from './http/transport.js';
 import { uuid } from './uuid.js';
 
+/** Options of the {@link Evermind} constructor. */
 export interface EvermindOptions {
   /** An API key, as `evermind keys create` prints it. */
   readonly apiKey: string;
@@ -47,11 +48,12 @@ export interface EvermindOptions {
    */
   readonly endpoint?: string | readonly string[] | undefined;
   /**
-   * Prefers the nodes of this region (their `--region`), and among them the one that answers fastest. The client asks
-   * every endpoint in the background, with its first call and then once a minute while it is used.
+   * The preferred region (the nodes' `--region`). The client prefers its nodes, and among them the
+   * fastest. It probes every endpoint in the background on its first call, and then at most once a
+   * minute while in use.
    */
   readonly region?: string | undefined;
-  /** Added before the key of every lock, for example `billing:`. */
+  /** A prefix that is prepended to every lock key, for example `billing:`. */
   readonly prefix?: string | undefined;
   /** Replaces the global `fetch`. */
   readonly fetch?: Fetch | undefined;
@@ -73,9 +75,9 @@ const RETRY_DELAY = 500;
 /**
  * A client of one Evermind cluster.
  *
- * After network errors, 429, 503 and 504 every call is retried for at most 30 s, with exponential backoff and
- * full jitter. All tries are one operation, which the cluster carries out only once. Then, and after any other
- * error, the call rejects with an {@link EvermindError}.
+ * After network errors, 429, 503 and 504, every call is retried for at most 30 s, with exponential
+ * backoff and full jitter. All attempts are one operation, which takes effect at most once. After
+ * 30 s, or after any other error, the call rejects with an {@link EvermindError}.
  */
 export class Evermind {
   readonly #transport: Transport;
@@ -101,22 +103,25 @@ export class Evermind {
    * it runs, and the lock is always released at the end.
    *
    * The routine must stop when its `signal` is aborted: the lock is lost or about to expire, or the caller's
-   * own signal was aborted. This client cannot stop the routine, and waits for it to end. Pass the
+   * own signal was aborted. This client cannot stop the routine, and waits for it to return. Pass the
    * `fencingToken` on to the resource that the lock protects.
    *
    * Locks are not re-entrant. A routine that acquires the lock under which it runs is rejected with the code
    * `reentrant` in Node, Deno and Bun. In other runtimes it waits for itself.
    *
    * @throws the routine's own error; {@link LockLostError} if the lock was lost, even if `routine` returned;
-   * the errors of {@link Evermind.acquire}, and then `routine` did not run.
+   * the errors of {@link Evermind.acquire}, in which case `routine` did not run.
    */
   async withLock<T>(options: LockOptions, routine: (lock: HeldLock) => Promise<T> | T): Promise<T> {
     return hold(await this.lock(options), routine);
   }
 
   /**
-   * Waits until this candidate leads, however long that takes, and runs `routine` as {@link Evermind.withLock} does.
-   * Every candidate calls this with the same `name`; one of them leads at a time.
+   * Waits without a time limit until this candidate is the leader, then runs `routine` like {@link
+   * Evermind.withLock}. All candidates use the same `name`, and one of them leads at a time.
+   *
+   * @throws the routine's own error; {@link LockLostError} if leadership was lost; permanent errors
+   * of {@link Evermind.acquire}. Temporary errors during the wait are retried.
    */
   async elect<T>(
     name: string,
@@ -138,22 +143,27 @@ export class Evermind {
     }
   }
 
-  /** Yields the leader of an election, and each later one in order; undefined while there is none. */
+  /**
+   * Yields the current leader of an election and then each change, in order. Yields undefined while
+   * there is no leader.
+   */
   observeLeader(
     name: string,
     { signal }: CallOptions = {},
   ): AsyncGenerator<Leader | undefined, void, undefined> {
-    const present = async (): Promise<LockEvent> => {
+    const current = async (): Promise<LockEvent> => {
       const lock = await this.getLock({ key: name, signal });
       return lock && lock.delay === undefined ? { type: 'held', ...lock } : { type: 'progress' };
     };
-    return leaders(this.#watch({ key: name, signal }, present));
+    return leaders(this.#watch({ key: name, signal }, current));
   }
 
   /**
-   * Yields what happens to locks from the first `next()` on, in order, at whatever node: `for await (const event of
-   * evermind.events({ prefix: 'jobs/' }))`. The type `lagged` means that events are missing here, because the client was
-   * too slow or away for too long. Ends with an error after an abort.
+   * Yields lock events in order, starting at the first `next()`, and resumes on another node after
+   * a failure: `for await (const event of evermind.events({ prefix: 'jobs/' }))`. An event of type
+   * `lagged` marks a gap: the client was too slow or disconnected for too long.
+   *
+   * @throws the signal's reason after an abort; an {@link EvermindError} if a request fails.
    */
   events(options: WatchOptions = {}): AsyncGenerator<LockEvent, void, undefined> {
     return this.#watch(options);
@@ -161,7 +171,7 @@ export class Evermind {
 
   #watch(
     { key, prefix, types, signal }: WatchOptions,
-    present?: () => Promise<LockEvent>,
+    current?: () => Promise<LockEvent>,
   ): AsyncGenerator<LockEvent, never, undefined> {
     const which =
       key === undefined
@@ -169,7 +179,7 @@ export class Evermind {
         : { key: this.#prefix + text('key', key) };
     const read: ReadEvents = (query, wait) =>
       this.#read('/v1/events', { ...query, wait: String(wait) }, signal, wait);
-    return watch(read, types?.length ? { ...which, types: types.join() } : which, present);
+    return watch(read, types?.length ? { ...which, types: types.join() } : which, current);
   }
 
   /**
@@ -223,13 +233,15 @@ export class Evermind {
   }
 
   /**
-   * Opens a session, and keeps it alive until it is closed. One request keeps all its locks, however many: `acquire({
-   * key, session: session.id })`.
+   * Opens a session, and sends keep-alives until it is closed. One keep-alive covers all locks
+   * acquired with `acquire({ key, session: session.id })`.
+   *
+   * @throws an {@link EvermindError} if the session cannot be opened.
    */
   async session({ signal, ttl = 15_000, ...rest }: SessionOptions = {}): Promise<Session> {
     const open = () => this.#operate('/v1/sessions', { ttl, ...rest }, signal);
     let reply = await open();
-    // A response was lost, and its session has ended since.
+    // A response was lost, and the session that it opened has expired since.
     if (reply.error?.status === 404) reply = await open();
     if (reply.error) throw reply.error;
     if (!hasNumbers(reply, 'expiresIn')) throw notUnderstood();
@@ -237,12 +249,15 @@ export class Evermind {
   }
 
   /**
-   * Acquires a lock for one lease, and waits if it is held. Nothing extends the lease: see {@link
-   * Evermind.lock}.
+   * Acquires a lock for one lease, and waits if it is held. The lease is not extended
+   * automatically; for that, use {@link Evermind.lock}.
    *
-   * After an abort or a failure the client releases a wait, or a grant that arrived too late, in the
-   * background for up to 2 s. It does not do this for a `uuid` of the caller, because that uuid may have held
-   * the lock before.
+   * After an abort or a failure, the client cancels the wait or releases a late grant in the
+   * background, for up to 2 s. It does not do this for a caller-supplied `uuid`, because that uuid
+   * may have held the lock before.
+   *
+   * @throws {@link LockNotAcquiredError} if the lock is still held after the wait; another {@link
+   * EvermindError} for other failures. With `softFail`, most failures are returned instead.
    */
   acquire(options: AcquireOptions & Hard): Promise<AcquireResponse>;
   acquire(options: AcquireOptions): Promise<AcquireResponse | AcquireFailure>;
@@ -251,7 +266,12 @@ export class Evermind {
     return withRemaining(bodyOf(reply) as AcquireResponse, reply);
   }
 
-  /** Extends the remaining lease by `extendBy` ms. */
+  /**
+   * Adds `extendBy` ms to the remaining lease, which may not exceed 24 h.
+   *
+   * @throws {@link LockNotFoundError} if the lock is free; {@link NotOwnerError} if `uuid` does not
+   * hold it. With `softFail`, these failures are returned instead.
+   */
   extend(options: ExtendOptions & Hard): Promise<ExtendResponse>;
   extend(options: ExtendOptions): Promise<ExtendResponse | ExtendFailure>;
   async extend({ signal, ...body }: ExtendOptions): Promise<ExtendResponse | ExtendFailure> {
@@ -260,7 +280,12 @@ export class Evermind {
     return withRemaining(bodyOf(reply) as ExtendResponse, reply);
   }
 
-  /** Releases a lock, or ends a wait. */
+  /**
+   * Releases a lock, or cancels the wait of `uuid`.
+   *
+   * @throws {@link LockNotFoundError} if the lock is free; {@link NotOwnerError} if another uuid
+   * holds it. With `softFail`, these failures are returned instead.
+   */
   release(options: ReleaseOptions & Hard): Promise<ReleaseResponse>;
   release(options: ReleaseOptions): Promise<ReleaseResponse | ReleaseFailure>;
   async release({ signal, ...body }: ReleaseOptions): Promise<ReleaseResponse | ReleaseFailure> {
@@ -268,7 +293,7 @@ export class Evermind {
     return bodyOf(reply) as ReleaseResponse;
   }
 
-  /** Returns a held lock, or null if it is free. */
+  /** Returns the state of a lock, or null if the lock is free. */
   async getLock(options: GetLockOptions): Promise<LockView | null> {
     // Not in the path: URLs remove the keys "." and "..", and proxies decode paths.
     const query: Record<string, string> = { key: this.#prefix + text('key', options.key) };
@@ -281,7 +306,7 @@ export class Evermind {
     }
   }
 
-  /** Returns a page of the locks whose keys start with the client's prefix and `prefix`. */
+  /** Returns a page of the held locks whose keys start with the client's prefix plus `prefix`. */
   async listLocks(options: ListLocksOptions = {}): Promise<LocksPage> {
     const query: Record<string, string> = {};
     const prefix = this.#prefix + text('prefix', options.prefix ?? '');
@@ -292,12 +317,18 @@ export class Evermind {
     return this.#read('/v1/locks', query, options.signal);
   }
 
-  /** Returns how the busiest locks are used whose keys start with the client's prefix and `prefix`, with advice. */
+  /**
+   * Returns usage statistics and recommended settings for the busiest locks whose keys start with
+   * the client's prefix plus `prefix`.
+   */
   optimize({ prefix, signal }: OptimizeOptions = {}): Promise<LockStatistics> {
     return this.#read('/v1/stats/keys', { prefix: this.#prefix + text('prefix', prefix ?? '') }, signal);
   }
 
-  /** Returns cheaper retry settings for the same locks, from the waits that one node has answered. */
+  /**
+   * Returns retry settings that wait equally long for fewer charged attempts, based on the waits
+   * that one node has served.
+   */
   retryCosts({ prefix, signal }: OptimizeOptions = {}): Promise<RetryCosts> {
     return this.#read(
       '/v1/optimize',
@@ -306,7 +337,7 @@ export class Evermind {
     );
   }
 
-  /** Returns the cluster's state as known to one node. */
+  /** Returns the cluster's members and leader, as reported by one node. */
   cluster({ signal }: CallOptions = {}): Promise<ClusterStatus> {
     return this.#read('/v1/cluster', {}, signal);
   }
@@ -333,7 +364,7 @@ export class Evermind {
     return bodyOf(await this.#transport.call({ method: 'GET', path: url, window, signal })) as T;
   }
 
-  /** `ours`: whether to release a grant whose response was lost. */
+  /** Sends an acquire. If `ours` is true, releases a grant whose response may have been lost. */
   async #acquire({ signal, ...options }: AcquireOptions, ours: boolean): Promise<Reply> {
     throwIfAborted(signal);
     const asked = sendable({ ...options, uuid: options.uuid ?? uuid() });
@@ -348,13 +379,13 @@ export class Evermind {
       unsure = isUnsure(reply.error);
       return reply;
     } finally {
-      // Of several locks, one key is enough.
+      // One key is enough to release a multi-key grant.
       if (ours && unsure) void releaseQuietly(this.#transport, asked.key ?? asked.keys[0] ?? '', asked.uuid);
     }
   }
 }
 
-/** Whether a candidate that waits will be served later. After an eviction it must not come again. */
+/** Returns true if a candidate should retry after this error. An evicted candidate must not. */
 function mayPass(error: unknown): boolean {
   if (!EvermindError.is(error) || InvalidRequestError.is(error)) return false;
   const { code, status = 500 } = error as EvermindError;
@@ -375,7 +406,7 @@ async function hold<T>(lock: Lock, routine: (lock: HeldLock) => Promise<T> | T):
   return result;
 }
 
-/** A unique uuid that starts with the caller's. */
+/** Returns a unique uuid that starts with the caller's uuid. */
 function unique(own: unknown): string {
   if (own == null) return uuid();
   if (typeof own !== 'string') throw invalid('uuid must be a string');
@@ -388,22 +419,22 @@ function unique(own: unknown): string {
   return whole;
 }
 
-/** Whether a response has all fields that are needed to use and release the lock. */
+/** Returns true if a response has all fields that are needed to use and release the lock. */
 function isGrant(reply: Reply): boolean {
   const { acquired, config } = (reply.body ?? {}) as { acquired?: unknown; config?: unknown };
   return acquired === true && Boolean(config) && hasNumbers(reply, 'expiresIn', 'waited', 'fencingToken');
 }
 
 /**
- * Whether the lock may be held in spite of the error. Only a refusal rules it out: a proxy may have replaced
- * the response, and 429 and 503 refuse only the last try.
+ * Returns true if the lock may be held despite the error. Only a refusal rules that out: a proxy
+ * may have replaced the response, and 429 and 503 reject only the last attempt.
  */
 function isUnsure(error: EvermindError | undefined): boolean {
   const status = error?.status ?? 0;
   return error !== undefined && (status < 400 || status >= 500 || status === 429);
 }
 
-/** The response body. Throws an error unless `softFail` softened it. */
+/** Returns the response body, or throws its error unless `softFail` applies. */
 function bodyOf({ body, error, softened }: Reply): unknown {
   if (error && !softened) throw error;
   return body;

@@ -3,25 +3,28 @@ import { type EvermindError, isNothingDone, OutcomeUnknownError, UnavailableErro
 import { type Fetch, wasNeverSent } from './http/exchange.js';
 import { Transport } from './http/transport.js';
 
-/** The licence and the cluster of an API key. */
+/** Connection options of {@link createApiKey} and {@link deleteApiKey}. */
 export interface ApiKeyOptions extends CallOptions {
-  /** Issued by the cluster's operator. */
+  /** The licence key (`evl_…`), issued by the cluster's operator. */
   readonly licenceKey: string;
-  /** As in {@link EvermindOptions}. */
+  /** One or several nodes, as `http://host:port`. Default: the cluster of `evermind dev`. */
   readonly endpoint?: string | readonly string[] | undefined;
-  /** As in {@link EvermindOptions}. */
+  /** Replaces the global `fetch`. */
   readonly fetch?: Fetch | undefined;
 }
 
-/** What a new API key may do. The default is everything that its licence allows, until it is deleted. */
+/**
+ * Restrictions of a new API key. By default the key can acquire and read all locks of its licence,
+ * and has no expiry.
+ */
 export interface ApiKeyTerms {
-  /** A name for people: 1 to 128 bytes without control characters. */
+  /** A display name: 1 to 128 bytes without control characters. */
   readonly name?: string | undefined;
   /** The expiry, as a date or an RFC 3339 timestamp. */
   readonly expires?: string | undefined;
-  /** The key opens only locks whose keys begin with this. */
+  /** Restricts the API key to locks whose keys start with this prefix. */
   readonly prefix?: string | undefined;
-  /** `acquire` (also extend and release), `read`, or both. */
+  /** The permissions: `acquire` (includes extend and release), `read`, or both. Default: both. */
   readonly permissions?: readonly ('acquire' | 'read')[] | undefined;
 }
 
@@ -43,7 +46,7 @@ export async function createApiKey({
   permissions,
 }: ApiKeyOptions & ApiKeyTerms): Promise<ApiKeyResponse> {
   const transport = new Transport(endpoint, {}, fetch);
-  // JSON leaves out what is undefined.
+  // JSON omits undefined fields.
   const body = { licenceKey, name, expires, prefix, permissions };
   const call = { method: 'POST', path: '/api-key', body, once: true, signal } as const;
   const reply = await transport.call(call).catch((error: unknown) => {

@@ -7,36 +7,39 @@ import { follow, later } from './timers.js';
 import type { Transport } from './http/transport.js';
 
 /**
- * Time without a response to an extension after which another node is asked, in ms: a tenth of the lease,
- * within these bounds.
+ * Bounds of the hedge delay of an extension, in ms. After 10% of the lease without a response, the
+ * request is also sent to another node.
  */
 const EXTEND_HEDGE_MIN = 250;
 const EXTEND_HEDGE_MAX = 1_000;
 /** The longest lease after an extension, in ms: the server rejects more than a day by its own clock. */
 const FILL_MAX = 86_340_000;
-/** Pause after an extension that failed for another reason than the network, in ms. */
+/** Delay after an extension that failed for a reason other than the network, in ms. */
 const EXTEND_AGAIN = 500;
 /** The longest timer in ms. Timers stop while the machine sleeps, but leases do not. */
 export const TICK = 200;
 /**
- * Time for asking the cluster whether the lock is still held, in ms, after only the wall clock has passed the
- * deadline: it was set, or the machine slept and the monotonic clock stopped.
+ * Time in ms for the cluster to confirm the lock after only the wall clock has passed the deadline.
+ * This happens if the wall clock was set, or the machine slept and the monotonic clock stopped.
  */
 export const DOUBT_MAX = 1_000;
-/** Then another node is asked after this long, in ms: three in all. */
+/** Hedge delay of that confirmation, in ms: short enough to reach three nodes. */
 const DOUBT_HEDGE = 250;
-/** Time for releasing a lock, in ms. */
+/** Timeout of a release, in ms. */
 const RELEASE_MAX = 2_000;
-/** Then another node is asked after this long, in ms: three in all. */
+/** Hedge delay of a release, in ms: short enough to reach three nodes. */
 const RELEASE_HEDGE = 400;
 
-/** A held lock, as the routine sees it. */
+/** A held lock, as passed to the routine of {@link Evermind.withLock}. */
 export interface HeldLock extends Reliance {
-  /** With the client's prefix. Of several locks, the first in the order of the bytes. */
+  /**
+   * The lock's key, including the client's prefix. For a multi-key lock, the first key in byte
+   * order.
+   */
   readonly key: string;
-  /** All locks that are held together. */
+  /** The keys of all locks in this grant, including the client's prefix. */
   readonly keys: readonly string[];
-  /** Identifies the holder. Anyone who knows it can extend and release the lock. */
+  /** Identifies the holder. Keep it secret: it authorizes extending and releasing the lock. */
   readonly uuid: string;
   /**
    * Higher than the token of every earlier grant in the cluster. Pass it on to the resource that the lock
@@ -45,16 +48,21 @@ export interface HeldLock extends Reliance {
    */
   readonly fencingToken: number;
   /**
-   * No present holder has a lower token. That of an exclusive lock is its own; shared holders have that of
-   * the first of them. 0 for a semaphore, whose tokens do not order its holders.
+   * The fencing threshold: no current holder has a lower token. For an exclusive lock it equals
+   * `fencingToken`; for a shared lock it is the token of the first shared holder. It is 0 for a
+   * semaphore, whose tokens do not order its holders.
    */
   readonly fenceFrom: number;
   /**
-   * Aborted with a {@link LockLostError} when the lock may be lost: the monotonic clock has passed the
-   * deadline, which needs no network; the wall clock has passed it and the cluster does not confirm the lock
-   * within 1 s; or the cluster reports that the lock has ended. Also aborted when the caller's own signal is,
-   * with its reason; then the lock is held until it is released. Timers check this, at most 200 ms late, or
-   * when a paused process resumes. {@link Reliance.remaining} reads the clocks at once.
+   * Aborted with a {@link LockLostError} when the lock may be lost, in any of these cases:
+   *
+   * - The monotonic clock has passed the deadline. This check needs no network.
+   * - The wall clock has passed the deadline, and the cluster does not confirm the lock within 1 s.
+   * - The cluster reports that the grant has ended.
+   *
+   * Also aborted, with the same reason, when the caller's own signal is; the lock then stays held
+   * until it is released. The abort can be up to 200 ms late, or come when a paused process
+   * resumes. {@link Reliance.remaining} reads the clocks directly.
    */
   readonly signal: AbortSignal;
 }
@@ -63,7 +71,7 @@ export interface HeldLock extends Reliance {
 export interface Terms {
   /** The client that acquired it. */
   readonly owner: object;
-  /** Whether the uuid was created for this lock, so that no other grant has it. */
+  /** True if the uuid was generated for this lock, so that no other grant has it. */
   readonly ours: boolean;
   readonly signal: AbortSignal | null | undefined;
   /** Called when the lock was released or lost. */
@@ -80,7 +88,7 @@ export class Lock implements HeldLock {
   readonly fenceFrom: number;
   readonly #transport: Transport;
   readonly #terms: Terms;
-  /** ms */
+  /** The lease in ms. */
   readonly #lease: number;
   readonly #routine = new AbortController();
   /** Cancels an extension in progress. */
@@ -137,7 +145,7 @@ export class Lock implements HeldLock {
   }
 
   /**
-   * Whether `owner` acquired this lock and still holds it, as far as known.
+   * Returns true if `owner` acquired this lock, and it has not been released or reported lost.
    *
    * @internal
    */
@@ -146,10 +154,10 @@ export class Lock implements HeldLock {
   }
 
   /**
-   * Releases the lock. A second call has no effect. Resolves to whether a node confirmed it within 2 s; if
-   * not, the lock expires with its lease.
+   * Releases the lock. A second call has no effect. Resolves to true if a node confirmed the
+   * release within 2 s; otherwise the lock expires with its lease.
    *
-   * @throws {@link LockLostError} if the lock was lost before.
+   * @throws {@link LockLostError} if the lock was already lost.
    */
   release(): Promise<boolean> {
     return (this.#released ??= this.#release());
@@ -163,7 +171,7 @@ export class Lock implements HeldLock {
     this.#over.abort();
     this.#unfollow();
     this.#terms.over();
-    // The caller may have acquired the lock again under its own uuid. That grant must not end here.
+    // The caller may have reacquired the lock under its own uuid. Do not release that grant.
     if (this.#lost && !this.#terms.ours) throw this.#lost;
     const error = await releaseQuietly(this.#transport, this.key, this.uuid, doubted);
     // A confirmed release shows that the lock was held until then.
@@ -193,19 +201,19 @@ export class Lock implements HeldLock {
       this.#lose(this.#trouble);
       return;
     }
-    // When two thirds of the lease are left: this leaves time for two more tries.
+    // Extend when two thirds of the lease remain, which leaves time for two more attempts.
     const until = Math.max(remaining - (this.#lease * 2) / 3, this.#extendAgainAt - monotonic());
     if (until <= 0) this.#extending ??= this.#extend();
     const pause = Math.min(TICK, remaining > 0 ? remaining : TICK, until > 0 ? until : TICK);
     this.#stopTicking = later(Math.max(1, pause), this.#tick);
   };
 
-  /** Whether the monotonic clock has passed the deadline. It cannot be set, so this is certain. */
+  /** Returns true if the monotonic clock, which cannot be set, has passed the deadline. */
   #isPast(): boolean {
     return this.#deadline.monotonic <= monotonic();
   }
 
-  /** Asks the cluster whether the lock is held, by extending it by 1 ms. */
+  /** Checks with the cluster that the lock is held, by extending it by 1 ms. */
   async #confirm(): Promise<void> {
     await this.#sendExtend(1, DOUBT_HEDGE);
   }
@@ -291,8 +299,8 @@ if ((Symbol as { asyncDispose?: symbol }).asyncDispose) {
 }
 
 /**
- * Releases a lock or ends a wait, within 2 s. Never rejects: resolves to the error, if any. `doubted`: whether
- * the lease may have ended before.
+ * Releases a lock or cancels a wait, within 2 s. Never rejects: resolves to the error, if any.
+ * `doubted` is true if the lease may already have expired.
  */
 export async function releaseQuietly(
   transport: Transport,
@@ -312,7 +320,8 @@ export async function releaseQuietly(
       hedge: RELEASE_HEDGE,
       signal: end.signal,
     });
-    // Softened if an earlier request has probably released it. That does not show that it was held until then.
+    // A softened error means that an earlier attempt probably released the lock. It does not prove
+    // that the lock was held until then.
     return reply.softened && !doubted ? undefined : reply.error;
   } catch (error) {
     return EvermindError.is(error) ? error : unanswered();
@@ -321,7 +330,7 @@ export async function releaseQuietly(
   }
 }
 
-/** Whether the cluster reports that the grant has ended. */
+/** Returns true if the cluster reports that the grant has ended. */
 function isOver(error: unknown): boolean {
   return NotOwnerError.is(error) || LockNotFoundError.is(error) || LockLostError.is(error);
 }

@@ -1,6 +1,6 @@
 import type { Lock } from './lock.js';
 
-/** The used part of Node's `AsyncLocalStorage`. */
+/** The subset of Node's `AsyncLocalStorage` that is used. */
 interface Storage {
   getStore(): readonly Lock[] | undefined;
   run<T>(store: readonly Lock[], routine: () => T): T;

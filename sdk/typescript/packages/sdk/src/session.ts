@@ -6,15 +6,15 @@ import { DOUBT_MAX, TICK } from './lock.js';
 import { later } from './timers.js';
 import type { Transport } from './http/transport.js';
 
-/** Pause after a sign of life that failed, in ms. */
+/** Delay after a failed keep-alive, in ms. */
 const AGAIN = 500;
 
 /**
- * Locks that are kept alive together: `acquire({ key, session: session.id })`. The client gives signs of life until the
- * session is closed. Created by {@link Evermind.session}.
+ * A session, which keeps many locks alive together: `acquire({ key, session: session.id })`. The
+ * client sends keep-alives until the session is closed. Created by {@link Evermind.session}.
  */
 export class Session implements Reliance {
-  /** The right to use the session: keep it secret. */
+  /** The session id. Keep it secret: it authorizes use of the session. */
   readonly id: string;
   readonly #transport: Transport;
   readonly #end = new AbortController();
@@ -35,14 +35,21 @@ export class Session implements Reliance {
     this.#tick();
   }
 
-  /** Aborted with a {@link LockLostError} when the session, and so each of its locks, may be lost; also by `close`. */
+  /**
+   * Aborted with a {@link LockLostError} when the session and its locks may be lost, or on `close`.
+   */
   get signal(): AbortSignal {
     return this.#end.signal;
   }
 
+  /** Returns the time in ms for which the session is guaranteed to last; 0 once it is lost or closed. */
   readonly remaining = (): number => (this.signal.aborted ? 0 : left(this.#deadline));
 
-  /** Releases all locks of the session. If no node responds, they expire after the `ttl`. */
+  /**
+   * Closes the session and releases all its locks.
+   *
+   * @throws an {@link EvermindError} if the request fails. The locks then expire after the `ttl`.
+   */
   async close(): Promise<void> {
     this.#lose('it was closed');
     const reply = await this.#transport.call({
@@ -66,12 +73,12 @@ export class Session implements Reliance {
       this.#lose('it was not kept alive in time');
       return;
     }
-    // When two thirds are left: this leaves time for more tries.
+    // Send a keep-alive when two thirds of the ttl remain, which leaves time for retries.
     if (remaining < (this.#ttl * 2) / 3 && !this.#keeping) void this.#keep();
     this.#stopTicking = later(remaining > 0 ? Math.min(remaining, TICK) : TICK, this.#tick);
   };
 
-  /** Gives a sign of life. Never rejects. */
+  /** Sends a keep-alive. Never rejects. */
   async #keep(): Promise<void> {
     this.#keeping = true;
     try {

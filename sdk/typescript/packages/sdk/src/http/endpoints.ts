@@ -2,8 +2,8 @@
 const DEFAULT = ['http://127.0.0.1:7601', 'http://127.0.0.1:7602', 'http://127.0.0.1:7603'];
 
 /**
- * The nodes of a cluster, and the one for the next call. Endpoints are numbered continuously over all rounds,
- * so that a higher number is a later choice.
+ * The endpoints of a cluster, and the choice for the next call. An endpoint's number keeps growing
+ * each time the list wraps around, so a higher number is a later choice.
  */
 export class Endpoints {
   #bases: readonly string[];
@@ -26,12 +26,12 @@ export class Endpoints {
     return this.#bases.length;
   }
 
-  /** The address of a path at an endpoint. */
+  /** Returns the URL of `path` at an endpoint. */
   url(endpoint: number, path: string): string {
     return `${this.#bases[endpoint % this.#bases.length] ?? ''}${path}`;
   }
 
-  /** The address of a path at every endpoint. */
+  /** Returns the URL of `path` at every endpoint. */
   urls(path: string): string[] {
     return this.#bases.map((base) => base + path);
   }
@@ -46,12 +46,17 @@ export class Endpoints {
     this.#current = (Math.floor(this.#current / count) + 1) * count;
   }
 
-  /** An endpoint answered: later calls use it, unless a later choice was made meanwhile. */
+  /**
+   * Records that an endpoint responded. Later calls use it, unless a later choice was made
+   * meanwhile.
+   */
   stay(endpoint: number): void {
     this.#current = Math.max(this.#current, endpoint);
   }
 
-  /** An endpoint failed: later calls use the next one. Has an effect only once for each failed endpoint. */
+  /**
+   * Records that an endpoint failed, so that later calls use the next one. Repeats have no effect.
+   */
   leave(endpoint: number): void {
     if (this.#current === endpoint) this.#current += 1;
   }

@@ -3,10 +3,10 @@ import type { Problem } from '../contract.js';
 import { type EvermindError, errorOf } from '../errors.js';
 import { follow } from '../timers.js';
 
-/** The part of `fetch` that is used. */
+/** The subset of `fetch` that the client uses. */
 export type Fetch = (url: string, init: FetchInit) => Promise<Response>;
 
-/** The options for {@link Fetch}. */
+/** The request options that the client passes to {@link Fetch}. */
 export interface FetchInit {
   readonly method: string;
   readonly headers: Record<string, string>;
@@ -21,13 +21,15 @@ export interface FetchInit {
 
 /** A response. */
 export interface Reply {
-  /** The parsed body, also of an error. */
+  /** The parsed body, for errors too. */
   readonly body: unknown;
   /** Set for an error, also with `softFail`. */
   readonly error: EvermindError | undefined;
-  /** Whether it comes from another server, for example a proxy. */
+  /** True if the response is not from Evermind but from another server, such as a proxy. */
   readonly foreign: boolean;
-  /** Whether the error counts as a success: with `softFail`, or if an earlier try has released the lock. */
+  /**
+   * True if the error is not thrown: with `softFail`, or if an earlier attempt released the lock.
+   */
   readonly softened: boolean;
   /** The moment before the request was sent. */
   readonly sent: Moment;
@@ -39,7 +41,7 @@ export interface Reply {
 const NO_STORE =
   typeof Request === 'function' && 'cache' in Request.prototype ? ({ cache: 'no-store' } as const) : {};
 
-/** The outcome of one try. */
+/** The outcome of one attempt. */
 export interface Outcome {
   /** The response, if there was one. */
   readonly reply?: Reply;
@@ -97,7 +99,7 @@ function unreachable(url: string, cause: unknown): EvermindError {
   return errorOf(`no node answered: ${new URL(url).origin}: ${why}`, { code: 'unreachable', cause });
 }
 
-/** Whether a response has all of these numbers. */
+/** Returns true if all the named fields of the response are finite numbers. */
 export function hasNumbers({ body }: Reply, ...names: string[]): boolean {
   const numbers = (body ?? {}) as Record<string, unknown>;
   return names.every((name) => Number.isFinite(numbers[name]));
@@ -108,7 +110,7 @@ export function notUnderstood(): EvermindError {
   return errorOf('the response is not from an Evermind node', { code: 'not_understood' });
 }
 
-/** Whether a connection was not even made; only some runtimes tell. */
+/** Returns true if the connection was refused. Only some runtimes report this. */
 export function wasNeverSent(error: EvermindError | undefined): boolean {
   const cause = error?.cause as { cause?: { code?: unknown } } | undefined;
   return cause?.cause?.code === 'ECONNREFUSED';

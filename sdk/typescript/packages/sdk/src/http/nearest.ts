@@ -3,9 +3,9 @@ import type { Endpoints } from './endpoints.js';
 import type { Fetch } from './exchange.js';
 import { later } from '../timers.js';
 
-/** How often the nodes are measured while the client is used, in ms. */
+/** Interval between probes while the client is in use, in ms. */
 const MEASURE_EVERY = 60_000;
-/** A node that does not answer in this time is tried last, in ms. */
+/** Probe timeout in ms. A node that does not respond in time is tried last. */
 const PROBE_TIMEOUT = 2_000;
 
 /** Keeps the endpoints sorted by their distance from a region. */
@@ -18,8 +18,8 @@ export class Nearest {
   }
 
   /**
-   * Asks every endpoint in the background, unless that was done in the last minute: first come the nodes of the
-   * region, then the fastest ones.
+   * Probes every endpoint in the background, at most once a minute. Sorts the nodes of the region
+   * first, then by round-trip time.
    */
   measure(endpoints: Endpoints, fetch: Fetch): void {
     const now = monotonic();
@@ -32,7 +32,10 @@ export class Nearest {
   }
 }
 
-/** The round trip in ms, longer than any other in another region, and endless for a node that is not ready. */
+/**
+ * Returns the round-trip time in ms, plus a penalty for a node in another region; Infinity for a
+ * node that is not ready.
+ */
 async function distance(url: string, region: string, fetch: Fetch): Promise<number> {
   const stop = new AbortController();
   const cancel = later(PROBE_TIMEOUT, () => {

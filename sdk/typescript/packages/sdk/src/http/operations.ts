@@ -2,31 +2,33 @@ import { type Moment, left, moment } from '../clock.js';
 import { randomHex } from '../uuid.js';
 
 /**
- * The most operations of one counter in flight. The settled ones between them then fit into the 16 ranges that
- * a request may have.
+ * Maximum operations in flight per counter. The settled operations between them then fit into the
+ * 16 ranges that a request may have.
  */
 const IN_FLIGHT_MAX = 16;
-/** A counter that heard nothing for this long, in ms, is not used again: the cluster may have forgotten it. */
+/**
+ * Idle time in ms after which a counter is discarded, because its record in the cluster may expire.
+ */
 const SILENCE_MAX = 30_000;
 
-/** Numbers operations for the cluster, which remembers it by its id. */
+/** A client id and its sequence of operation numbers. */
 export class Counter {
   readonly id = randomHex();
   /** In ascending order. */
   readonly inFlight = new Set<number>();
   next = 1;
-  /** Whether the cluster knows it, or knew it once: an id is opened only once. */
+  /** True once the cluster has had a record of this id. An id is opened only once. */
   known = false;
   heard: Moment = moment();
 }
 
-/** A numbered operation: the cluster carries it out only once, however often it is sent. */
+/** A numbered operation, which takes effect at most once however often it is sent. */
 export class Operation {
   readonly #counters: Set<Counter>;
   #counter!: Counter;
   #sequence!: number;
 
-  /** `counters`: those of one client. There is more than one only while many operations are in flight. */
+  /** Takes a number from the client's `counters`. There are several only under high concurrency. */
   constructor(counters: Set<Counter>) {
     this.#counters = counters;
     this.#begin();
@@ -46,7 +48,7 @@ export class Operation {
     free.inFlight.add(this.#sequence);
   }
 
-  /** The headers of a request that is sent now. They also say which operations are settled. */
+  /** Returns the headers for a request sent now. They also report which operations are settled. */
   headers(): Record<string, string> {
     const { id, inFlight, next, known } = this.#counter;
     const [mark] = inFlight;
@@ -64,13 +66,16 @@ export class Operation {
     };
   }
 
-  /** Notes that the cluster knows the counter. */
+  /** Records that the cluster has accepted the counter's id. */
   answered(): void {
     this.#counter.known = true;
     this.#counter.heard = moment();
   }
 
-  /** Makes it a new operation of another counter, because the cluster has forgotten this one. */
+  /**
+   * Renumbers the operation under another counter, because the cluster's record of this one
+   * expired.
+   */
   restart(): void {
     this.#counter.known = true;
     this.#counters.delete(this.#counter);
@@ -78,7 +83,7 @@ export class Operation {
     this.#begin();
   }
 
-  /** Settles it: the cluster no longer carries it out. */
+  /** Settles the operation: once that is reported, the cluster no longer applies it. */
   end(): void {
     this.#counter.inFlight.delete(this.#sequence);
   }

@@ -1,6 +1,6 @@
 /** Time after which a call without success fails, in ms. */
 export const TROUBLE_MAX = 30_000;
-/** Upper bounds of the pause between two tries, in ms: the first one, doubled each time, and the last one. */
+/** Backoff ceiling in ms: its initial value, which doubles after each failure, and its maximum. */
 const BACKOFF_FIRST = 50;
 const BACKOFF_MAX = 2_000;
 /** A connection that lasted this long, in ms, before it broke was waiting in the queue, not failing. */
@@ -8,31 +8,33 @@ const WAITING_MIN = 1_000;
 
 /** Decides whether and when a call is tried again. All times are ms of the monotonic clock. */
 export class RetrySchedule {
-  /** Until then a connection may have been waiting for the lock when it broke. */
+  /**
+   * End of the waiting window. A connection that breaks earlier may have been waiting for the lock.
+   */
   readonly #waitsUntil: number;
   #troubleSince: number | undefined;
   #failures = 0;
 
-  /** A call that starts at `start` and may wait for `window`. */
+  /** Creates the schedule of a call that starts at `start` and may wait for `window` ms. */
   constructor(start: number, window: number) {
     this.#waitsUntil = start + window;
   }
 
-  /** The call was waiting as expected: earlier failures no longer count. */
+  /** Records that the call was waiting as expected, so that earlier failures no longer count. */
   waited(): void {
     this.#troubleSince = undefined;
     this.#failures = 0;
   }
 
-  /** The response is overdue since `since`. */
+  /** Records that the response has been overdue since `since`. */
   overdue(since: number): void {
     this.#troubleSince ??= since;
   }
 
   /**
-   * The try sent at `sent` failed at `now`. Returns the pause before the next one in ms, or `undefined` to
-   * give up. `broken`: the connection broke or was refused, also by a proxy. `least`: the pause that the
-   * server asked for. `random`: uniform over [0, 1).
+   * Records that the attempt sent at `sent` failed at `now`. Returns the delay before the next
+   * attempt in ms, or `undefined` to give up. `broken`: the connection broke or was refused, also
+   * by a proxy. `least`: the delay that the server requested. `random`: uniform over [0, 1).
    */
   failed(sent: number, now: number, broken: boolean, least: number, random: number): number | undefined {
     const waited = broken && now - sent >= WAITING_MIN && now <= this.#waitsUntil;

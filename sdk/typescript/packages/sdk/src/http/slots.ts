@@ -46,5 +46,5 @@ export class Slots {
   };
 }
 
-/** For the waits of all clients in this process. */
+/** The slots for waiting calls, shared by all clients in this process. */
 export const waitSlots = new Slots(WAITS_MAX);

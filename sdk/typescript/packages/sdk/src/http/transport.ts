@@ -16,36 +16,37 @@ import { RetrySchedule } from './retry.js';
 import { waitSlots } from './slots.js';
 import { follow, later, pause, throwIfAborted } from '../timers.js';
 
-/** A server responds within the waiting window and 10 s. The rest is for the network. */
+/** A server responds within the waiting window plus 10 s. The other 2 s are for the network. */
 const GRACE = 12_000;
 /** The longest wait of one request in ms: proxies and fetch implementations close idle ones. */
 const SLICE = 25_000;
 /**
- * The time in ms after which a waiting request gets a successor. Both wait at the same position in the queue
- * for the rest of the slice, so that it always has a request and is never skipped. With several nodes, two of
- * them always have a request: a node that is switched off sends nothing, and must not cost the position.
+ * Time in ms after which a waiting request is overlapped by a new one. Both share one queue
+ * position for the rest of the slice, so the wait always has a connected request and is never
+ * skipped. With several endpoints, two nodes always have a request, so the position survives a node
+ * that is powered off without closing its connections.
  */
 const OVERLAP_AFTER = 12_000;
 const OVERLAP_AFTER_ALONE = 24_000;
-/** The same at least, in ms, if a proxy closes waiting requests earlier. */
+/** Lower bound of the overlap delay in ms, for proxies that close waiting requests early. */
 const OVERLAP_AFTER_MIN = 1_000;
 /**
  * The time in ms without a response after which another node gets the same request: a frozen node must cost
  * less than a third of a lease. Doubled for each further node.
  */
 const HEDGE = 1_000;
-/** A node that failed earlier, in ms, may be well again. */
+/** Age in ms after which a node's failure is no longer reported, because it may have recovered. */
 const SETBACK = 40_000;
 /** The time in ms for which a `fetch` may hang after its abort. */
 const HANG = 1_000;
 
-/** See {@link Transport.moveOn}, in ms. */
+/** Minimum interval between two moves by {@link Transport.moveOn}, in ms. */
 const MOVE_EVERY = 60_000;
 
-/** One call. Every try sends the same request. */
+/** One call. Every attempt sends the same request. */
 export interface Call {
   readonly method: 'GET' | 'POST' | 'DELETE';
-  /** Calls below `/lock/` are operations, which the cluster carries out only once. */
+  /** The URL path. Calls under `/lock/` are numbered operations, which take effect at most once. */
   readonly path: string;
   readonly body?: object;
   /** The maximum wait for the lock, in ms. */
@@ -54,17 +55,17 @@ export interface Call {
   readonly grace?: number;
   /** The time without a response after which the next node gets the same request, in ms. */
   readonly hedge?: number;
-  /** Never repeat a request that may have been carried out. */
+  /** True to never repeat a request that may have taken effect. */
   readonly once?: boolean;
   readonly signal?: AbortSignal | null | undefined;
-  /** Called with the error of a failed try while the call continues. */
+  /** Called with the error of a failed attempt while the call continues. */
   readonly onTrouble?: (error: EvermindError) => void;
 }
 
 /** A request in progress. */
 interface Try {
   readonly endpoint: number;
-  /** ms of the monotonic clock. */
+  /** Send time on the monotonic clock, in ms. */
   readonly sent: number;
   readonly outcome: Promise<Outcome>;
   readonly stop: () => void;
@@ -115,7 +116,7 @@ export class Transport {
       throw new TypeError('this runtime has no global fetch: set the option `fetch`');
     }
     this.#nearest?.measure(this.#endpoints, this.#fetch ?? (globalThis as unknown as { fetch: Fetch }).fetch);
-    // Ends all requests that are still in progress when the call ends.
+    // Aborts all requests that are still in progress when the call returns.
     const end = new AbortController();
     const unfollow = follow(end, call.signal);
     // Only calls that can wait for a lock need a slot.
@@ -133,8 +134,8 @@ export class Transport {
   }
 
   /**
-   * Lets later calls start at the next endpoint, because the present one is busy. Only once a minute: this
-   * client may not reach the others. A client that prefers near nodes stays.
+   * Moves later calls to the next endpoint, because the current one is busy. Does so at most once a
+   * minute, because this client may be unable to reach the others. Does nothing if a region is set.
    */
   moveOn(): void {
     if (this.#nearest || monotonic() - this.#moved < MOVE_EVERY) return;
@@ -157,14 +158,15 @@ export class Transport {
     let overlapAfter = several ? OVERLAP_AFTER : OVERLAP_AFTER_ALONE;
     let endpoint = this.#endpoints.current;
     let older: Try | undefined;
-    // The requests under the present number, and whether one without an answer may have been carried out.
+    // The attempts under the current operation number, and whether an unanswered one may have taken
+    // effect.
     let tries = 0;
     let uncertain = false;
-    // Whether the cluster may have carried out the call, and forgotten that.
+    // True if the call may have taken effect under a client id whose record has expired.
     let forgotten = false;
-    // The last failure at each node: the one that is reported may not be the one to look at.
+    // The last failure of each node, because the final error may not be the root cause.
     const setbacks = new Map<string, { code: string; at: number }>();
-    // From a node that no longer has the events.
+    // A 410 from a node that no longer has the requested events.
     let gone: Reply | undefined;
     for (let hedges = 0; ;) {
       throwIfAborted(end);
@@ -181,7 +183,7 @@ export class Transport {
       throwIfAborted(end);
       const outcome = first?.outcome;
       const { reply, error, broken = false } = outcome ?? {};
-      // This request was not carried out, but an earlier one may have been.
+      // This request had no effect, but an earlier attempt may have.
       const stale = error?.code === 'operation_stale';
       const expired = stale || error?.code === 'client_expired';
       if (first && reply && !expired && !isTemporary(first.outcome)) {
@@ -190,10 +192,10 @@ export class Transport {
         if (reply.foreign) this.#endpoints.leave(first.by.endpoint);
         else {
           this.#endpoints.stay(first.by.endpoint);
-          // Other refusals come before the cluster looks at the client.
+          // Other refusals happen before the cluster records the client.
           if ([undefined, 404, 409, 423].includes(error?.status)) {
             operation?.answered();
-            // The uuid no longer holds the lock: the forgotten request has released it.
+            // The uuid no longer holds the lock, so the earlier attempt released it.
             if (forgotten && call.path === '/lock/release')
               return { ...reply, body: { released: true, message: null }, softened: true };
           }
@@ -201,13 +203,14 @@ export class Transport {
         return reply;
       }
       if (error?.status === 410) gone = reply;
-      // A request that still waits may be at a node that has them.
+      // A pending request may be at a node that still has the events.
       if (gone && outcome && !older && tries >= this.#endpoints.count) return gone;
       const now = monotonic();
       if (error) call.onTrouble?.(error);
       endpoint = this.#endpoints.after(newer.endpoint);
       if (!outcome && now - start < window + grace) {
-        // It waits as expected, or its node does not respond: the next request joins it.
+        // The request is waiting as expected, or its node does not respond. The next request joins
+        // it.
         if (now - start < window) retries.waited();
         else {
           retries.overdue(start + window);
@@ -222,15 +225,15 @@ export class Transport {
       }
       this.#endpoints.leave(newer.endpoint);
       const cut = reply?.foreign === true;
-      // A proxy that closes waiting requests will do so again: the next one gets its successor earlier.
+      // A proxy that closes waiting requests will do so again, so overlap the next request earlier.
       if (cut && now - start < window)
         overlapAfter = Math.max(OVERLAP_AFTER_MIN, Math.min(overlapAfter, (now - newer.sent) * 0.8));
       const limited = error?.status === 429;
-      // Nothing was done. The 503 of a proxy does not show that.
+      // True if the request had no effect. A proxy's 503 does not prove that.
       const undone = expired || limited || isNothingDone(error) || wasNeverSent(error);
       uncertain ||= stale || !undone;
-      // The pause that the server asked for. A 429 is about the client, and every node of a restored cluster refuses for
-      // as long; other errors are about one node.
+      // Honour Retry-After only if it applies to every node: a 429 is about the client, and a
+      // restored cluster refuses everywhere. Other errors are about one node.
       const least = limited || error?.code === 'restoring' ? (error.retryAfter ?? 0) : 0;
       const wait =
         call.once && !undone
@@ -240,7 +243,7 @@ export class Transport {
         operation?.restart();
         // An extension must not be applied twice. A uuid acquires and releases a lock only once.
         if (wait === undefined || (call.path === '/lock/extend' && (uncertain || tries > 1))) {
-          throw errorOf('the outcome of an earlier try is unknown', {
+          throw errorOf('the outcome of an earlier attempt is unknown', {
             code: 'outcome_unknown',
             cause: error,
           });
@@ -316,7 +319,7 @@ async function firstOf(
 }
 
 /**
- * Whether another try may succeed: after the API's 429, 503 and 504, also with `softFail`, and after any
+ * Whether another attempt may succeed: after the API's 429, 503 and 504, also with `softFail`, and after any
  * error of a proxy that cannot reach its node.
  */
 function isTemporary({ reply, error }: Outcome): boolean {
