@@ -1,11 +1,10 @@
-//! The rules.
+//! The rules that the checker verifies, with their codes.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A rule that a history must keep. Printed with its code, as in "M (mutual exclusion)"; tables have
-/// the code alone.
+/// A rule that a history must satisfy. Displayed as code and name: "M (mutual exclusion)".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum Check {
@@ -17,7 +16,7 @@ pub enum Check {
     TokenOrder,
     /// The waiters of a lock are granted in the order in which they joined its queue.
     QueueOrder,
-    /// A linearizable read returns the present state of the lock.
+    /// A linearizable read returns the current state of the lock.
     Reads,
     /// A store that checks fencing tokens accepts none below the highest it has seen.
     FencedStore,
@@ -25,35 +24,34 @@ pub enum Check {
     Durability,
     /// The order of the log agrees with real time.
     RealTimeOrder,
-    /// No lease ends before it could have run out.
+    /// No lease expires early.
     FullLease,
-    /// Each reply is what the second model of the contract returns for the same log entry.
+    /// Each reply matches the reference model's outcome for the same log entry.
     SpecifiedResult,
     /// An operation takes effect once, however often it is sent.
     ExactlyOnce,
     /// All replicas have the same log and the same table.
     ReplicaAgreement,
-    /// Some order of the operations explains every reply: the general search.
+    /// Some sequential order of the operations explains every reply.
     Linearizability,
     /// In a healthy cluster, every operation is answered in time.
     Availability,
-    /// In a healthy cluster, the end of a lease or a wait is reported in time.
+    /// In a healthy cluster, the expiry of a lease or a wait is reported in time.
     ExpiryLatency,
     /// In a healthy cluster, a free lock is granted, and its new holder notified, in time.
     GrantLatency,
     /// After the last fault every client is served again.
     Recovery,
-    /// In a healthy cluster, a client that disconnects leaves its wait, and its undelivered grant,
-    /// in time.
+    /// In a healthy cluster, a disconnected client's wait or undelivered grant is removed in time.
     DisconnectLatency,
-    /// A client that watches locks gets each of their events once, in order, or is told that some are lost.
+    /// A watcher receives each event once and in order, or is told that events were lost.
     Events,
-    /// The status, the error code and the body of every reply are as the contract describes them.
+    /// The status, error code and body of every reply match the specification.
     ReplyFormat,
 }
 
 impl Check {
-    /// Every rule, in the order of tables.
+    /// All rules, in the order used in reports.
     pub const ALL: [Self; 20] = [
         Self::MutualExclusion,
         Self::TokenUnique,
@@ -77,12 +75,11 @@ impl Check {
         Self::ReplyFormat,
     ];
 
-    /// Its code: M, F and X are about what clients see, Q, L and W about the log, E about events, T about time.
+    /// The rule's short code, such as `M` for mutual exclusion or `T1` for availability.
     pub const fn code(self) -> &'static str {
         self.names().0
     }
 
-    /// Code and name.
     const fn names(self) -> (&'static str, &'static str) {
         match self {
             Self::MutualExclusion => ("M", "mutual exclusion"),

@@ -19,15 +19,15 @@ use crate::verdict::Violation;
 /// The entries of one node's log, including purged ones whose segments were kept.
 #[derive(Debug, Clone, Default)]
 pub struct NodeLog {
-    /// The node.
+    /// The node that the log was read from.
     pub node: NodeId,
-    /// Encoded: there are many, and most are only compared.
+    /// Kept encoded: there are many entries, and most are only compared.
     entries: BTreeMap<u64, Box<[u8]>>,
-    /// The newest entry that the node knew to be committed.
+    /// The highest commit index that the node recorded.
     committed: Option<u64>,
-    /// Entries that the node removed although it knew that they were committed.
+    /// Indexes of entries that the node truncated after recording them as committed.
     lost: Vec<u64>,
-    /// The range that the segments cover.
+    /// The index range that the segments cover.
     pub reach: LogRange,
 }
 
@@ -84,8 +84,8 @@ fn decode(bytes: &[u8]) -> Result<EntryRecord, codec::CodecError> {
 }
 
 impl NodeLog {
-    /// Reads a node's segments from these directories: that of its log, and the one where segments are kept after they
-    /// were purged. A missing directory has none.
+    /// Reads a node's segments from `dirs`: its log directory and the archive of purged segments.
+    /// Missing directories are skipped.
     ///
     /// # Errors
     /// If a segment cannot be read, or is missing between two others.
@@ -109,8 +109,8 @@ impl NodeLog {
         Ok(follow.log)
     }
 
-    /// The same log without the entries that the node did not know to be committed. For a node that left the cluster: it
-    /// never learned what became of them.
+    /// Drops the entries above the node's commit index. Use it for a node that left the cluster and
+    /// never learned whether those entries were committed.
     #[must_use]
     pub fn known_committed(mut self) -> Self {
         let end = self.committed.map_or(0, |committed| committed + 1);
@@ -118,7 +118,7 @@ impl NodeLog {
         self
     }
 
-    /// A log with these entries.
+    /// Creates a log from `entries`.
     pub fn of(node: NodeId, entries: impl IntoIterator<Item = EntryRecord>) -> Self {
         let encode = |entry: EntryRecord| (entry.index, codec::encode(&entry).into_boxed_slice());
         Self {
@@ -128,17 +128,17 @@ impl NodeLog {
         }
     }
 
-    /// The lowest index.
+    /// The index of the first entry, or `None` if the log is empty.
     pub fn first_index(&self) -> Option<u64> {
         self.entries.keys().next().copied()
     }
 
-    /// The highest index.
+    /// The index of the last entry, or `None` if the log is empty.
     pub fn last_index(&self) -> Option<u64> {
         self.entries.keys().next_back().copied()
     }
 
-    /// The entry at an index.
+    /// The entry at `index`, or `None` if it is missing or cannot be decoded.
     pub fn entry(&self, index: u64) -> Option<EntryRecord> {
         decode(self.entries.get(&index)?).ok()
     }
@@ -155,14 +155,14 @@ pub struct Committed {
 /// One committed entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedEntry {
-    /// Its index and term, and its time if it has a command.
+    /// The entry's index and term, and its timestamp if it has a command.
     pub at: EntryContext,
-    /// `None` for blank and membership entries.
+    /// The command; `None` for blank and membership entries.
     pub command: Option<Command>,
 }
 
 impl CommittedEntry {
-    /// An entry as it is stored.
+    /// Converts a stored log record.
     pub fn new(record: EntryRecord) -> Self {
         let (stamp, command) = match record.payload {
             PayloadRecord::Normal(proposal) => (
@@ -183,34 +183,33 @@ impl CommittedEntry {
 }
 
 impl Committed {
-    /// The same log, of a cluster with other limits for the work of one entry.
+    /// Sets the per-entry work budget that the cluster was configured with.
     #[must_use]
     pub fn with_budget(mut self, budget: ApplyBudget) -> Self {
         self.apply_budget = budget;
         self
     }
 
-    /// The limits for the work of one entry.
+    /// The per-entry work budget of the cluster.
     pub fn apply_budget(&self) -> ApplyBudget {
         self.apply_budget
     }
 
-    /// The second model before the first entry.
+    /// Creates an empty reference model with this log's work budget.
     pub fn model(&self) -> Model {
         let ApplyBudget { expire, command } = self.apply_budget;
         Model::new().with_budget(expire, command)
     }
 
-    /// Merges the logs of the nodes. Up to `committed_index`, which every node has applied, each entry must be in at
-    /// least one log, and equal in all logs that have it.
+    /// Merges the logs of the nodes. Up to `committed_index`, which every node has applied, each
+    /// entry must be in at least one log, and equal in all logs that have it.
     ///
-    /// # Errors
-    /// [`Check::ReplicaAgreement`] with the first index where that is not so.
+    /// # Errors [`Check::ReplicaAgreement`] with the first index that violates this.
     pub fn merge(logs: &[NodeLog], committed_index: u64) -> Result<Self, Violation> {
         for log in logs {
             if let Some(index) = log.lost.iter().find(|index| **index <= committed_index) {
                 let what = format!(
-                    "node {} knew that entry {index} was committed, and removed it",
+                    "node {} removed entry {index} after recording it as committed",
                     log.node
                 );
                 return Err(Violation::new(Check::ReplicaAgreement, what));
@@ -253,7 +252,8 @@ impl Committed {
                 }
             }
             let Some((_, bytes)) = found else {
-                let what = format!("no log has entry {index}, and {committed_index} are committed");
+                let what =
+                    format!("no log has entry {index}, but the commit index is {committed_index}");
                 return Err(Violation::new(Check::ReplicaAgreement, what));
             };
             entries.push(bytes.into());
@@ -282,12 +282,12 @@ impl Committed {
         Ok(())
     }
 
-    /// The first index: 0 or 1.
+    /// The index of the first entry: 0 or 1.
     pub fn first_index(&self) -> u64 {
         self.first_index
     }
 
-    /// The last index.
+    /// The index of the last entry, or `None` if the log is empty.
     pub fn last_index(&self) -> Option<u64> {
         let last = (self.entries.len() as u64).checked_sub(1)?;
         Some(self.first_index + last)
@@ -298,12 +298,12 @@ impl Committed {
         self.entries.len()
     }
 
-    /// Whether there are no entries.
+    /// Returns `true` if the log has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Every entry, in order.
+    /// Iterates over the entries in log order.
     pub fn iter(&self) -> impl Iterator<Item = CommittedEntry> {
         self.entries.iter().map(|bytes| {
             let record = decode(bytes).expect("encoded when it was read");

@@ -1,7 +1,7 @@
-//! T1, T4 and S: whether a cluster answers while nothing is wrong, as its clients see it.
+//! T1, T4 and S: availability of a healthy cluster, as its clients see it.
 //!
-//! A server that never answers breaks no safety rule. These rules demand answers in the periods in which
-//! there is no fault, all nodes run, and one of them leads.
+//! A server that never answers breaks no safety rule. These rules require replies in periods
+//! without faults, in which all nodes run and there is a leader.
 
 use crate::check::Check;
 use crate::history::{History, Moment, NoReply, Op, Record, Reply};
@@ -15,10 +15,9 @@ const NS_PER_MS: u64 = 1_000_000;
 pub struct HealthyPeriod {
     /// The end of the last fault. The rules apply from `from` on, two seconds later.
     pub quiet: Moment,
-    /// The end of the last fault that harmed a node's process or a client's connection. Not later than
-    /// `quiet`.
+    /// End of the last fault that affected a process or a client connection; at most `quiet`.
     pub clear: Moment,
-    /// The rules apply from here on.
+    /// Start of the period in which the liveness rules apply.
     pub from: Moment,
     /// The next fault, or the end of the history.
     pub until: Moment,
@@ -30,25 +29,26 @@ impl HealthyPeriod {
     }
 }
 
-/// The periods without faults, and how fast a cluster must be in them.
+/// The periods without faults, and the latency limits that apply in them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Health {
-    /// The periods. They do not overlap.
+    /// The healthy periods. They do not overlap.
     pub periods: Vec<HealthyPeriod>,
-    /// How long after its window an operation may take.
+    /// Maximum latency of an operation in addition to its waiting window, in ms.
     pub answers_ms: u64,
-    /// How long after the end of a lease or a wait, or after a lock became free, the client may be notified:
-    /// the server's 50 ms and the network's time.
+    /// Maximum delay from an expiry or a release to the client's notification, in ms: the server's
+    /// 50 ms plus network latency.
     pub notifies_ms: u64,
-    /// How many ends one log entry processes at least. With more at once, the last are notified later.
+    /// Minimum number of expiries that one log entry processes. A larger backlog adds delay.
     pub ends_at_once: u64,
-    /// How long a message takes at most.
+    /// Maximum one-way network latency, in ms.
     pub transit_ms: u64,
-    /// How long after a FIN or RST the wait, or the undelivered grant, may remain.
+    /// Maximum time from a client's FIN or RST to the removal of its wait or undelivered grant, in
+    /// ms.
     pub leaves_ms: u64,
 }
 
-/// The time between two log entries that process ends.
+/// The interval between two expiry entries in the log.
 const EXPIRY_INTERVAL_MS: u64 = 15;
 
 impl Health {
@@ -64,7 +64,7 @@ impl Health {
         }
     }
 
-    /// The same for real processes that share one machine: a second more for the machine.
+    /// The limits for real processes that share one machine, with about 1 s of extra slack.
     pub fn on_real_machines(periods: Vec<HealthyPeriod>) -> Self {
         Self {
             answers_ms: 1_000,
@@ -74,12 +74,12 @@ impl Health {
         }
     }
 
-    /// How late a client may be notified if this many ends were due before.
+    /// The maximum notification delay in ms, given a backlog of `overdue` expiries.
     pub fn notifies_within_ms(&self, overdue: u64) -> u64 {
         self.notifies_ms + EXPIRY_INTERVAL_MS * overdue.div_ceil(self.ends_at_once)
     }
 
-    /// The period that contains a moment.
+    /// The healthy period that contains `moment`, if any.
     pub fn period_at(&self, moment: Moment) -> Option<&HealthyPeriod> {
         self.periods.iter().find(|period| period.contains(moment))
     }
@@ -89,7 +89,7 @@ pub(crate) fn later(moment: Moment, ms: u64) -> Moment {
     Moment(moment.0.saturating_add(ms.saturating_mul(NS_PER_MS)))
 }
 
-/// Checks T1 and S.
+/// Checks availability (T1) and reply format (S), and adds violations to `verdict`.
 pub fn check_health(history: &History, health: &Health, verdict: &mut Verdict) {
     for record in &history.records {
         if let Some(why) = outside_contract(record) {
@@ -107,7 +107,7 @@ pub fn check_health(history: &History, health: &Health, verdict: &mut Verdict) {
     }
 }
 
-/// Why a request breaks T1, if it does.
+/// Describes how a request violates T1, if it does.
 fn unanswered(record: &Record, health: &Health) -> Option<String> {
     let details = &record.details;
     let is_failure = match &record.reply {
@@ -127,7 +127,7 @@ fn unanswered(record: &Record, health: &Health) -> Option<String> {
         let begins = if is_within {
             record.invoked
         } else if is_under_way {
-            // Cluster time, which its window is counted in, may have been stopped until now.
+            // The waiting window is in cluster time, which may have been stopped until now.
             period.from
         } else {
             continue;
@@ -141,8 +141,8 @@ fn unanswered(record: &Record, health: &Health) -> Option<String> {
     None
 }
 
-/// Checks T4: each client is answered within this time after the last fault. A reply that no leader is
-/// available does not count.
+/// Checks recovery (T4): each client gets a reply within `within_ms` of `healed`. A 5xx reply does
+/// not count.
 pub fn check_served(
     history: &History,
     clients: impl IntoIterator<Item = u64>,
@@ -157,13 +157,14 @@ pub fn check_served(
         })
     };
     let unserved = clients.into_iter().filter(|client| !is_served(*client));
-    let what = |client| format!("client {client} got no answer for {within_ms} ms after the heal");
+    let what =
+        |client| format!("client {client} got no reply within {within_ms} ms of the last fault");
     unserved
         .map(|client| Violation::new(Check::Recovery, what(client)))
         .collect()
 }
 
-/// Whether a reply answers the operation.
+/// Returns `true` if the reply has a known outcome and is not a 5xx error.
 pub fn is_answered(reply: &Reply) -> bool {
     match reply {
         Reply::Unknown => false,
@@ -172,7 +173,7 @@ pub fn is_answered(reply: &Reply) -> bool {
     }
 }
 
-/// How a reply differs from the contract, if it does. No workload sends malformed requests.
+/// Describes how a reply violates the contract, if it does. No workload sends malformed requests.
 fn outside_contract(record: &Record) -> Option<String> {
     if let Some(why) = &record.details.malformed {
         return Some(why.clone());
@@ -195,7 +196,7 @@ fn outside_contract(record: &Record) -> Option<String> {
         (400, "invalid_request") => matches!(record.op, Op::Extend { .. }),
         _ => false,
     };
-    (!is_known).then(|| format!("{status} {code:?} is not a reply to this operation"))
+    (!is_known).then(|| format!("{status} {code:?} is not a valid reply to this operation"))
 }
 
 #[cfg(test)]
@@ -284,15 +285,15 @@ mod tests {
             found(record(6_000, 6_001, no_leader.clone(), None)),
             [Check::Availability]
         );
-        // Asked while something was wrong, or on a connection from then.
+        // Sent during a fault, or on a connection opened during a fault.
         assert_eq!(found(record(4_000, 4_001, no_leader.clone(), None)), []);
         let mut old = record(6_000, 6_001, no_leader, None);
         old.details.connected = Moment(2_000 * MS);
         assert_eq!(found(old), []);
-        // A caller that went on waiting past the time was owed an answer.
+        // A client that waited past the limit should have had a reply.
         let waited = record(6_000, 7_300, Reply::Unknown, Some(NoReply::Disconnected));
         assert_eq!(found(waited), [Check::Availability]);
-        // Under way since before: its window may begin when nothing is wrong any more.
+        // In flight since the fault: its window may start only when the fault has ended.
         let mut before = record(3_600, 6_251, granted.clone(), None);
         before.details.connected = Moment(1_500 * MS);
         assert_eq!(found(before.clone()), [Check::Availability]);
@@ -300,7 +301,7 @@ mod tests {
         assert_eq!(found(before.clone()), []);
         before.returned = Moment(6_251 * MS);
         before.details.connected = Moment(500 * MS);
-        assert_eq!(found(before), [], "its connection was harmed");
+        assert_eq!(found(before), [], "a fault affected its connection");
     }
 
     #[test]

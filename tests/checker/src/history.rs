@@ -1,6 +1,6 @@
-//! A history: what clients asked, and what the servers replied.
+//! A history: the clients' requests and the servers' replies.
 //!
-//! All times are from one monotonic clock: that of the process that records, or the simulator's.
+//! All times come from one monotonic clock: the recording process's or the simulator's.
 
 pub mod clocks;
 pub mod grants;
@@ -31,21 +31,21 @@ pub struct Moment(pub u64);
 pub enum Op {
     /// `POST /lock/acquire`.
     Acquire {
-        /// The lease that is asked for.
+        /// The requested lease, in ms.
         lease_ms: u64,
-        /// Attempts after the first.
+        /// Number of attempts after the first.
         retry_attempts: u32,
-        /// Between two attempts.
+        /// Delay between two attempts, in ms.
         retry_delay_ms: u64,
-        /// The most that the server adds to each delay.
+        /// Maximum jitter that the server adds to each delay, in ms.
         #[serde(default)]
         retry_jitter_ms: u64,
-        /// Whether the client relies on queue order.
+        /// True if the client requested FIFO order.
         fifo: bool,
     },
     /// `POST /lock/extend`.
     Extend {
-        /// Added to the end of the lease.
+        /// Time to add to the lease, in ms.
         extend_by_ms: u64,
     },
     /// `POST /lock/release`.
@@ -57,7 +57,7 @@ pub enum Op {
 }
 
 impl Op {
-    /// Whether it changes nothing, and so is not in the log.
+    /// Returns `true` for reads and listings, which have no log entry.
     pub fn is_read(&self) -> bool {
         matches!(self, Self::Read | Self::List)
     }
@@ -68,11 +68,11 @@ impl Op {
 pub struct LockView {
     /// The fencing token.
     pub token: u64,
-    /// The rest of the lease, in cluster ms.
+    /// The remaining lease, in ms of cluster time.
     pub expires_in_ms: u64,
-    /// How many waiters have a connected client.
+    /// Number of waiters with a connected client.
     pub waiting: u64,
-    /// Whether the holder asked for queue order.
+    /// True if the holder requested FIFO order.
     pub fifo: bool,
 }
 
@@ -83,27 +83,27 @@ pub enum Reply {
     Granted {
         /// The fencing token.
         token: u64,
-        /// The rest of the lease at the log entry of this reply, in cluster ms.
+        /// The remaining lease at this reply's log entry, in ms of cluster time.
         expires_in_ms: u64,
-        /// From the first log entry of this request to the grant, in cluster ms.
+        /// Time from the request's first log entry to the grant, in ms of cluster time.
         waited_ms: u64,
-        /// What was charged.
+        /// Number of attempts charged for the acquire.
         attempts: u32,
     },
-    /// The lease is longer now.
+    /// The lease was extended.
     Extended {
         /// The fencing token.
         token: u64,
-        /// The rest of the lease, in cluster ms.
+        /// The remaining lease, in ms of cluster time.
         expires_in_ms: u64,
     },
-    /// The lock, or the wait, was given up.
+    /// The lock was released, or the wait was cancelled.
     Released,
     /// The lock that was read is held.
     Held(LockView),
     /// The lock that was read is free.
     Free,
-    /// The held locks of a list, by [`Record::key`].
+    /// The held locks in a listing, by [`Record::key`].
     Listed(BTreeMap<String, LockView>),
     /// The operation was refused.
     Refused {
@@ -111,9 +111,9 @@ pub enum Reply {
         status: u16,
         /// The error code.
         code: String,
-        /// What an acquire was charged.
+        /// Number of attempts charged for the acquire.
         attempts: u32,
-        /// What else the reply says, where that was recorded.
+        /// The remaining fields of the error response, if they were recorded.
         #[serde(default)]
         explanation: Option<Box<Explanation>>,
     },
@@ -121,14 +121,14 @@ pub enum Reply {
     Unknown,
 }
 
-/// What a refusal says beside its code.
+/// The fields of an error response other than its code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Explanation {
-    /// The text for people.
+    /// The human-readable error message.
     pub message: String,
-    /// The header `Retry-After`.
+    /// The `Retry-After` header, in seconds.
     pub retry_after_s: Option<u64>,
-    /// The present holder's fencing token, the rest of its lease, and the number of waiters.
+    /// The current holder's fencing token, its remaining lease in ms, and the number of waiters.
     pub holder: Option<(u64, u64, u64)>,
 }
 
@@ -160,7 +160,7 @@ fn lock_view(body: &Value) -> LockView {
 }
 
 impl Reply {
-    /// Reads an HTTP response to `op`.
+    /// Parses the HTTP response to `op`.
     pub fn of(op: &Op, status: u16, retry_after_s: Option<u64>, body: &Value) -> Self {
         let number = |field: &str| body[field].as_u64().unwrap_or_default();
         let attempts = u32::try_from(number("lockAcquisitionAttempts")).unwrap_or(u32::MAX);
@@ -194,28 +194,28 @@ impl Reply {
     }
 }
 
-/// Why the outcome of an operation is unknown.
+/// The reason for an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NoReply {
     /// The client disconnected, or discarded the reply.
     Disconnected,
     /// There was no connection, or it was closed before the reply.
     ConnectionClosed,
-    /// The reply says that the outcome is unknown (504).
+    /// The server replied 504 (outcome unknown).
     OutcomeUnknown,
 }
 
-/// Further details of a request, as far as they were recorded.
+/// Optional details of a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Details {
-    /// Why the outcome is unknown; `None` where it is known.
+    /// The reason for an unknown outcome; `None` if the outcome is known.
     pub no_reply: Option<NoReply>,
-    /// When the connection was opened.
+    /// Time at which the connection was opened.
     pub connected: Moment,
-    /// Whether the client left the choice of the uuid to the server.
+    /// True if the client let the server generate the uuid.
     #[serde(default)]
     pub server_uuid: bool,
-    /// How the body of the reply differs from the contract.
+    /// Description of how the reply's body violates the contract, if it does.
     #[serde(default)]
     pub malformed: Option<String>,
 }
@@ -223,35 +223,35 @@ pub struct Details {
 /// One HTTP request and its reply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// The client.
+    /// The number of the client that sent the request.
     pub client: u64,
-    /// The node that got the request.
+    /// The id of the node that received the request.
     pub node: u64,
-    /// The lock, or the prefix of a list. `identity:key` for locks of another identity than that of the
-    /// cluster's first API key.
+    /// The lock key, or the prefix of a listing. Written `identity:key` unless the lock belongs to
+    /// the identity of the cluster's first API key.
     pub key: String,
-    /// The uuid of the acquisition; empty where the server chose it and the client does not know it.
+    /// The acquisition's uuid; empty if the server generated it and the client never received it.
     pub uuid: String,
-    /// The header `Idempotency-Key`, or `CLIENT/SEQUENCE` of an operation that its client numbered. Requests
-    /// with the same one are one operation.
+    /// The `Idempotency-Key`, or `CLIENT/SEQUENCE` for a numbered operation. Requests with equal
+    /// values are one operation.
     pub idempotency: Option<String>,
-    /// What was asked.
+    /// The requested operation.
     pub op: Op,
-    /// Just before the request was sent.
+    /// Time just before the request was sent.
     pub invoked: Moment,
-    /// When the client had read the reply, or gave up.
+    /// Time at which the client read the reply or gave up.
     pub returned: Moment,
-    /// The reply.
+    /// The server's reply.
     pub reply: Reply,
     /// The header `Evermind-Log-Index`: the log entry that the reply comes from.
     pub log_index: Option<u64>,
-    /// Further details.
+    /// Optional details of the request.
     #[serde(default)]
     pub details: Details,
 }
 
 impl Record {
-    /// The longest time for which it may wait for the lock.
+    /// The request's maximum waiting window, in ms.
     pub fn window_ms(&self) -> u64 {
         match self.op {
             Op::Acquire {
@@ -268,62 +268,63 @@ impl Record {
 /// A write to a store that checks fencing tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Write {
-    /// The lock that guards the store.
+    /// The lock key.
     pub key: String,
     /// The uuid of the writer.
     pub uuid: String,
     /// The fencing token of the writer.
     pub token: u64,
-    /// Of a reader: the lowest token that the store is to accept from now on. Otherwise that is `token`.
+    /// For a reader, the lowest token that the store must accept from now on; defaults to `token`.
     #[serde(default)]
     pub fence_from: Option<u64>,
-    /// When the store decided.
+    /// Time at which the store accepted or rejected the write.
     pub at: Moment,
-    /// Whether the store accepted it.
+    /// True if the store accepted the write.
     pub accepted: bool,
 }
 
 impl Write {
-    /// If the store accepts this write, it rejects lower tokens than this.
+    /// The store's high-water mark after accepting this write: it then rejects lower tokens.
     pub fn mark(&self) -> u64 {
         self.fence_from.unwrap_or(self.token)
     }
 }
 
-/// A grant on a lock that can have several holders, as its client saw it. A downgrade begins another with the same token.
+/// A grant of a shared lock or a semaphore, as its client saw it. A downgrade starts a new `Hold`
+/// with the same token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hold {
-    /// The lock.
+    /// The lock key.
     pub key: String,
-    /// The uuid that holds it.
+    /// The holder's uuid.
     pub uuid: String,
     /// The fencing token.
     pub token: u64,
-    /// Who else may hold the lock.
+    /// The lock mode.
     pub mode: Mode,
-    /// Just before the acquire was sent.
+    /// Time just before the acquire was sent.
     pub asked: Moment,
-    /// From then to the end of the lease, in cluster ms.
+    /// Time from `asked` to the expiry of the lease, in ms of cluster time.
     pub left_ms: u64,
-    /// When the client had read the reply.
+    /// Time at which the client read the reply.
     pub acked: Moment,
-    /// Just before it sent the release or the downgrade.
+    /// Time just before the client sent the release or the downgrade.
     pub ended: Moment,
 }
 
-/// A lock that was released by someone else than its holder, or may have been.
+/// A forced release that took effect, or may have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forced {
-    /// The lock.
+    /// The lock key.
     pub key: String,
     /// The fencing token of the grant.
     pub token: u64,
-    /// Just before the request was sent.
+    /// Time just before the forced release was sent.
     pub at: Moment,
 }
 
 impl Forced {
-    /// When the first request for each fencing token was sent.
+    /// Returns the send time of the first forced release of each fencing token.
     pub(crate) fn first<'a>(all: impl Iterator<Item = &'a Self>) -> HashMap<u64, Moment> {
         let mut first: HashMap<u64, Moment> = HashMap::new();
         for Self { token, at, .. } in all {
@@ -334,14 +335,14 @@ impl Forced {
     }
 }
 
-/// All records, in no order.
+/// Everything that clients recorded during a run, unordered.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    /// The requests.
+    /// The requests, with their replies.
     pub records: Vec<Record>,
-    /// The writes to stores.
+    /// The writes to stores that check fencing tokens.
     pub writes: Vec<Write>,
-    /// What others released.
+    /// The forced releases.
     #[serde(default)]
     pub forced: Vec<Forced>,
     /// Grants whose requests are not in `records`.
@@ -350,27 +351,27 @@ pub struct History {
     /// Locks whose requests are not in `records`.
     #[serde(default)]
     pub unrecorded: BTreeSet<String>,
-    /// What clients that watch locks were sent.
+    /// The event streams that watchers received.
     #[serde(default)]
     pub watched: Vec<Watched>,
 }
 
-/// A history that clients on any thread add to.
+/// A thread-safe [`History`] that clients append to.
 #[derive(Debug, Default)]
 pub struct Recorder(Mutex<History>);
 
 impl Recorder {
-    /// Adds a request.
+    /// Records a request and its reply.
     pub fn record(&self, record: Record) {
         self.with(|history| history.records.push(record));
     }
 
-    /// Adds a write.
+    /// Records a write to a fenced store.
     pub fn write(&self, write: Write) {
         self.with(|history| history.writes.push(write));
     }
 
-    /// Reads or changes what was recorded so far.
+    /// Calls `use_it` with exclusive access to the history recorded so far.
     pub fn with<T>(&self, use_it: impl FnOnce(&mut History) -> T) -> T {
         use_it(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }

@@ -1,8 +1,9 @@
-//! Checks whether the replies of a lock server are correct: against each other, and against the committed log.
+//! Checks the replies of a lock server against each other and against the committed log.
 //!
-//! Clients record what they ask and what they get ([`history`]). [`check_history`] needs nothing else;
-//! [`log_checker`] takes the committed log as the order of all operations and compares every reply, and the
-//! tables of all replicas, with a second model of the contract ([`spec`]). [`Check`] lists the rules.
+//! Clients record their requests and replies in a [`history`]. [`check_history`] needs nothing
+//! else. [`log_checker`] takes the committed log as the order of all operations, and compares every
+//! reply and every replica with a reference model of the specification ([`spec`]). [`Check`] lists
+//! the rules.
 
 pub mod check;
 pub mod committed;

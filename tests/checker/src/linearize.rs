@@ -1,13 +1,14 @@
-//! G: whether some order of the operations explains every reply.
+//! G: linearizability. Some order of the operations must explain every reply.
 //!
-//! Each lock is searched on its own, with the algorithm of Wing and Gong in the just-in-time form of Lowe
-//! ("Testing for linearizability", 2017). It walks through the history in time and keeps every configuration that
-//! is still possible: a state of the lock, and which of the pending operations have taken effect. An operation
-//! takes effect at the latest when it returns, and earlier only where another one needs it.
+//! Each lock is searched on its own, with the algorithm of Wing and Gong in the just-in-time form
+//! of Lowe ("Testing for linearizability", 2017). It walks through the history in time and keeps
+//! every configuration that is still possible: a state of the lock, and which of the pending
+//! operations have taken effect. An operation takes effect at the latest when it returns, and
+//! earlier only where another one needs it.
 //!
-//! An operation without a known outcome may take effect at any time after its request, and here any number of
-//! times. That may let a wrong history pass, but never accuses a correct one, and it keeps the number of
-//! configurations small. The log checker is stricter.
+//! An operation without a known outcome may take effect at any time after its request, and here any
+//! number of times. That may let a wrong history pass, but never fails a correct one, and it keeps
+//! the number of configurations small. The log checker is stricter.
 
 mod search;
 mod state;
@@ -23,14 +24,15 @@ use crate::verdict::Verdict;
 use search::Search;
 use state::Observations;
 
-/// How much is searched.
+/// Limits on the linearizability search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WindowOptions {
-    /// Operations in one window. Adjacent windows are searched as one.
+    /// Maximum number of operations in a window. Adjacent windows are searched together.
     pub max_records: usize,
-    /// Windows of one lock. If it has more, they are sampled evenly, the first one included.
+    /// Maximum number of windows per lock. Beyond that they are sampled evenly, including the
+    /// first.
     pub windows_per_key: usize,
-    /// Configurations that are explored in one window. A window that needs more is undecided.
+    /// Maximum configurations to explore per window. A window that needs more is left undecided.
     pub budget: u64,
 }
 
@@ -44,7 +46,7 @@ impl Default for WindowOptions {
     }
 }
 
-/// Searches windows of the history of each lock.
+/// Checks linearizability (G) on windows of each lock's history.
 ///
 /// # Panics
 /// If `max_records` is 0.
@@ -53,7 +55,7 @@ pub fn check_linearizability(
     clocks: ClockBound<'_>,
     options: WindowOptions,
 ) -> Verdict {
-    assert!(options.max_records > 0, "a window holds an operation");
+    assert!(options.max_records > 0, "`max_records` must be at least 1");
     let mut of_key: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
     for record in &history.records {
         of_key.entry(&record.key).or_default().push(record);

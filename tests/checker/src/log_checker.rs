@@ -1,5 +1,5 @@
-//! The log checker: takes the committed log as the order of all operations, and checks whether every reply and
-//! every replica fits it. Costs O(n log n) in the length of the log and of the history.
+//! The log checker: takes the committed log as the order of all operations, and checks every reply
+//! and every replica against it. Takes O(n log n) in the length of the log and of the history.
 
 mod answers;
 mod coverage;
@@ -44,9 +44,11 @@ pub struct FinalState {
     pub health: Option<Health>,
 }
 
-/// Checks a history against the committed log: W0 to W5, Q, L and E, and in healthy periods T2, T3 and T5.
+/// Checks a history against the committed log: W0 to W5, Q, L and E, and in healthy periods T2, T3
+/// and T5.
 ///
-/// Every request must be recorded, those without a reply too. The log must reach beyond the last of them.
+/// Every request must be recorded, including requests without a reply. The log must extend past the
+/// last request.
 pub fn check_log(
     history: &History,
     committed: &Committed,

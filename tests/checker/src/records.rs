@@ -1,7 +1,7 @@
-//! The records of a replicated table, as level 1 stores them, described a second time.
+//! An independent definition of the lock table's records, as cluster version 1 stores them.
 //!
-//! The server's own types are not used: a field that the server does not write would be missing on
-//! both sides. The format has no field names, so only the order and the types of the fields count.
+//! The server's own types are not used: a field that the server fails to write would be missing on
+//! both sides. The format has no field names, so only the order and the types of the fields matter.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +20,10 @@ use evermind_lock::table::LockTable;
 use evermind_storage::codec;
 use serde::{Deserialize, Serialize};
 
-/// A whole table.
+/// All records of a lock table, by key.
 pub type Records = BTreeMap<RecordKey, TableRecord>;
 
-/// One record, in the order of the server's enum.
+/// A record of the lock table. The variants are in the order of the server's enum.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TableRecord {
     /// Clocks and counters.
@@ -42,189 +42,189 @@ pub enum TableRecord {
     Licence(LicenceRecord),
     /// A client that numbers its operations.
     Client(ClientRecord),
-    /// What an API key may do.
+    /// The permissions of an API key.
     KeyTerms(KeyTerms),
     /// An event of the audit log.
     Audit(AuditEvent),
-    /// What a client says about itself.
+    /// The owner label and metadata that a client supplied.
     Description(Description),
-    /// What the former holder of a lock is told.
+    /// The notice of a forced release, kept for the former holder.
     ForcedRelease(ForcedReleaseRecord),
-    /// The join token that an id is kept for.
+    /// The join token for which a node id is reserved.
     ReservedNode(u64),
-    /// A resource with other holders or waiters than those of a plain lock.
+    /// A lock whose holders or waiters use options that a plain lock record cannot store.
     TermedLock(TermedLockRecord),
-    /// What a client keeps alive.
+    /// A session.
     Session(SessionRecord),
-    /// The limit of a semaphore that someone has set, and until when.
+    /// The pinned limit of a semaphore, and its expiry in ms of cluster time.
     PinnedLimit(u32, u64),
 }
 
-/// What a client keeps alive.
+/// A session: its locks are held for as long as its client sends keep-alives.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionRecord {
-    /// Whose locks it can have.
+    /// The identity whose locks the session can hold.
     pub identity: IdentityId,
-    /// How long it lasts without a sign of life.
+    /// Time to live without a keep-alive, in ms.
     pub ttl_ms: u64,
-    /// Its last ms, in cluster time.
+    /// The last ms of cluster time in which the session is valid.
     pub ends_ms: u64,
-    /// When its client closed it, in cluster time.
+    /// Cluster time at which the client closed the session, in ms.
     pub closed_ms: Option<u64>,
-    /// What others see of its locks.
+    /// The description that other clients see on the session's locks.
     pub description: Description,
-    /// Since a restore from a backup, nobody can keep it alive.
+    /// True if the session was restored from a backup and can no longer be kept alive.
     pub runs_out: bool,
 }
 
-/// A lock that someone else released.
+/// The notice of a forced release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForcedReleaseRecord {
-    /// The fencing token of its grant.
+    /// The fencing token of the released grant.
     pub token: u64,
-    /// Who held it.
+    /// The owner label of the former holder.
     pub owner: Option<Owner>,
-    /// Why it was released.
+    /// The reason given for the release.
     pub reason: Reason,
-    /// The last ms in which the former holder is told, in cluster time.
+    /// The last ms of cluster time in which the former holder is told of the release.
     pub until_ms: u64,
 }
 
-/// Clocks and counters. A counter holds the next number.
+/// The table's clocks and counters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetaRecord {
-    /// Cluster time.
+    /// Cluster time, in ms.
     pub now_ms: u64,
-    /// Wall clock, in ms since 1970.
+    /// Wall-clock time, in ms since the Unix epoch.
     pub wall_ms: u64,
-    /// For fencing tokens.
+    /// The next fencing token.
     pub next_token: u64,
-    /// For positions in wait queues.
+    /// The next queue ticket.
     pub next_ticket: u64,
-    /// For operations with an `Idempotency-Key`.
+    /// The next number of an idempotency record.
     pub next_record: u64,
-    /// For clients that number their operations.
+    /// The next number of a client that numbers its operations.
     pub next_client: u64,
-    /// The last time of more than 3 s without an entry: from, until.
+    /// Start and end, in cluster time, of the last gap of more than 3 s between log entries.
     pub log_gap: (u64, u64),
-    /// For API keys.
+    /// The next API key id.
     pub next_key: u64,
-    /// For licences.
+    /// The next licence id.
     pub next_licence: u64,
-    /// What the log may have.
+    /// The cluster version, which determines the entry formats that the log may contain.
     pub level: u8,
-    /// The id of the next node that joins; 0 before the founding.
+    /// The id of the next node to join; 0 before the cluster is bootstrapped.
     pub next_node: u64,
-    /// Displayed before each resource.
+    /// The prefix that is displayed before each resource name.
     pub global_prefix: Option<String>,
-    /// API keys that became invalid while requests waited with them: since when, and why.
+    /// API keys that became invalid while requests waited with them, with the time and the reason.
     pub revoked: BTreeMap<KeyId, (u64, RevokeReason)>,
     /// Nothing new is granted before this cluster time.
     pub hold_off_until_ms: u64,
     /// The last day of cluster time with a grant or an extend.
     pub lease_day: u64,
-    /// The most that was left on a lease on that day, and on the day before.
+    /// The longest remaining lease on `lease_day` and on the day before, in ms.
     pub longest_ms: (u64, u64),
 }
 
 /// A resource that is held or waited for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockRecord {
-    /// `None` while the lock is free.
+    /// The grant; `None` while the lock is free.
     pub grant: Option<GrantRecord>,
-    /// In the order of the queue.
+    /// The waiters, in queue order.
     pub queue: Vec<WaiterRecord>,
 }
 
-/// A resource with other holders or waiters than those of a plain lock.
+/// A lock whose holders or waiters use options that a plain lock record cannot store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TermedLockRecord {
-    /// What a plain lock would have.
+    /// The fields shared with a plain lock record.
     pub plain: LockRecord,
-    /// The other holders.
+    /// The holders that `plain` cannot store.
     pub holders: HoldersRecord,
-    /// Nobody gets the lock before this time, after the lease with this token.
+    /// An active lock delay: its end in cluster time, and the token of the expired lease.
     pub delayed: Option<(u64, u64)>,
-    /// What waiters ask for, by ticket.
+    /// The options that waiters requested, by ticket.
     pub waiters: Vec<(u64, ClaimTerms)>,
 }
 
 /// Holders of one resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldersRecord {
-    /// By fencing token.
+    /// The grants, ordered by fencing token.
     pub grants: Vec<HeldRecord>,
-    /// Shared requests with lower tickets get the lock too.
+    /// Shared requests with a ticket below this value may join the current holders.
     pub phase_below: u64,
-    /// The first token since the resource was free.
+    /// The first fencing token granted since the resource was last free.
     pub fence_from: u64,
 }
 
-/// A holder and what it asked for.
+/// A grant, with the options that its holder requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldRecord {
-    /// Its lease.
+    /// The holder, fencing token and expiry.
     pub grant: GrantRecord,
-    /// What it asked for.
+    /// The requested options.
     pub terms: ClaimTerms,
-    /// When it was granted, in cluster time.
+    /// Cluster time of the grant, in ms.
     pub granted_ms: u64,
-    /// The lease that it asked for.
+    /// The requested lease, in ms.
     pub lease_ms: u64,
 }
 
-/// A lease.
+/// A grant: a holder, its fencing token and its lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantRecord {
     /// The uuid that holds the lock.
     pub holder: Holder,
-    /// Its fencing token.
+    /// The grant's fencing token.
     pub token: u64,
     /// The last ms of the lease, in cluster time.
     pub expires_ms: u64,
-    /// The only request that was answered with the grant, and the names of the requests of its wait,
-    /// its own first: if its client disconnects, the lock is released.
+    /// Set if only one request received the grant: the lock is released if its client disconnects.
+    /// Holds that request's operation id, and the names of all requests of its wait, its own first.
     pub release_on_disconnect: Option<(OpId, Vec<RequestName>)>,
-    /// Whether the holder asked for queue order.
+    /// True if the holder requested FIFO order.
     pub fifo: bool,
-    /// What the acquire was charged.
+    /// Number of attempts charged for the acquire.
     pub attempts: u32,
-    /// What was left of the lease when it was granted or last extended.
+    /// The remaining lease in ms when it was granted or last extended.
     pub length_ms: u64,
 }
 
-/// A uuid that waits.
+/// A waiter in a lock's queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaiterRecord {
-    /// The uuid.
+    /// The waiter's uuid.
     pub holder: Holder,
     /// The licence that is charged.
     pub licence: LicenceId,
-    /// Its position: lower tickets are granted first.
+    /// The queue ticket. Lower tickets are granted first.
     pub ticket: u64,
-    /// When it joined the queue, in cluster time.
+    /// Cluster time at which the waiter joined the queue, in ms.
     pub joined_ms: u64,
-    /// How long it waits in all.
+    /// The total waiting window, in ms.
     pub window_ms: u64,
-    /// The retries that polling would make in this time.
+    /// Number of retries that a polling client would make in the window.
     pub retry_attempts: u32,
-    /// Retries that an earlier request with other terms had made.
+    /// Retries accrued under the options of an earlier request.
     pub polled: u32,
-    /// Retries that were paid for before.
+    /// Retries that were already charged.
     pub credit: u32,
-    /// The lease that it asks for.
+    /// The requested lease, in ms.
     pub lease_ms: u64,
-    /// Whether it asks for queue order.
+    /// True if the waiter requested FIFO order.
     pub fifo: bool,
-    /// Its connected requests, the newest last.
+    /// The waiter's connected requests, oldest first.
     pub attached: Vec<WaitingRequest>,
     /// Requests of nodes that the leader cannot reach.
     pub detached: Vec<WaitingRequest>,
-    /// When it loses its position, in cluster time; `None` while a request is connected.
+    /// Cluster time at which the waiter loses its position; `None` while a request is connected.
     pub position_ends_ms: Option<u64>,
     /// The requests that get their outcome from this wait.
     pub names: Vec<RequestName>,
-    /// What it asks for. In a record, [`TermedLockRecord`] has it.
+    /// The requested options. Stored in [`TermedLockRecord`], not in this record.
     #[serde(skip)]
     pub terms: ClaimTerms,
 }
@@ -232,52 +232,52 @@ pub struct WaiterRecord {
 /// One HTTP request of a waiter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitingRequest {
-    /// Its operation.
+    /// The request's operation id.
     pub operation: OpId,
-    /// Its API key.
+    /// The request's API key.
     pub caller: KeyId,
-    /// When it was applied first, in cluster time.
+    /// Cluster time at which the request was first applied, in ms.
     pub since_ms: u64,
-    /// How often the node had been detached before.
+    /// Number of times that the request's node had been detached before.
     pub generation: u64,
-    /// How a retry is recognised.
+    /// The name that identifies retries of the request.
     pub name: Option<RequestName>,
 }
 
-/// How a retry of a request is recognised.
+/// The name that identifies retries of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RequestName {
-    /// By its `Idempotency-Key`.
+    /// The `Idempotency-Key`.
     Key(IdempotencyKey),
-    /// By its client, and its number there.
+    /// The client id and the operation's sequence number.
     Client(ClientId, u64),
-    /// By the first half of the SHA-256 of its `Idempotency-Key`. From level 2 on.
+    /// The first 16 bytes of the SHA-256 of the `Idempotency-Key`. Since cluster version 2.
     Digest([u8; 16]),
 }
 
 /// The open operations of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRecord {
-    /// Which start of the node this is.
+    /// The node's incarnation, which increases with every start.
     pub incarnation: u64,
     /// Operations below this sequence were answered.
     pub answered_below: u64,
-    /// How often all requests of the node were detached.
+    /// Number of times that all requests of the node were detached.
     pub detachments: u64,
-    /// When that was last, in cluster time.
+    /// Cluster time of the last detachment, in ms.
     pub detached_ms: u64,
-    /// The outcomes of the others, by sequence.
+    /// The outcomes of unanswered operations, by sequence number.
     pub outcomes: Vec<(u64, Decision)>,
 }
 
 /// An operation with an `Idempotency-Key`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyRecord {
-    /// What is known of it.
+    /// The operation's fingerprint and state.
     pub request: KeptRequest,
-    /// Its number.
+    /// The record's sequence number.
     pub sequence: u64,
-    /// When it is dropped, in cluster time; `None` while the acquire waits.
+    /// Cluster time at which the record expires, in ms; `None` while the acquire waits.
     pub until_ms: Option<u64>,
 }
 
@@ -286,26 +286,26 @@ pub struct IdempotencyRecord {
 pub struct KeptRequest {
     /// The digest of the request.
     pub fingerprint: [u8; 16],
-    /// What is known of its outcome.
+    /// The operation's progress or outcome.
     pub state: KeptState,
 }
 
-/// What is known of the outcome of an operation that may be retried.
+/// The progress or outcome of an operation that may be retried.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeptState {
-    /// The acquire waits.
+    /// The acquire is still waiting.
     Open {
-        /// The lock.
+        /// The requested lock.
         resource: Resource,
-        /// The uuid that waits.
+        /// The waiter's uuid.
         holder: Holder,
     },
-    /// It is decided: a retry reports this outcome.
+    /// The operation is decided. A retry reports this outcome.
     Done(KeptAnswer),
     /// The lock was granted, and released because the client had disconnected: a retry starts over and is
     /// not charged again.
     Paid {
-        /// What was charged.
+        /// Number of attempts charged for the acquire.
         attempts: u32,
     },
 }
@@ -313,17 +313,17 @@ pub enum KeptState {
 /// A client that numbers its operations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientRecord {
-    /// Its number.
+    /// The number that the cluster assigned to the client.
     pub number: u64,
-    /// When an entry checks whether it is forgotten, in cluster time.
+    /// Cluster time of the next check for the client's expiry, in ms.
     pub check_ms: u64,
-    /// When one of its operations was last applied, answered or ended, in cluster time.
+    /// Cluster time of the client's last activity, in ms.
     pub last_ms: u64,
-    /// All numbers below the first are settled, and those in the ranges, each with its first and last.
+    /// The settled sequence numbers: all below the first value, and the inclusive ranges.
     pub settled: (u64, Vec<(u64, u64)>),
-    /// Higher numbers are settled too.
+    /// The client's last sequence number. Higher numbers count as settled.
     pub last_sequence: u64,
-    /// Those that are not settled, and those that wait, by number.
+    /// The unsettled and the waiting operations, by sequence number.
     pub operations: Vec<(u64, KeptRequest)>,
 }
 
@@ -336,7 +336,7 @@ pub enum KeptAnswer {
         holder: Holder,
         /// The fencing token.
         token: u64,
-        /// What was charged.
+        /// Number of attempts charged for the acquire.
         attempts: u32,
     },
     /// The lease was extended.
@@ -355,49 +355,49 @@ pub enum KeptAnswer {
 /// An API key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiKeyRecord {
-    /// Its public number.
+    /// The key's public id.
     pub id: KeyId,
-    /// The licence that it belongs to.
+    /// The licence that the key belongs to.
     pub licence: LicenceId,
-    /// Wall clock.
+    /// Creation time, in ms since the Unix epoch.
     pub created_ms: u64,
-    /// Wall clock, to about a minute.
+    /// Time of last use, in ms since the Unix epoch. Accurate to about a minute.
     pub used_ms: Option<u64>,
 }
 
 /// A licence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LicenceRecord {
-    /// As the operator named it.
+    /// The name given by the operator.
     pub name: LicenceName,
     /// The identity whose locks its API keys can use.
     pub identity: IdentityId,
-    /// `None` for the licence of the API keys that the operator configures.
+    /// The hash of the licence key; `None` for the built-in licence of configured API keys.
     pub key: Option<KeyHash>,
-    /// Attempts in one period; `None` is unlimited.
+    /// The quota of attempts per period; `None` is unlimited.
     pub limit: Option<u64>,
-    /// How long a period is.
+    /// The length of a quota period.
     pub period: Period,
-    /// Wall clock.
+    /// Expiry time, in ms since the Unix epoch.
     pub expires_ms: Option<u64>,
-    /// Wall clock.
+    /// Creation time, in ms since the Unix epoch.
     pub created_ms: u64,
-    /// Wall clock.
+    /// Revocation time, in ms since the Unix epoch.
     pub revoked_ms: Option<u64>,
-    /// What it was charged.
+    /// The attempts charged to the licence.
     pub usage: UsageRecord,
-    /// Its last deleted API keys, oldest first.
+    /// The licence's most recently deleted API keys, oldest first.
     pub deleted: Vec<(KeyId, KeyHash)>,
 }
 
-/// What a licence was charged.
+/// The attempts charged to the licence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageRecord {
-    /// When the current period began, by the wall clock.
+    /// Start of the current period, in ms since the Unix epoch.
     pub start_ms: u64,
-    /// When it ends; `None` if it does not.
+    /// End of the current period, in ms since the Unix epoch; `None` if it never ends.
     pub end_ms: Option<u64>,
-    /// Attempts in it.
+    /// Attempts used in the current period.
     pub used: u64,
     /// Earlier periods with their attempts, oldest first.
     pub past: Vec<(u64, u64)>,
@@ -405,13 +405,13 @@ pub struct UsageRecord {
 
 /// Reads the records of a server's table.
 ///
-/// # Panics
-/// If the server writes another format than the one described here.
+/// # Panics If the server writes a format that differs from this module's.
 pub fn read(table: &LockTable) -> Records {
     let records = table.freeze().records();
     let read = records.map(|(key, record)| {
         let read = codec::decode(&codec::encode(&record));
-        let record = read.unwrap_or_else(|error| panic!("{key:?} has another format: {error}"));
+        let record =
+            read.unwrap_or_else(|error| panic!("{key:?} has an unexpected format: {error}"));
         (key, record)
     });
     read.collect()

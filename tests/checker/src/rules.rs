@@ -18,14 +18,14 @@ use crate::history::mode::Mode;
 use crate::history::{History, Record, Reply};
 use crate::verdict::Verdict;
 
-/// Returns the log entry in which an acquire joined the queue, where that is known.
+/// A function that returns the log index at which an acquire joined the queue, if it is known.
 pub type EntryIndex<'a> = &'a dyn Fn(&Record) -> Option<u64>;
 
-/// Checks every rule that clients can see: M, F1, F2, L, X, and as much of W1 and W4 as shows outside.
+/// Checks the rules that need no log: M, F1, F2, L, X, and the client-visible parts of W1 and W4.
 ///
-/// Queue order is checked with `entry_index` alone: a client cannot see which waiters are ahead of it, nor
-/// that its node was unreachable. `entry_index` must return `None` for a waiter that was detached for a
-/// while.
+/// Queue order is checked only if `entry_index` is given: a client cannot see which waiters are
+/// ahead of it, nor that its node was unreachable. `entry_index` must return `None` for a waiter
+/// that was ever detached.
 pub fn check_history(
     history: &History,
     clocks: ClockBound<'_>,
@@ -63,8 +63,8 @@ pub fn check_history(
     verdict
 }
 
-/// Checks queue order by how long waiters say that they waited. Only for a history in which no node was
-/// unreachable; see [`check_history`].
+/// Checks queue order (Q) from the waiting times that replies report. Only valid for a history in
+/// which no node was unreachable; see [`check_history`].
 pub fn check_queue_order_by_time(history: &History, clocks: ClockBound<'_>) -> Verdict {
     Verdict {
         violations: queue_order::by_time(&history.records, clocks),

@@ -20,9 +20,9 @@ pub(crate) struct Conditions {
     pub(crate) keys: u64,
     /// About this many requests are sent.
     pub(crate) requests: usize,
-    /// How many of a thousand messages are lost.
+    /// Message loss rate, in parts per thousand.
     pub(crate) lost_per_mille: u64,
-    /// How much faster than real time cluster time runs.
+    /// Drift of cluster time relative to real time, in parts per thousand.
     pub(crate) skew_per_mille: i64,
     pub(crate) bug: Option<Bug>,
 }
@@ -41,7 +41,6 @@ impl Default for Conditions {
     }
 }
 
-/// The result of a run.
 pub(crate) struct Run {
     pub(crate) history: History,
     /// The first log entry of each uuid.

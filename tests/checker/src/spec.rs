@@ -1,7 +1,7 @@
-//! The second model: the contract (`docs/spec.md`) as a program that computes the result of each log entry.
+//! The reference model: an executable form of `docs/spec.md` that computes each log entry's result.
 //!
-//! It was written from the contract and shares no code with the server's lock table. Where the two differ,
-//! one of them is wrong. It keeps plain maps, so that an entry costs O(log n).
+//! It was written from the specification and shares no code with the server's lock table. Where the
+//! two differ, one of them is wrong. It uses plain maps, so an entry costs O(log n).
 
 mod acquire;
 mod attachments;
@@ -50,25 +50,24 @@ use nodes::NodeState;
 
 pub use views::{HeldLock, LockState};
 
-/// The result of an entry.
+/// The result of applying one log entry to the reference model.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     /// The decision; blank and membership entries have none.
     pub decision: Option<Decision>,
-    /// What happened to waiting requests, in order.
+    /// The notifications for waiting requests, in order.
     pub events: Vec<Event>,
-    /// What those who watch locks are told, in order.
+    /// The events for watchers, in order.
     pub lock_events: Vec<LockEvent>,
-    /// Whether the decision repeats an earlier one: of the same operation, or of a request that was
-    /// sent before.
+    /// True if the decision repeats an earlier one, for a duplicate operation or a retried request.
     pub repeated: bool,
-    /// When the outcome of each waiting request was due, in cluster time.
+    /// The cluster time at which each waiting request's outcome was due, in ms.
     pub due_ms: BTreeMap<OpId, u64>,
-    /// How many ends and grants were due before this entry.
+    /// Number of expiries and grants that were due before this entry.
     pub overdue: u64,
 }
 
-/// What ends, in the order in which it is processed.
+/// The kinds of deadline, in processing order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Ends {
     /// The window of a waiter.
@@ -77,17 +76,17 @@ enum Ends {
     ContendedLease,
     /// The position of a waiter without a connected request.
     Position,
-    /// The lease of a lock that has none.
+    /// The lease of a lock without waiters.
     Lease,
     /// The outcome under an `Idempotency-Key`.
     Idempotency,
-    /// What is known of a client, unless it was heard of since.
+    /// The record of an inactive client.
     Client,
-    /// What the former holder of a lock is told.
+    /// The notice of a forced release.
     ForcedRelease,
 }
 
-/// What ends, when, and its number (a token, a ticket, or that of a record).
+/// The kind, the time, and a number (a token, a ticket or a record number).
 type Deadline = (Ends, u64, u64);
 
 #[derive(Debug, Clone)]
@@ -98,25 +97,25 @@ enum Subject {
     Forced((Resource, Holder)),
 }
 
-/// The whole state of the contract.
+/// The state of the reference model: an independent implementation of the lock table.
 #[derive(Debug, Default)]
 pub struct Model {
     now_ms: u64,
     wall_ms: u64,
-    /// The last long time without an entry: from, until.
+    /// Start and end of the last long gap between log entries.
     log_gap: (u64, u64),
-    /// Numbers given out so far; the last one is equal to the count.
+    /// Counters: each is the last number assigned.
     tokens: u64,
     tickets: u64,
     idempotency_records: u64,
     clients_opened: u64,
     keys_made: u64,
     holdings: BTreeMap<Resource, Holding>,
-    /// Locks whose holder has them together with others, and the first of those, under which `holdings` has it.
+    /// Maps each lock of a multi-key grant to the first lock, under which `holdings` has the grant.
     taken: BTreeMap<Resource, Resource>,
     /// Waiters by ticket.
     queues: BTreeMap<Resource, BTreeMap<u64, WaiterRecord>>,
-    /// The same for those who wait for several: their tickets in the queues of the other locks.
+    /// The tickets of multi-key waiters in the queues of their other locks.
     places: BTreeMap<Resource, BTreeMap<u64, Resource>>,
     ticket_of: BTreeMap<(Resource, Holder), u64>,
     /// The tickets of waiters that have a connected request.
@@ -126,12 +125,12 @@ pub struct Model {
     scheduled: BTreeMap<Resource, Scheduled>,
     /// Free locks with waiters, by the ticket of the first.
     to_grant: BTreeMap<u64, Resource>,
-    /// API keys that became invalid while requests waited with them: since when, and why.
+    /// API keys that became invalid while requests waited with them, with the time and the reason.
     revoked: BTreeMap<KeyId, (u64, RevokeReason)>,
     budget: Budget,
-    /// The work that the present entry may still do.
+    /// The remaining work budget of the current entry.
     left: u32,
-    /// Readers that the present command may still admit beside that work.
+    /// Readers that the current command may still admit in addition to that budget.
     readers_left: u32,
     /// The resource and the ticket that each waiting request belongs to, detached ones included.
     requests: BTreeMap<OpId, (Resource, u64)>,
@@ -139,39 +138,36 @@ pub struct Model {
     idempotency: BTreeMap<RecordKey, IdempotencyRecord>,
     clients: BTreeMap<ClientKey, ClientRecord>,
     keys: BTreeMap<KeyId, (KeyHash, ApiKeyRecord)>,
-    /// What some API keys may do.
     terms: BTreeMap<KeyId, KeyTerms>,
     hashes: BTreeMap<KeyHash, KeyId>,
-    /// Deleted API keys that a licence remembers.
     deleted: BTreeSet<KeyHash>,
     licences: BTreeMap<LicenceId, LicenceRecord>,
     /// Future expiry dates of licences that were not revoked.
     dates: BTreeSet<(u64, LicenceId)>,
     leases_of: BTreeMap<IdentityId, usize>,
-    /// Waiters that may get a resource beside others.
+    /// Number of waiters for a shared grant, by identity.
     sharing_of: BTreeMap<IdentityId, usize>,
     waiters_of: BTreeMap<IdentityId, usize>,
     members: BTreeMap<NodeId, Member>,
-    /// What clients keep alive.
     sessions: BTreeMap<SessionId, SessionRecord>,
-    /// The join tokens that ids are kept for.
+    /// The join token for which each id is reserved.
     reserved: BTreeMap<NodeId, u64>,
-    /// What clients said when they began to hold a lock or to wait for it.
+    /// The descriptions that holders and waiters supplied.
     descriptions: BTreeMap<(Resource, Holder), Description>,
     forced: BTreeMap<(Resource, Holder), ForcedReleaseRecord>,
-    /// The limits of semaphores that someone has set, and until when.
+    /// The pinned limits of semaphores, with their expiry.
     pinned: BTreeMap<Resource, (u32, u64)>,
     audit: BTreeMap<AuditId, AuditEvent>,
     global_prefix: Option<String>,
-    /// The id of the next node that joins; 0 before the founding.
+    /// The id of the next node to join; 0 before the cluster is bootstrapped.
     next_node: NodeId,
-    /// What the log may have.
+    /// The cluster version, which determines the entry formats that the log may contain.
     level: u8,
     /// For each day of cluster time, the most that was left on a lease when it was granted or extended.
     leases_by_day: BTreeMap<u64, u64>,
-    /// Since when a lock with waiters is free.
+    /// The time at which each lock with waiters became free.
     free_since_ms: BTreeMap<Resource, u64>,
-    // Of the present entry.
+    // State of the current entry.
     log_index: u64,
     events: Vec<Event>,
     lock_events: Vec<LockEvent>,
@@ -188,7 +184,7 @@ impl Model {
         }
     }
 
-    /// Applies the next entry.
+    /// Applies the next log entry, and returns its result.
     pub fn apply(&mut self, at: EntryContext, command: Option<Command>) -> Step {
         let Some(command) = command else {
             // Blank and membership entries have neither a time nor a command.
@@ -203,7 +199,7 @@ impl Model {
         };
         self.log_index = at.log_index;
         self.repeated = false;
-        // A stamp of another term's leader says nothing about time.
+        // Ignore a timestamp from another term's leader.
         if let Some(stamp) = at.stamp.filter(|stamp| stamp.term == at.term) {
             if stamp.cluster_ms > self.now_ms + LOG_GAP_MS {
                 self.log_gap = (self.now_ms, stamp.cluster_ms);
@@ -214,8 +210,8 @@ impl Model {
         let overdue = self.overdue();
         let is_expire = matches!(command.action, Action::Expire);
         let budget = self.budget.of(is_expire);
-        // What is due ends before the command, and what the command makes due after it. A command has a
-        // budget for each, an expiry entry one for both.
+        // Due work is processed before the command, and again after it. A command has a budget for
+        // each pass; an expiry entry has one for both.
         self.left = budget;
         self.end_expired_licences();
         self.end_due();

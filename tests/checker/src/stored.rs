@@ -23,9 +23,9 @@ use crate::spec::LockState;
 /// A table at one entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableState {
-    /// The newest applied entry.
+    /// The index of the last applied entry.
     pub applied: u64,
-    /// Every record.
+    /// All records of the table.
     pub records: Records,
     /// Every held lock, as clients may see it.
     pub held: BTreeMap<Resource, LockState>,
@@ -33,7 +33,7 @@ pub struct TableState {
     pub used: BTreeMap<LicenceId, u64>,
 }
 
-/// A node whose table cannot be read.
+/// An error while reading a stopped node's table.
 #[derive(Debug, thiserror::Error)]
 pub enum StoredError {
     /// The log cannot be read.
@@ -43,20 +43,20 @@ pub enum StoredError {
     #[error(transparent)]
     StateMachine(#[from] Box<evermind_storage::state_machine::StateOpenError>),
     /// The records contradict each other.
-    #[error("the records are not a table: {0}")]
+    #[error("the records do not form a valid table: {0}")]
     Restore(#[from] RestoreError),
     /// The table is newer than the committed log.
     #[error("the table is at entry {applied}, the committed log ends at {last:?}")]
     Ahead {
-        /// The last entry that the table has applied.
+        /// The index of the last entry that the table has applied.
         applied: u64,
-        /// The last entry of the log.
+        /// The index of the last committed entry.
         last: Option<u64>,
     },
 }
 
 impl TableState {
-    /// A table that has applied the log up to `applied`.
+    /// Captures the state of `table`, which has applied the log up to `applied`.
     pub fn of(table: &LockTable, applied: u64) -> Self {
         let records = records::read(table);
         let locks = records.keys().filter_map(|key| match key {
@@ -83,7 +83,7 @@ impl TableState {
         }
     }
 
-    /// The table that the server's rules make of the whole committed log.
+    /// Replays the whole committed log through the server's rules.
     pub fn replay(committed: &Committed) -> Self {
         let mut table = LockTable::new().with_budget(committed.apply_budget());
         Self::go_on(&mut table, None, committed);
@@ -102,7 +102,7 @@ impl TableState {
         }
     }
 
-    /// The table of a running state machine.
+    /// Captures the table of a running state machine.
     pub fn of_machine(machine: &StateMachineHandle) -> Self {
         let applied = machine.progress().last_applied.map_or(0, |id| id.index);
         machine.read(|table| Self::of(table, applied))
@@ -111,11 +111,11 @@ impl TableState {
 
 /// The data of a stopped node.
 pub struct StoredNode<'a> {
-    /// Holds the log and the snapshots.
+    /// The disk with the log and the snapshots.
     pub disk: Arc<dyn Disk>,
-    /// Holds the checkpoint.
+    /// The store with the checkpoint.
     pub tables: Arc<dyn TableEngine>,
-    /// Runs blocking work.
+    /// The executor for blocking work.
     pub executor: Arc<dyn BlockingExecutor>,
     /// The data directory, or a copy of it: opening it may remove files.
     pub dir: &'a Path,

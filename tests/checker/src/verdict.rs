@@ -1,4 +1,4 @@
-//! The findings of the rules.
+//! The results of checking a history.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::check::Check;
 
-/// One broken rule.
+/// A violation of one rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
-    /// The rule.
+    /// The violated rule.
     pub check: Check,
-    /// What was observed, with the records involved.
+    /// A description of the violation, with the records involved.
     pub what: String,
 }
 
@@ -32,28 +32,28 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The findings of one or more checks of a history.
+/// The results of one or more checks of a history.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// The broken rules.
+    /// The violations found.
     pub violations: Vec<Violation>,
-    /// What could not be decided, and why. It counts as a failure.
+    /// Checks that could not be decided, with the reason. Each counts as a failure.
     pub undecided: Vec<String>,
     /// Operations that were checked.
     pub operations: u64,
     /// Operations whose clients do not know the outcome.
     pub ambiguous: u64,
-    /// Ambiguous operations whose outcome is in the log: the sum of the next two.
+    /// Ambiguous operations that the log resolved: `took_effect + without_effect`.
     pub resolved: u64,
-    /// Those that took effect.
+    /// Resolved operations that took effect.
     pub took_effect: u64,
-    /// Those that did not: they never reached the log, were refused, or were never granted the lock.
+    /// Resolved operations that never reached the log, were refused, or were never granted.
     pub without_effect: u64,
-    /// Windows that the general search has covered.
+    /// Number of windows that the linearizability search covered.
     pub windows: u64,
     /// Tables of running nodes that were compared with the log.
     pub live_views: u64,
-    /// How often each action, outcome, event and client behaviour occurred.
+    /// Coverage: the number of occurrences of each action, outcome, event and client behaviour.
     #[serde(default)]
     pub reached: BTreeMap<String, u64>,
 }
@@ -73,7 +73,7 @@ impl Verdict {
         self.reach(other.reached);
     }
 
-    /// Notes that something occurred that a run of many seeds must reach.
+    /// Increments a coverage counter.
     pub(crate) fn count_reached(&mut self, name: &str) {
         *self.reached.entry(name.to_owned()).or_default() += 1;
     }
@@ -98,12 +98,12 @@ impl Verdict {
         self.reach(other.reached);
     }
 
-    /// Whether nothing is broken or undecided.
+    /// Returns `true` if there are no violations and nothing is undecided.
     pub fn is_clean(&self) -> bool {
         self.violations.is_empty() && self.undecided.is_empty()
     }
 
-    /// How often `check` was broken.
+    /// The number of violations of `check`.
     pub fn count(&self, check: Check) -> usize {
         self.violations
             .iter()
@@ -118,7 +118,7 @@ impl Verdict {
     }
 }
 
-/// Violations of one rule that are printed: the next thousand would say the same.
+/// Maximum number of violations printed per rule. Further ones rarely add information.
 const SHOWN_PER_RULE: usize = 5;
 
 impl fmt::Display for Verdict {

@@ -1,30 +1,29 @@
-//! How far the clocks of the nodes may have outrun those of the clients.
+//! Bounds on how much faster the nodes' clocks may run than the clients' clocks.
 
 use crate::history::Moment;
 
 const NS_PER_MS: u128 = 1_000_000;
 
-/// Cluster time counts whole milliseconds, rounded down: between two readings that differ by `n`, little more
-/// than `n - 1` may have passed.
+/// Cluster time is truncated to whole ms, so readings `n` apart may be just over `n - 1` ms apart.
 const READING_MS: u64 = 1;
 
-/// A time in which the clock of a node ran fast.
+/// A period in which a node's clock ran fast.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FastPeriod {
-    /// Its beginning.
+    /// Start of the period.
     pub from: Moment,
-    /// Its end.
+    /// End of the period.
     pub until: Moment,
-    /// How much faster than the clients' the fastest clock ran.
+    /// Drift of the fastest node clock relative to the clients' clock, in parts per thousand.
     pub rate_per_mille: u64,
 }
 
-/// How much faster than the clients' clocks those of the nodes may have run.
+/// An upper bound on the drift of the nodes' clocks relative to the clients' clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClockBound<'a> {
-    /// At any time.
+    /// Drift that is allowed at all times, in parts per thousand.
     pub rate_per_mille: u64,
-    /// In addition, in certain periods. They do not overlap.
+    /// Periods with additional drift. They must not overlap.
     pub periods: &'a [FastPeriod],
 }
 
@@ -35,7 +34,7 @@ impl ClockBound<'_> {
         periods: &[],
     };
 
-    /// The most that the fastest clock can show at a moment, in thousandths of a nanosecond.
+    /// The highest possible reading of the fastest clock at `moment`, in picoseconds.
     pub fn most(self, moment: Moment) -> u128 {
         let usual = u128::from(moment.0) * u128::from(1000 + self.rate_per_mille);
         let more = self.periods.iter().map(|period| {
@@ -45,8 +44,8 @@ impl ClockBound<'_> {
         usual + more.sum::<u128>()
     }
 
-    /// The earliest end of a lease of `cluster_ms`, counted from the first log entry of a request that was
-    /// sent at `invoked`: a clock that is 10 % fast ends it after 1 / 1.1 of the time. Rounded down.
+    /// The earliest expiry of a lease of `cluster_ms` whose request was sent at `invoked`, rounded
+    /// down. A clock that is 10 % fast expires the lease after 1 / 1.1 of its duration.
     pub fn deadline(self, invoked: Moment, cluster_ms: u64) -> Moment {
         let since = |ns| {
             let then = Moment(invoked.0.saturating_add(ns));
@@ -55,7 +54,7 @@ impl ClockBound<'_> {
         Moment(invoked.0.saturating_add(longest(cluster_ms, since)))
     }
 
-    /// The latest beginning of something that had lasted for `cluster_ms` at `moment`.
+    /// The latest possible start of an interval that had lasted `cluster_ms` at `moment`.
     pub fn began(self, moment: Moment, cluster_ms: u64) -> Moment {
         let before = |ns| {
             let then = Moment(moment.0.saturating_sub(ns));
@@ -117,10 +116,10 @@ mod tests {
 
     #[test]
     fn only_the_time_in_which_a_clock_was_fast_shortens_it() {
-        // 1,100 ms by the fast clock within its spell.
+        // 1,100 ms on the fast clock, within one fast period.
         assert_eq!(FAST_TWICE.deadline(ms(1_000), 1_101), ms(2_000));
         assert_eq!(FAST_TWICE.deadline(ms(1_500), 551), ms(2_000));
-        // Over both spells: 150 ms of 8 s.
+        // Both fast periods together add 150 ms to 8 s.
         assert_eq!(FAST_TWICE.deadline(ms(0), 8_151), ms(8_000));
         let always = ClockBound {
             rate_per_mille: 100,

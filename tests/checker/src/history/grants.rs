@@ -1,8 +1,8 @@
-//! The grants that a history shows, and how long their holders could believe in them.
+//! The grants in a history, and the interval in which each holder could rely on its grant.
 //!
-//! A client believes that it holds a lock from the time it has read the reply until it sends a release, or
-//! until the latest deadline that a reply gave it. Every bound here favours the server: where it could be
-//! right, it is not accused.
+//! A client believes that it holds a lock from reading the reply until it sends a release, or until
+//! the latest deadline that a reply gave it. Every bound favours the server, so a correct server is
+//! never reported.
 
 use std::collections::HashMap;
 
@@ -15,26 +15,27 @@ use crate::history::{Forced, History, Moment, Op, Record, Reply};
 /// A uuid may be granted the lock again after its release, with another token. That is a second grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Grant<'a> {
-    /// The lock.
+    /// The lock key.
     pub key: &'a str,
-    /// The uuid that holds it.
+    /// The holder's uuid.
     pub uuid: &'a str,
     /// The fencing token.
     pub token: u64,
-    /// Who else may hold the lock.
+    /// The lock mode.
     pub mode: Mode,
-    /// When the first request was sent that may have caused it.
+    /// Send time of the earliest request that may have caused the grant.
     pub asked: Moment,
-    /// When the client first read of it.
+    /// Time at which the client first read a reply with this grant.
     pub acked: Moment,
     /// The latest deadline that a reply gave, regardless of later requests.
     pub deadline: Moment,
-    /// Until when the client may act on it. Not later than `acked` where it may not act at all.
+    /// End of the interval in which the client may rely on the grant; at most `acked` if it is
+    /// empty.
     pub until: Moment,
 }
 
 impl Grant<'_> {
-    /// Whether the client could believe in it at any time.
+    /// Returns `true` if the client could rely on the grant at any time.
     pub fn was_believed(&self) -> bool {
         self.acked < self.until
     }
@@ -45,11 +46,11 @@ impl Grant<'_> {
 struct Asked {
     /// Granted acquires: the token, and when the request was sent.
     answered: Vec<(u64, Moment)>,
-    /// When the first acquire was sent whose outcome is unknown.
+    /// Send time of the first acquire with an unknown outcome.
     unknown: Option<Moment>,
-    /// When the first acquire of all was sent.
+    /// Send time of the first acquire.
     first: Option<Moment>,
-    /// Releases: when each was sent, and when it ended; `None` if it may still arrive.
+    /// Send and return time of each release; no return time if it may still take effect.
     releases: Vec<(Moment, Option<Moment>)>,
 }
 
@@ -72,7 +73,7 @@ impl Asked {
         }
     }
 
-    /// When the first request was sent that may have caused the grant with this token.
+    /// Send time of the earliest request that may have caused the grant with this token.
     fn asked(&self, token: u64) -> Moment {
         // `answered` is sorted: the first request of a token is the earliest.
         let at = self.answered.partition_point(|(other, _)| *other < token);
@@ -83,8 +84,8 @@ impl Asked {
         asked.or(self.first).unwrap_or_default()
     }
 
-    /// When the first release was sent that may have ended a grant requested at `asked`. One that
-    /// had ended by then ended an earlier grant.
+    /// Send time of the first release that may have ended a grant requested at `asked`. A release
+    /// that returned before `asked` belongs to an earlier grant.
     fn released(&self, asked: Moment) -> Option<Moment> {
         let may = |over: Option<Moment>| over.is_none_or(|over| over >= asked);
         let releases = self.releases.iter();
@@ -95,7 +96,7 @@ impl Asked {
     }
 }
 
-/// Whether an acquire with this reply may have been granted the lock.
+/// Returns `true` if an acquire with this reply may have been granted the lock.
 pub(crate) fn may_have_granted(reply: &Reply) -> bool {
     match reply {
         Reply::Unknown => true,
@@ -126,7 +127,8 @@ pub(crate) fn rest_of_lease(reply: &Reply) -> Option<(u64, u64)> {
     }
 }
 
-/// Every grant that an acquire or an extend reported, by key, time of the reply, token and uuid.
+/// Collects every grant reported by an acquire or extend, sorted by key, reply time, token and
+/// uuid.
 pub fn grants<'a>(history: &'a History, clocks: ClockBound<'_>) -> Vec<Grant<'a>> {
     let mut asked: HashMap<(&str, &str), Asked> = HashMap::new();
     let mut grants: HashMap<(&str, &str, u64), Grant<'_>> = HashMap::new();

@@ -2,23 +2,23 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How a client holds a lock.
+/// The mode in which a client holds a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mode {
-    /// Alone.
+    /// The client is the only holder.
     Exclusive,
-    /// Alone, until it asked to share the lock. The readers beside it accept its token from then on.
+    /// Exclusive until the client downgraded it to shared. Other readers then accept its token.
     Downgraded,
-    /// Beside other readers.
+    /// Shared with other readers.
     Shared {
-        /// The lowest token that a store is to accept.
+        /// The lowest token that a store must accept.
         fence_from: u64,
     },
-    /// A part of a semaphore.
+    /// Some permits of a semaphore.
     Permits {
-        /// What it takes.
+        /// Number of permits held.
         permits: u64,
-        /// What all holders may take together.
+        /// Total number of permits of the semaphore.
         limit: u64,
     },
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// What the cluster may be told of settled operations: this many ranges.
+/// Maximum number of settled ranges that a request may report.
 const RANGES_MAX: usize = 16;
 
 /// All clients that number operations, by their id: 32 hexadecimal digits.
@@ -17,7 +17,7 @@ struct Numbered {
     /// Operations whose outcome the client may still ask for.
     open: BTreeSet<u64>,
     is_known: bool,
-    /// The last operation.
+    /// The sequence number of the client's final operation.
     closing: Option<u64>,
 }
 
@@ -47,7 +47,7 @@ impl Numbering {
         let first = numbered.open.first().copied();
         let mark = first.unwrap_or(sequence).min(sequence);
         let mut header = format!("{sequence}/{mark}");
-        // One that was settled is asked for once more: only those before it can be called settled.
+        // A settled operation is being retried: only earlier operations may be reported as settled.
         if numbered.open.contains(&sequence) {
             let mut separator = ';';
             for pair in numbered.open.iter().collect::<Vec<_>>().windows(2) {
@@ -66,19 +66,19 @@ impl Numbering {
         header
     }
 
-    /// The cluster knows the client from now on.
+    /// Records that the cluster has registered the client.
     pub fn know(&self, client: &str) {
         self.lock().entry(client.to_owned()).or_default().is_known = true;
     }
 
-    /// The client no longer needs the outcome.
+    /// Records that the client no longer needs the outcome of operation `sequence`.
     pub fn settle(&self, client: &str, sequence: u64) {
         if let Some(numbered) = self.lock().get_mut(client) {
             numbered.open.remove(&sequence);
         }
     }
 
-    /// Makes an operation the client's last.
+    /// Marks operation `sequence` as the client's last.
     pub fn close(&self, client: &str, sequence: u64) {
         if let Some(numbered) = self.lock().get_mut(client) {
             numbered.closing = Some(sequence);
@@ -86,7 +86,7 @@ impl Numbering {
     }
 }
 
-/// The client and the number in the name of a numbered operation; `None` for an `Idempotency-Key`.
+/// Parses `CLIENT/SEQUENCE`. Returns `None` for an `Idempotency-Key`.
 pub fn numbered(name: &str) -> Option<(&str, u64)> {
     let (client, sequence) = name.split_once('/')?;
     Some((client, sequence.parse().ok()?))

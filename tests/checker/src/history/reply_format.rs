@@ -1,4 +1,4 @@
-//! S for the bodies of replies: `docs/spec.md` sections 2 and 3.
+//! S: checks reply bodies against `docs/spec.md` sections 2 and 3.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use crate::history::Op;
 /// Failures that `softFail` does not turn into a 200.
 const NEVER_SOFT: [u64; 6] = [401, 408, 413, 415, 429, 504];
 
-/// A request, as far as its reply repeats it.
+/// The fields of a request that its reply echoes.
 #[derive(Debug, Clone, Copy)]
 pub struct Sent<'a> {
     /// The operation.
@@ -22,7 +22,7 @@ pub struct Sent<'a> {
     pub owner: Option<&'a str>,
 }
 
-/// Returns the status of a reply without `softFail`, which may turn it into a 200.
+/// Checks a reply's body, and returns the status that it would have without `softFail`.
 ///
 /// # Errors
 /// The first difference from the contract.
@@ -86,7 +86,7 @@ fn check_list(body: &Value) -> Result<(), String> {
 fn check_failure(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
     for field in ["type", "title", "detail", "code", "requestId", "message"] {
         if body[field].as_str().is_none_or(str::is_empty) {
-            return Err(format!("{field} is {}, not a text", body[field]));
+            return Err(format!("{field} is {}, not a string", body[field]));
         }
     }
     expect(body, "message", &body["detail"])?;
@@ -126,7 +126,7 @@ fn check_config(sent: &Sent<'_>, config: &Value) -> Result<(), String> {
         fifo,
     } = sent.op
     else {
-        return Err("there is a config".to_owned());
+        return Err("unexpected field `config`".to_owned());
     };
     let expected = json!({
         "key": sent.key, "lease": lease_ms, "retryAttempts": retry_attempts, "retryDelay": retry_delay_ms,

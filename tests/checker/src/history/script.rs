@@ -14,10 +14,10 @@ pub(crate) fn ms(ms: u64) -> Moment {
     Moment(ms * 1_000_000)
 }
 
-/// When a request was sent, and when its reply was read.
+/// The send time of a request and the time at which its reply was read.
 pub(crate) type Span = (u64, u64);
 
-/// An acquire, where its terms do not matter.
+/// An acquire for tests in which its options do not matter.
 pub(crate) const ACQUIRE: Op = Op::Acquire {
     lease_ms: 100,
     retry_attempts: 10,
@@ -147,7 +147,7 @@ impl Script {
         self
     }
 
-    /// Makes the last write that of a reader.
+    /// Marks the last write as a reader's.
     pub(crate) fn fence_from(mut self, token: u64) -> Self {
         self.history.writes.last_mut().expect("a write").fence_from = Some(token);
         self

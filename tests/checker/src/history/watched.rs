@@ -1,41 +1,41 @@
-//! What clients that watch locks were sent (`GET /v1/events`).
+//! The event streams that watchers received from `GET /v1/events`.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::history::Moment;
 
-/// One request for events, and everything that came.
+/// One request for events, and everything received in response.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watched {
-    /// The client. It asks again after the end of each stream.
+    /// The number of the client. It sends a new request whenever a stream closes.
     pub client: u64,
-    /// The node that got the request.
+    /// The id of the node that received the request.
     pub node: u64,
-    /// What the client watches.
+    /// The events that the client subscribed to.
     pub filter: WatchFilter,
-    /// Whether the stream begins with the present locks.
+    /// True if the stream starts with a snapshot of the held locks.
     pub snapshot: bool,
-    /// The cursor behind which the client goes on.
+    /// The cursor after which the client resumes.
     pub after: Option<String>,
-    /// Just before the request was sent.
+    /// Time just before the request was sent.
     pub asked: Moment,
     /// The HTTP status; `None` if there was no response.
     pub status: Option<u16>,
-    /// Every event and mark, in the order in which they came.
+    /// Every event and progress mark, in order of arrival.
     pub lines: Vec<Value>,
 }
 
-/// The parameters that choose events.
+/// The query parameters that select events.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchFilter {
-    /// The identity of the client's API key; `None` for an operator, who sees all.
+    /// The identity of the client's API key; `None` for an operator, who sees all identities.
     pub identity: Option<String>,
-    /// The beginning of the keys, or the whole key.
+    /// The key prefix, or the whole key if `is_exact`.
     pub prefix: String,
-    /// Whether only the lock with this key is watched.
+    /// True if `prefix` must match the whole key.
     pub is_exact: bool,
-    /// Only events of these types; the default ones if there are none.
+    /// The event types to send; empty for the default types.
     pub types: Vec<String>,
 }
 
@@ -63,14 +63,14 @@ impl WatchFilter {
 }
 
 impl Watched {
-    /// The newest cursor that the client knows. With it, the client goes on at any node.
+    /// The latest cursor received. The client can resume from it at any node.
     pub fn cursor(&self) -> Option<&str> {
         let mut latest = self.lines.iter().rev();
         let newest = latest.find_map(|line| line["cursor"].as_str());
         newest.or(self.after.as_deref())
     }
 
-    /// Adds the response to a request with `wait`: its events, and a mark.
+    /// Adds a long-poll response: its events, and a progress mark with its cursor.
     pub fn add_polled(&mut self, body: &Value) {
         let events = body["events"].as_array().into_iter().flatten();
         self.lines.extend(events.cloned());

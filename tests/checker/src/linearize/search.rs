@@ -12,7 +12,7 @@ use crate::verdict::{Verdict, Violation};
 /// The index of an operation in [`Observations::operations`].
 type Number = usize;
 
-/// One possible past.
+/// A state of the lock that explains the replies so far.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Configuration {
     lock: Lock,
@@ -206,8 +206,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// The configuration after operation `number` has left the lock as `lock`. Pending operations that change
-    /// nothing in this state take effect here too: to delay them gains nothing, and would multiply the
+    /// The configuration after operation `number` has changed the state to `lock`. Pending
+    /// operations that are no-ops in this state take effect too: delaying them only multiplies
     /// configurations.
     fn successor(
         &self,

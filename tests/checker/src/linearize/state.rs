@@ -1,6 +1,6 @@
-//! One lock in the general search: its possible holders, and what each reply says about them.
+//! The state of one lock in the linearizability search, and what each reply implies about it.
 //!
-//! Time plays one role only: a lease ends no earlier than it could have run out.
+//! Time matters in one way only: a lease cannot expire early.
 
 use std::collections::HashMap;
 
@@ -8,53 +8,58 @@ use crate::history::clocks::ClockBound;
 use crate::history::grants::{may_have_granted, rest_of_lease};
 use crate::history::{Forced, Moment, Op, Record, Reply};
 
-/// The holder of the lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Owner {
     /// The uuid with this number.
     Uuid(u32),
-    /// One of those whose acquire has no known outcome.
+    /// Some client whose acquire has an unknown outcome.
     Unknown,
-    /// Anyone: the search began in the middle.
+    /// Any client: the search started in the middle of the history.
     Anyone,
 }
 
-/// A grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Held {
     owner: Owner,
-    /// If a reply has named it.
+    /// The fencing token, if a reply has reported it.
     token: Option<u64>,
     /// The earliest end of the lease.
     ends: Moment,
 }
 
-/// The lock between two operations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Lock {
     held: Option<Held>,
-    /// The highest token that a reply has named: the next grant has a higher one.
+    /// The highest token reported so far. The next grant has a higher one.
     highest: u64,
 }
 
-/// What a reply says about the lock at the moment when its operation took effect.
+/// The state of the lock that a reply implies at its operation's linearization point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Observation {
-    /// The client holds it, newly or still.
-    Granted { token: u64, ends: Moment },
-    /// The client holds it, and for longer.
-    Extended { token: u64, ends: Moment },
-    /// The client held it. If `uncertain`, it may have waited, or the reply may be that of an earlier request.
-    Released { uncertain: bool },
-    /// Another client holds it.
+    /// The client holds the lock, by a new or an existing grant.
+    Granted {
+        token: u64,
+        ends: Moment,
+    },
+    /// The client holds the lock and has extended it.
+    Extended {
+        token: u64,
+        ends: Moment,
+    },
+    /// The client held the lock. If `uncertain`, it may only have waited, or the request is a
+    /// retry.
+    Released {
+        uncertain: bool,
+    },
+    /// Another client holds the lock.
     HeldByOther,
-    /// It is free.
     Free,
-    /// It is held with this token.
-    Held { token: u64 },
+    Held {
+        token: u64,
+    },
 }
 
-/// An operation with its reply.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Observed<'a> {
     pub(super) record: &'a Record,
@@ -65,13 +70,13 @@ pub(super) struct Observed<'a> {
 /// Operations without a known outcome, of one lock. Each may take effect at any time after its request.
 #[derive(Debug, Default)]
 pub(super) struct UnknownOutcomes {
-    /// By uuid: the first such acquire.
+    /// Send time of the first such acquire, by uuid.
     acquires: HashMap<u32, Moment>,
-    /// By uuid: the first such release.
+    /// Send time of the first such release, by uuid.
     releases: HashMap<u32, Moment>,
     first_acquire: Option<Moment>,
     first_release: Option<Moment>,
-    /// By fencing token: when someone else began to release the grant.
+    /// Send time of the first forced release, by fencing token.
     forced: HashMap<u64, Moment>,
 }
 
@@ -104,7 +109,7 @@ impl UnknownOutcomes {
     }
 }
 
-/// What the records of one lock say, in the order of their requests.
+/// The observations of one lock, in request order.
 #[derive(Debug, Default)]
 pub(super) struct Observations<'a> {
     pub(super) operations: Vec<Observed<'a>>,
@@ -119,7 +124,7 @@ struct Acquires {
 }
 
 impl<'a> Observations<'a> {
-    /// `records` are of one lock.
+    /// All `records` must belong to one lock.
     pub(super) fn of(
         records: &[&'a Record],
         forced: impl Iterator<Item = &'a Forced>,
@@ -221,7 +226,7 @@ impl<'a> Observations<'a> {
 }
 
 impl Lock {
-    /// Every state of a lock that nothing is known about.
+    /// The possible states of a lock without any observations.
     pub(super) fn unknown() -> [Self; 2] {
         let anyone = Held {
             owner: Owner::Anyone,
@@ -231,8 +236,8 @@ impl Lock {
         [None, Some(anyone)].map(|held| Self { held, highest: 0 })
     }
 
-    /// The states that the lock may reach by `by` without a known operation: leases run out, and operations without
-    /// a known outcome take effect.
+    /// The states that the lock may reach by time `by` through expiry, or through operations with
+    /// an unknown outcome.
     fn by_itself(self, unknown: &UnknownOutcomes, by: Moment) -> impl Iterator<Item = Self> {
         let highest = self.highest;
         let has_ended = self
@@ -271,8 +276,9 @@ impl Lock {
         })
     }
 
-    /// Whether the operation fits the present state and leaves it as it is. Then there is no reason to delay it: a
-    /// token belongs to one grant, so a granted or extended reply could not change a later state either.
+    /// Returns `true` if the operation fits the current state and does not change it. Delaying it
+    /// then gains nothing: a token belongs to one grant, so it could not change a later state
+    /// either.
     pub(super) fn matches(
         self,
         operation: &Observed<'_>,

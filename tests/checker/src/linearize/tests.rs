@@ -1,4 +1,4 @@
-//! The search: what it explains, and what it cannot.
+//! Tests of the linearizability search.
 
 use super::*;
 use crate::check::Check;
@@ -43,7 +43,7 @@ fn a_read_may_return_any_state_during_it() {
             .add(ACQUIRE, "b", (2, 6), granted(2, 101, 3))
     };
     passes(&script().held((3, 4), 1).held((3, 5), 2));
-    // The second look came after the first was answered.
+    // The second read was sent after the first had returned.
     fails(&script().held((3, 4), 2).held((5, 6), 1));
 }
 
@@ -184,7 +184,7 @@ fn windows_are_picked_over_the_whole_history_and_join() {
     assert_eq!(some(100, &script()).windows, 20);
     assert_eq!(some(3, &script()).windows, 3);
     some(3, &script()).assert_clean();
-    // The grant and what contradicts it are in windows that follow one another.
+    // The grant and the reply that contradicts it are in adjacent windows.
     let wrong = script()
         .grant("b", (400, 401), 60, 100)
         .on("k")

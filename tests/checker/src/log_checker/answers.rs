@@ -1,4 +1,4 @@
-//! W0, W3 and W4: each reply against its log entry. And W2 where the difference is a lease that ended early.
+//! W0, W3 and W4: compares each reply with its log entry. Reports W2 if a lease expired early.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -16,11 +16,11 @@ use crate::history::{History, Op, Record, Reply};
 use crate::rules::describe;
 use crate::verdict::Verdict;
 
-/// An outcome that an entry gives to one operation, by the second model.
+/// The reference model's outcome for one operation at one entry.
 pub(super) struct Candidate {
     pub(super) operation: OpId,
     pub(super) outcome: Outcome,
-    /// Whether it repeats an earlier one.
+    /// True if it repeats an earlier outcome.
     pub(super) repeated: bool,
 }
 
@@ -42,15 +42,13 @@ impl Answers {
                 continue;
             }
             let why = match record.log_index {
-                None if expected_reply::needs_entry(&record.reply) => {
-                    "the reply names no log entry"
-                }
+                None if expected_reply::needs_entry(&record.reply) => "the reply has no log index",
                 None => continue,
                 Some(index)
                     if index < committed.first_index()
                         || committed.last_index().is_none_or(|last| last < index) =>
                 {
-                    "the log does not have the entry of the reply"
+                    "the reply's log index is not in the log"
                 }
                 Some(index) => {
                     at.entry(index).or_default().push(number);
@@ -88,8 +86,8 @@ impl Answers {
         let Some(mut numbers) = self.at.remove(&index) else {
             return;
         };
-        // Of identical requests, the one sent last takes the last operation. If that is not what happened, the
-        // real times that follow from it are still true: the earlier operations were sent even later.
+        // Among identical requests, the last one sent gets the last operation. Even if that is
+        // wrong, the derived time bounds hold: the earlier operations were then sent even later.
         numbers.sort_by_key(|number| Reverse(history.records[*number].invoked));
         // Exact matches first, so that none of them is reported because of another.
         numbers.retain(|number| {
@@ -119,7 +117,7 @@ impl Answers {
             if let Some(candidate) = candidate {
                 let check = blame(record, candidate, replay);
                 let what = format!(
-                    "the contract gives {:?}, and the reply was another: {}",
+                    "expected {:?} by the specification, but got: {}",
                     candidate.outcome,
                     describe::record(record)
                 );
@@ -148,7 +146,7 @@ impl Answers {
     }
 }
 
-/// Whether the reply to a granted request has the uuid that holds the lock.
+/// Returns `true` unless the outcome grants the lock to a different uuid than the reply reports.
 fn has_its_uuid(record: &Record, outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Granted(granted) => *granted.holder.text() == *record.uuid,
@@ -161,7 +159,7 @@ fn is_free(replay: &Replay<'_>, operation: OpId, record: &Record) -> bool {
     logged.is_some_and(|logged| logged.claimed_by.is_none() && logged.is_of(record))
 }
 
-/// Prefers operations of the node that replied, and of those the last.
+/// Prefers operations of the node that replied, and among them the latest.
 fn rank(replay: &Replay<'_>, operation: OpId, record: &Record) -> (bool, u64) {
     let logged = replay.operations.get(&operation);
     let index = logged.map_or(0, |logged| logged.index);
@@ -184,8 +182,8 @@ fn claim_own(number: usize, record: &Record, replay: &mut Replay<'_>) {
     }
 }
 
-/// A node that installed a snapshot while an acquire waited replies with the present state: the reply names the
-/// last entry of the snapshot.
+/// A node that installs a snapshot while an acquire waits replies from the current state, with the
+/// log index of the snapshot's last entry.
 fn is_present(number: usize, record: &Record, replay: &mut Replay<'_>) -> bool {
     let fits = |logged: &Logged| {
         if logged.claimed_by.is_some() || !logged.is_of(record) {
@@ -247,7 +245,7 @@ fn blame(record: &Record, candidate: &Candidate, replay: &Replay<'_>) -> Check {
     }
 }
 
-/// A grant that the contract does not allow ends another client's lease early, if there is one.
+/// An unspecified grant violates W2 if it cuts another client's lease short, and W3 otherwise.
 fn granted_over(logged: &Logged, replay: &Replay<'_>) -> Check {
     let held = logged.resource.as_ref();
     match held.and_then(|resource| replay.model.holder(resource)) {
@@ -269,11 +267,11 @@ fn report_elsewhere(record: &Record, replay: &Replay<'_>, verdict: &mut Verdict)
             let (check, why) = match &record.reply {
                 Reply::Granted { .. } if waits => (
                     granted_over(logged, replay),
-                    "by the contract the client still waits",
+                    "by the specification the client should still be waiting",
                 ),
                 _ if waits => (
                     Check::SpecifiedResult,
-                    "by the contract the client still waits",
+                    "by the specification the client should still be waiting",
                 ),
                 _ => (Check::Durability, "the reply belongs to another log entry"),
             };

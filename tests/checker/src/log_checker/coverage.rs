@@ -1,4 +1,4 @@
-//! How often a run reached each action, outcome, event and client behaviour: what no run reaches is not tested.
+//! Coverage counters for each action, outcome, event and client behaviour that a run reaches.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
@@ -10,7 +10,6 @@ use crate::history::clocks::ClockBound;
 use crate::history::grants::{Grant, grants};
 use crate::history::{History, Op, Reply};
 
-/// Counts by name.
 #[derive(Debug, Default)]
 pub(super) struct Coverage(BTreeMap<String, u64>);
 
@@ -36,7 +35,7 @@ impl Coverage {
         *self.0.entry(name).or_default() += 1;
     }
 
-    /// Adds what only the history shows.
+    /// Adds the counters that come from the history instead of the log.
     pub(super) fn with_clients(
         mut self,
         history: &History,

@@ -1,5 +1,5 @@
-//! E against the log: a client that watches locks gets the events of its filter between two cursors, in the order of
-//! the log, each once. A stream with a snapshot begins with the locks as some entry left them, and goes on behind it.
+//! E against the log: a watcher receives every matching event between two cursors, once and in log
+//! order. A stream with a snapshot starts with the locks as of some entry, and continues after it.
 
 mod snapshots;
 mod text;
@@ -18,15 +18,15 @@ use crate::verdict::Verdict;
 
 pub(super) use self::snapshots::Snapshots;
 
-/// A place between two events: the log index, and how many events of that entry are before it.
+/// A position in the event stream: a log index, and the number of that entry's events before it.
 pub(super) type Place = (u64, u64);
 
-/// Behind every event of an entry.
+/// The position after all events of an entry.
 const fn behind(index: u64) -> Place {
     (index, u64::MAX)
 }
 
-/// Every event of the log, each with the place behind it.
+/// Every event of the log, with the position just after it.
 #[derive(Debug, Default)]
 pub(super) struct Events {
     all: Vec<(Place, LockEvent)>,
@@ -46,7 +46,7 @@ impl Events {
         self.all.extend(placed);
     }
 
-    /// How long the grant lasted that this event ends.
+    /// The duration of the grant that this event ends.
     fn held_ms(&self, event: &LockEvent) -> Option<u64> {
         match event.change {
             LockChange::Released(token)
@@ -56,7 +56,7 @@ impl Events {
         }
     }
 
-    /// The events behind a place that a client is to get, as they are sent.
+    /// The events after a position that match a watcher's filter.
     fn after<'a>(
         &'a self,
         place: Place,
@@ -99,7 +99,7 @@ pub(super) fn check(
     }
 }
 
-/// Goes through a stream line by line. `at`: where it begins; `None` for a stream that begins with its first line.
+/// Checks a stream line by line from position `at`, or from its first line if `at` is `None`.
 fn follow(watched: &Watched, mut at: Option<Place>, events: &Events) -> Result<(), String> {
     let mut lines = watched.lines.iter().peekable();
     while lines
@@ -108,7 +108,7 @@ fn follow(watched: &Watched, mut at: Option<Place>, events: &Events) -> Result<(
     {}
     if watched.snapshot && at.is_none() && lines.peek().is_some() {
         return Err(format!(
-            "it began with locks that no entry has left so: {:?}",
+            "its snapshot matches the state at no log entry: {:?}",
             watched.lines
         ));
     }
@@ -137,14 +137,14 @@ fn follow(watched: &Watched, mut at: Option<Place>, events: &Events) -> Result<(
             let expected = coming.next().map(|(place, event)| {
                 let is_for_operator = watched.filter.identity.is_none();
                 let mut expected = sent(line, place, event, is_for_operator);
-                // A node that has not seen the grant leaves it out.
+                // A node that has not seen the grant omits `heldMs`.
                 if line.get("heldMs").is_some() {
                     expected["heldMs"] = events.held_ms(event).into();
                 }
                 expected
             });
             if expected.as_ref() != Some(line) {
-                return Err(format!("it got {line}, and next is {expected:?}"));
+                return Err(format!("received {line}, expected {expected:?}"));
             }
         }
         at = Some(place);
@@ -152,7 +152,7 @@ fn follow(watched: &Watched, mut at: Option<Place>, events: &Events) -> Result<(
     Ok(())
 }
 
-/// What a run of many seeds must reach.
+/// Updates the coverage counters for event streams.
 fn count(watched: &Watched, verdict: &mut Verdict) {
     let has = |kind: &str| watched.lines.iter().any(|line| line["type"] == kind);
     if watched.after.is_some() && watched.lines.len() > 1 {

@@ -1,4 +1,4 @@
-//! W4 for operations whose clients do not know the outcome: the log has it.
+//! W4 for operations with an unknown outcome, which the log resolves.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::rules::describe;
 use crate::verdict::Verdict;
 
 /// Requests that cannot be distinguished in the log: lock, uuid, `Idempotency-Key` and operation.
-/// The window is left out, because the server may have drawn it.
+/// The window is left out, because the server may have randomised it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Identical<'a> {
     lock: &'a str,
@@ -66,14 +66,13 @@ impl<'a> Identical<'a> {
 #[derive(Default)]
 struct Group<'a> {
     records: Vec<&'a Record>,
-    /// How many of the records have no known outcome.
+    /// Number of records with an unknown outcome.
     unknown: u64,
     /// Operations that answered no record.
     unclaimed: Vec<&'a Logged>,
 }
 
-/// Each operation in the log that answered no client must belong to a client that does not know the outcome.
-/// Then the log resolves the outcome of all of them.
+/// Checks that each logged operation without a reply belongs to a request with an unknown outcome.
 pub(super) fn check_unknown(history: &History, replay: &Replay<'_>, verdict: &mut Verdict) {
     let mut groups: BTreeMap<Identical<'_>, Group<'_>> = BTreeMap::new();
     for record in &history.records {
@@ -129,8 +128,8 @@ fn check_group(group: &Group<'_>, replay: &Replay<'_>, verdict: &mut Verdict) {
     verdict.without_effect += group.unknown - took_effect;
 }
 
-/// No node declares an operation answered while its client waits. A client gets a 504 ten seconds after its
-/// window; what is left of its operation then has no effect.
+/// Checks that no node marks an operation as answered while its client waits. The client gets a 504
+/// ten seconds after its window, and the operation has no effect after that.
 pub(super) fn check_stale(history: &History, replay: &Replay<'_>, verdict: &mut Verdict) {
     const UNKNOWN_AFTER_MS: u64 = 10_000;
     for record in &history.records {
@@ -172,7 +171,7 @@ pub(super) fn check_released_grants(history: &History, replay: &Replay<'_>, verd
         if operation.node == record.node && is_sure && matches!(record.reply, Reply::Granted { .. })
         {
             let what = format!(
-                "entry {index} releases a grant as undelivered, and the client has it: {}",
+                "entry {index} releases a grant as undelivered, but the client received it: {}",
                 describe::record(record)
             );
             broken(verdict, Check::FullLease, what);

@@ -80,7 +80,7 @@ fn refused(refusal: &Refusal) -> Reply {
     }
 }
 
-/// Whether a reply is the expected one, its explanation aside. Only an acquire reports what was charged.
+/// Compares replies, ignoring their explanations. Only an acquire reports charged attempts.
 pub(super) fn is_same(op: &Op, reply: &Reply, expected: &Reply) -> bool {
     let refusal = |reply: &Reply| match reply {
         Reply::Refused {
@@ -100,7 +100,7 @@ pub(super) fn is_same(op: &Op, reply: &Reply, expected: &Reply) -> bool {
     }
 }
 
-/// Whether only a log entry can cause such a reply, which then has its index.
+/// Returns `true` if such a reply can only come from a log entry, and so must have a log index.
 pub(super) fn needs_entry(reply: &Reply) -> bool {
     match reply {
         Reply::Granted { .. } | Reply::Extended { .. } | Reply::Released => true,

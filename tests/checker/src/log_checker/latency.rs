@@ -1,8 +1,8 @@
-//! T2, T3 and T5: in healthy periods, how long the notifications that the log demands took.
+//! T2, T3 and T5: the latency of notifications in healthy periods.
 //!
-//! While nothing is wrong, cluster time and the history's clock advance together, at a constant offset. The
-//! requests and replies of a period enclose that offset, so that a cluster time can be converted to the history's
-//! clock within a few milliseconds.
+//! Without faults, cluster time and the history's clock advance at a constant offset. A period's
+//! requests and replies bound that offset, so that cluster time can be converted to the history's
+//! clock to within a few milliseconds.
 
 use evermind_lock::command::OpId;
 
@@ -18,7 +18,7 @@ use crate::verdict::Verdict;
 
 const NS_PER_MS: i128 = 1_000_000;
 
-/// How far the history's clock is ahead of cluster time in one period, in ns; and the entries of the period.
+/// Bounds on the history's clock minus cluster time, in ns, and the log entries of one period.
 #[derive(Debug, Clone, Copy)]
 struct Offset {
     least: i128,
@@ -64,19 +64,19 @@ impl Offset {
         })
     }
 
-    /// The latest moment that may be this cluster time, which counts whole ms.
+    /// The latest moment that can correspond to `cluster_ms`, which is truncated to whole ms.
     fn latest(self, cluster_ms: u64) -> Moment {
         let ns = self.most + (i128::from(cluster_ms) + 1) * NS_PER_MS;
         Moment(u64::try_from(ns).unwrap_or_default())
     }
 
-    /// The latest cluster time that a moment may be.
+    /// The latest cluster time that can correspond to `at`.
     fn latest_ms(self, at: Moment) -> u64 {
         let ms = (i128::from(at.0) - self.least).div_euclid(NS_PER_MS) + 1;
         u64::try_from(ms).unwrap_or_default()
     }
 
-    /// The earliest cluster time that a moment may be.
+    /// The earliest cluster time that can correspond to `at`.
     fn earliest_ms(self, at: Moment) -> u64 {
         let ms = (i128::from(at.0) - self.most).div_euclid(NS_PER_MS) - 1;
         u64::try_from(ms).unwrap_or_default()
@@ -119,7 +119,7 @@ struct Checks<'a> {
 }
 
 impl Checks<'_> {
-    /// Whether no fault has harmed the connection of a request.
+    /// Returns `true` if no fault has affected the request's connection.
     fn is_unharmed(&self, record: &Record) -> bool {
         record.invoked >= self.period.clear && record.details.connected >= self.period.clear
     }
@@ -132,7 +132,8 @@ impl Checks<'_> {
             let due = self.offset.latest(ending.due_ms);
             let by = later(due, within_ms);
             let position = self.replay.position(ending.index).unwrap_or(usize::MAX);
-            // An entry after the last one of the period is late if that one was late already.
+            // An entry after the period counts only if the period's last entry was already too
+            // late.
             let counts = ending.due_ms >= ms(self.offset.first)
                 && (position <= self.offset.last
                     || ending.due_ms + within_ms < ms(self.offset.last));
@@ -177,7 +178,7 @@ impl Checks<'_> {
                 let logged = &self.replay.operations[id];
                 id.node == record.node && logged.claimed_by.is_none() && logged.is_of(record)
             });
-            // Of several identical requests it is not known which operation belongs to which.
+            // With several identical requests, operations cannot be matched to requests.
             let (Some(operation), None) = (own.next(), own.next()) else {
                 continue;
             };
@@ -198,7 +199,7 @@ impl Checks<'_> {
         }
     }
 
-    /// What remains of an acquire after the time for it to go.
+    /// Describes the wait or grant that a disconnected acquire still has after its time limit.
     fn remains(&self, logged: &Logged, record: &Record) -> Option<&'static str> {
         let by = later(record.returned, self.health.leaves_ms);
         let by_ms = self.offset.latest_ms(by);
@@ -261,15 +262,15 @@ impl Checks<'_> {
                 && now_ms > reachable_ms;
             if counts && self.has_client(*operation, now_ms) {
                 let what = format!(
-                    "entry {index} drops the position of {operation:?} at cluster time {now_ms} ms, and its node had been \
-                     reachable since {reachable_ms} ms"
+                    "entry {index} drops the queue position of {operation:?} at cluster time \
+                     {now_ms} ms, but its node had been reachable since {reachable_ms} ms"
                 );
                 broken(verdict, Check::GrantLatency, what);
             }
         }
     }
 
-    /// Whether the client of an operation was connected all the time, and waited at this cluster time.
+    /// Returns `true` if the operation's client stayed connected and was waiting at `now_ms`.
     fn has_client(&self, operation: OpId, now_ms: u64) -> bool {
         let logged = self.replay.operations.get(&operation);
         let is_it = |record: &Record| {
@@ -283,7 +284,7 @@ impl Checks<'_> {
         self.history.records.iter().any(is_it) && self.is_of_running_node(operation)
     }
 
-    /// Whether the node has not restarted since.
+    /// Returns `true` if the operation's node has not restarted since.
     fn is_of_running_node(&self, operation: OpId) -> bool {
         self.replay.model.incarnation_of(operation.node) == Some(operation.incarnation)
     }

@@ -1,5 +1,5 @@
-//! W5 while nodes run: the tables that running nodes return, against the second model at the entry that they had
-//! applied. A stored table alone would not show an error in memory.
+//! W5 for running nodes: compares the tables that they return with the reference model at their
+//! applied index. A stored table alone would not reveal an error in memory.
 
 use std::collections::BTreeMap;
 
@@ -12,30 +12,30 @@ use crate::history::LockView;
 use crate::spec::Model;
 use crate::verdict::Verdict;
 
-/// The table of a running node: an unconfirmed read between two readings of its applied index.
+/// A running node's lock table: a local read, between two readings of its applied index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveView {
-    /// The node.
+    /// The node that was read.
     pub node: NodeId,
-    /// Its applied index before the read.
+    /// The node's applied index before the read.
     pub from: u64,
-    /// Its applied index after the read.
+    /// The node's applied index after the read.
     pub until: u64,
-    /// The API key of the read, which returns the locks of its identity.
+    /// The API key used for the read. Only the locks of its identity are returned.
     pub caller: KeyId,
     /// The held locks, by key.
     pub held: BTreeMap<String, LockView>,
-    /// The last key, if there are more locks than fit in one reply.
+    /// The last key returned, if the listing was truncated.
     pub through: Option<String>,
-    /// The attempts of each licence in its current period, if they were read too.
+    /// The attempts used by each licence in its current period, if they were read.
     pub used: Option<BTreeMap<LicenceId, u64>>,
 }
 
 impl LiveView {
-    /// The API key that nodes are configured with: the first that is made.
+    /// The id of the API key in the nodes' configuration, which is created first.
     pub const FIRST_KEY: KeyId = KeyId(1);
 
-    /// A licence by its public number.
+    /// Converts a licence's public number to its id.
     pub const fn licence(number: u64) -> LicenceId {
         LicenceId(number)
     }
@@ -85,13 +85,13 @@ pub(super) fn check(committed: &Committed, live: &[LiveView], verdict: &mut Verd
         report(open.view, &open.difference, verdict);
     }
     for view in coming {
-        report(view, "the committed log ends before", verdict);
+        report(view, "the committed log ends before that", verdict);
     }
 }
 
 fn report(view: &LiveView, difference: &str, verdict: &mut Verdict) {
     let what = format!(
-        "node {} returned another table than the log makes between entries {} and {}: {difference}",
+        "node {} returned a table that matches no state between entries {} and {}: {difference}",
         view.node, view.from, view.until
     );
     broken(verdict, Check::ReplicaAgreement, what);

@@ -1,4 +1,4 @@
-//! The operations of the log, as far as a client's record shows them too.
+//! The operations in the log, reduced to the fields that a client's record also has.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -8,14 +8,13 @@ use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 use crate::history::{Op, Record};
 use crate::spec::Model;
 
-/// What an operation of the log asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum LoggedOp {
     Acquire {
         lease_ms: u64,
         retry_attempts: u32,
         fifo: bool,
-        /// Drawn by the server, if the client asked for jitter.
+        /// Randomised by the server if the client requested jitter.
         window_ms: u64,
     },
     Extend {
@@ -25,7 +24,7 @@ pub(super) enum LoggedOp {
 }
 
 impl LoggedOp {
-    /// Whether a client may have asked for it with `op`.
+    /// Returns `true` if the client operation `op` could have produced this one.
     fn is(&self, op: &Op) -> bool {
         match (*self, op) {
             (
@@ -70,22 +69,22 @@ pub(super) struct Logged {
     pub(super) idempotency: Option<String>,
     /// The record that this operation answered.
     pub(super) claimed_by: Option<usize>,
-    /// Whether the lock was granted, extended or released, and not by an earlier operation.
+    /// True if this operation, and not an earlier one, granted, extended or released the lock.
     pub(super) took_effect: bool,
-    /// Whether it was ever detached from its waiter, or its client disconnected.
+    /// True if it was ever detached from its waiter, or its client disconnected.
     pub(super) left: bool,
-    /// Whether it was ignored, because its node had declared it answered.
+    /// True if it was ignored because its node had marked it as answered.
     pub(super) is_stale: bool,
-    /// When it was decided by the second model, in cluster time.
+    /// Cluster time at which the reference model decided it.
     pub(super) ended_ms: Option<u64>,
-    /// When the log had the disconnect of its client, in cluster time.
+    /// Cluster time at which its client's disconnect was logged.
     pub(super) given_up_ms: Option<u64>,
     /// The periods for which it was detached with its node, in cluster time.
     pub(super) detached: Vec<(u64, Option<u64>)>,
 }
 
 impl Logged {
-    /// `None` for a command that no client asks for.
+    /// Returns `None` for a command that does not come from a client.
     pub(super) fn new(index: u64, command: &Command, names: &Names<'_>) -> Option<(OpId, Self)> {
         let operation = command.operation?.id;
         let (caller, key, holder, idempotency, op) = match &command.action {
@@ -136,7 +135,7 @@ impl Logged {
         Some((operation, logged))
     }
 
-    /// Whether a record may be the request for this operation.
+    /// Returns `true` if `record` may be the request for this operation.
     pub(super) fn is_of(&self, record: &Record) -> bool {
         self.op.is(&record.op)
             && self.lock == record.key
@@ -148,7 +147,6 @@ impl Logged {
         matches!(self.op, LoggedOp::Acquire { .. })
     }
 
-    /// Whether another log entry may be the same request.
     pub(super) fn is_same_request(&self, other: &Self) -> bool {
         (
             self.caller,
@@ -183,7 +181,7 @@ pub(super) fn logged_uuid(record: &Record) -> &str {
     }
 }
 
-/// What the names in the log mean to clients.
+/// Maps the ids in the log to the names that clients use.
 #[derive(Debug, Default)]
 pub(super) struct Names<'a> {
     /// The uuids that clients chose for their acquires.
@@ -203,7 +201,7 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// To be called after each entry: an API key is valid when it is made.
+    /// Must be called after each entry, while a newly created API key is still valid.
     pub(super) fn learn(&mut self, model: &Model) {
         let known = self.identities.last_key_value().map_or(0, |(id, _)| id.0);
         for id in known + 1..=model.keys_made() {

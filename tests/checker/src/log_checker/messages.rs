@@ -1,7 +1,7 @@
-//! W3 for what a refusal says beside its code: `holder`, `Retry-After` and `message`.
+//! W3 for the details of a refusal: `holder`, `Retry-After` and `message`.
 //!
-//! The contract does not fix the texts. It demands that a reader can distinguish refusals: each
-//! kind has its own text, which contains its numbers.
+//! The contract does not fix the texts. It requires that each kind of refusal has a distinct
+//! message that contains the relevant numbers.
 
 use std::collections::HashMap;
 
@@ -21,7 +21,7 @@ pub(super) struct Messages {
 }
 
 impl Messages {
-    /// Returns how a reply differs from the refusal that it explains.
+    /// Describes how an explanation differs from its refusal, if it does.
     pub(super) fn check(&mut self, explanation: &Explanation, refusal: &Refusal) -> Option<String> {
         let Explanation {
             message,
@@ -41,14 +41,16 @@ impl Messages {
             return Some(format!("Retry-After is {retry_after_s:?}"));
         }
         if let Some(number) = numbers(refusal).find(|number| !has_number(message, *number)) {
-            return Some(format!("the message does not say {number}: {message:?}"));
+            return Some(format!(
+                "the message does not contain {number}: {message:?}"
+            ));
         }
         self.check_text(message, refusal)
     }
 
     fn check_text(&mut self, message: &str, refusal: &Refusal) -> Option<String> {
         let kind = match refusal {
-            // With and without a next period it says different things.
+            // The message depends on whether there is a next period.
             Refusal::QuotaExceeded { next_period_ms, .. } => {
                 format!("QuotaExceeded {}", next_period_ms.is_some())
             }
@@ -63,11 +65,11 @@ impl Messages {
             return Some(format!("{kind} has two messages: {known:?} and {text:?}"));
         }
         let other = self.kinds.entry(text).or_insert_with(|| kind.clone());
-        (*other != kind).then(|| format!("{kind} and {other} have one message: {message:?}"))
+        (*other != kind).then(|| format!("{kind} and {other} have the same message: {message:?}"))
     }
 }
 
-/// Whether `Retry-After` is what the contract says.
+/// Returns `true` if `Retry-After` matches the contract.
 fn is_advice(refusal: &Refusal, retry_after_s: Option<u64>) -> bool {
     match refusal {
         Refusal::LockHeld {

@@ -1,5 +1,5 @@
-//! Q against the log: waiters that asked for queue order, and never left the queue, are granted in the order of
-//! their first log entries.
+//! Q against the log: FIFO waiters that never left the queue are granted in the order of their
+//! first log entries.
 
 use std::collections::BTreeMap;
 
@@ -57,7 +57,8 @@ fn waited<'a>(logged: &Logged, record: &'a Record, replay: &Replay<'_>) -> Optio
     let LoggedOp::Acquire { fifo: true, .. } = logged.op else {
         return None;
     };
-    // A uuid with several requests may have left the queue in between. The second model covers it.
+    // A uuid with several requests may have left the queue in between. The reference model covers
+    // it.
     let others = replay.operations_of(record).iter();
     let acquires = others
         .filter_map(|operation| replay.operations.get(operation))

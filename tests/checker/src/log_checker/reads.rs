@@ -1,8 +1,9 @@
-//! L against the log: everything that a linearizable read or list returns is what the second model has.
+//! L against the log: every linearizable read or listing matches the reference model.
 //!
-//! A read has no log entry. It saw a state after every entry whose reply some client had before the read began,
-//! and before every entry that was requested after the read had returned. It is also no older than the state
-//! that an earlier read saw. One state within these bounds must be the reply, and usually there are few.
+//! A read has no log entry. It saw a state after every entry whose reply a client had received
+//! before the read began, and before every entry requested after the read returned. That state is
+//! also no older than the state of an earlier read. The reply must match one state within these
+//! bounds; usually there are few.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +50,7 @@ pub(super) fn check(
             open.push(read);
         }
         open.sort_by_key(|read| read.record.invoked);
-        // The first return of a read that has not found its state yet. Reads that began later have not, either.
+        // The earliest return time of an unmatched read. Reads that began later cannot match yet.
         let mut unseen = Moment(u64::MAX);
         open.retain_mut(|read| {
             if read.record.invoked > unseen && read.until > state {
@@ -97,14 +98,14 @@ fn reads<'a>(history: &'a History, replay: &Replay<'_>) -> Vec<Read<'a>> {
     history.records.iter().filter(has_state).map(read).collect()
 }
 
-/// The locks that any client ever asked for, by [`Record::key`].
+/// Every lock that any client requested, by [`Record::key`].
 fn locks<'a>(replay: &'a Replay<'_>) -> BTreeMap<&'a str, &'a Resource> {
     let logged = replay.operations.values();
     let lock = logged.filter_map(|logged| Some((logged.lock.as_str(), logged.resource.as_ref()?)));
     lock.collect()
 }
 
-/// The reply to a read in the present state of the model.
+/// The expected reply to a read, in the model's current state.
 fn reply(
     record: &Record,
     model: &Model,
@@ -136,7 +137,7 @@ fn report(read: &Read<'_>, replay: &Replay<'_>, verdict: &mut Verdict) {
     // The entry whose application makes state n is the n-th.
     let entry = |state: usize| (replay.first_index + state as u64).saturating_sub(1);
     let what = format!(
-        "a read returned a state that the log does not have between entries {} and {}; at the last it is {:?}: {}",
+        "a read matches no state between entries {} and {}; the last of them gives {:?}: {}",
         entry(read.from),
         entry(read.until),
         read.expected,

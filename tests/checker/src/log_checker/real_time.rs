@@ -1,8 +1,7 @@
-//! W1 and W2: the order of the log, and its clock, against real time.
+//! W1 and W2: checks the log's order and cluster time against real time.
 //!
-//! What is known about the real time of an entry: the entry of an operation came after its request was sent,
-//! and the entry of a reply came before the reply was read. Entries are ordered, so each bound also holds for all
-//! entries before or after it.
+//! An operation's entry was logged after its request was sent, and a reply's entry before the reply
+//! was read. Entries are ordered, so each bound also holds for all earlier or later entries.
 
 use super::broken;
 use super::replay::Replay;
@@ -14,7 +13,7 @@ use crate::verdict::Verdict;
 
 const NS_PER_MS: u128 = 1_000_000;
 
-/// For each entry: the record that returned first, of those whose reply comes from this entry or a later one.
+/// For each entry: the first record to return with a reply from this entry or a later one.
 pub(super) fn first_return(history: &History, replay: &Replay<'_>) -> Vec<Option<usize>> {
     let mut first: Vec<Option<usize>> = vec![None; replay.now_ms.len()];
     let sooner = |a: Option<usize>, b: Option<usize>| {
@@ -37,8 +36,7 @@ pub(super) fn first_return(history: &History, replay: &Replay<'_>) -> Vec<Option
     first
 }
 
-/// For each entry: when the last request was sent that this entry or an earlier one belongs to. The entry was
-/// logged after that.
+/// For each entry: the latest send time of the requests up to it, a lower bound on its real time.
 pub(super) fn last_request(history: &History, replay: &Replay<'_>) -> Vec<Moment> {
     let mut last = Moment::default();
     let requests = requests(history, replay).into_iter();
@@ -101,7 +99,7 @@ pub(super) fn check_clock(
     let first_return = first_return(history, replay);
     let requests = requests(history, replay);
     let by_cluster = |position: usize| u128::from(replay.now_ms[position]) * NS_PER_MS * 1000;
-    // How far cluster time is behind real time, at the entry where it is furthest behind.
+    // The offset of cluster time from real time, at the entry where it lags the most.
     let mut least: Option<(i128, usize, usize)> = None;
     for position in 0..replay.now_ms.len() {
         if let Some((behind, from, first)) = least

@@ -1,4 +1,4 @@
-//! Replays the committed log with the second model, and checks each reply at its entry.
+//! Replays the committed log through the reference model, and checks each reply at its entry.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -20,15 +20,15 @@ use crate::verdict::Verdict;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ending {
     pub(super) operation: OpId,
-    /// When it was due, in cluster time.
+    /// Cluster time at which it was due.
     pub(super) due_ms: u64,
-    /// How many ends were due before.
+    /// Number of expiries and grants that were due before it.
     pub(super) overdue: u64,
     pub(super) index: u64,
     pub(super) is_grant: bool,
 }
 
-/// The log, with what it says about each operation.
+/// The result of replaying the log.
 #[derive(Debug, Default)]
 pub(super) struct Replay<'a> {
     pub(super) names: Names<'a>,
@@ -38,13 +38,13 @@ pub(super) struct Replay<'a> {
     of_uuid: HashMap<(String, String), Vec<OpId>>,
     /// Cluster time after each entry.
     pub(super) now_ms: Vec<u64>,
-    /// Whether each entry has a valid time.
+    /// For each entry: true if it has a valid timestamp.
     pub(super) stamped: Vec<bool>,
     /// The term of each entry.
     pub(super) terms: Vec<u64>,
     /// The operation that answered each record.
     pub(super) answered_by: Vec<Option<OpId>>,
-    /// Acquires that were abandoned because their client disconnected, and the entry that says so.
+    /// Acquires that were abandoned because their client disconnected, with the log index.
     pub(super) abandoned: Vec<(u64, OpId)>,
     /// Acquires that their node resumed in another operation, which answers the request.
     pub(super) resumed: BTreeSet<OpId>,
@@ -52,7 +52,7 @@ pub(super) struct Replay<'a> {
     pub(super) dropped: Vec<(u64, OpId)>,
     /// The ends of all waits, in the order of the log.
     pub(super) endings: Vec<Ending>,
-    /// What those who watch locks are to get.
+    /// The events that watchers must receive.
     pub(super) events: Events,
     pub(super) coverage: Coverage,
     pub(super) model: Model,
@@ -187,7 +187,7 @@ impl Replay<'_> {
         }
     }
 
-    /// Records an operation at its first entry. Later ones must be the same.
+    /// Records an operation at its first entry. Later entries with its id must be identical.
     fn note(&mut self, command: &Command, index: u64, verdict: &mut Verdict) {
         if let Action::Abandon(attachment) = &command.action {
             if let Some(logged) = self.operations.get_mut(&attachment.operation) {
@@ -257,7 +257,7 @@ impl Replay<'_> {
         }
     }
 
-    /// The operation is no longer detached.
+    /// Marks the operation as no longer detached.
     fn returned(&mut self, operation: OpId) {
         let now_ms = self.model.now_ms();
         let logged = self.operations.get_mut(&operation);

@@ -1,5 +1,5 @@
-//! W5: every replica has the table that the log makes, by the server's rules and by the second model. And W4:
-//! usage is charged once.
+//! W5: every replica's table equals the result of replaying the log, both through the server's
+//! rules and through the reference model. W4: usage is charged once.
 
 use super::FinalState;
 use super::broken;
@@ -20,7 +20,7 @@ pub(super) fn check(
         let replayed = TableState::replay(committed);
         let specified = replay.model.records();
         if let Some(what) = difference(&replayed.records, &specified) {
-            let what = format!("the server's rules and the second model differ: {what}");
+            let what = format!("the server's rules and the reference model differ: {what}");
             broken(verdict, Check::ReplicaAgreement, what);
         }
         for (node, table) in &end.tables {
@@ -28,13 +28,14 @@ pub(super) fn check(
                 difference(&table.records, &replayed.records)
             } else {
                 Some(format!(
-                    "entry {} is the last, not {}",
+                    "the last entry is {}, not {}",
                     table.applied, replayed.applied
                 ))
             };
             if let Some(what) = what {
-                let what =
-                    format!("node {node} has stored another table than the log makes: {what}");
+                let what = format!(
+                    "the stored table of node {node} differs from the replayed log: {what}"
+                );
                 broken(verdict, Check::ReplicaAgreement, what);
             }
         }

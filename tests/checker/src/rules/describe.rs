@@ -1,4 +1,4 @@
-//! Grants, requests, writes and times as text, for failure messages.
+//! Formats grants, requests, writes and times for violation messages.
 
 use crate::history::grants::Grant;
 use crate::history::{Moment, Record, Write};

@@ -1,5 +1,5 @@
-//! W4, from replies alone: a lease is never longer than its acquire and its extensions asked for, each
-//! counted once.
+//! W4, from replies alone: a lease never exceeds its acquire plus its extensions, each counted
+//! once.
 
 use std::collections::HashMap;
 
@@ -12,12 +12,12 @@ use crate::verdict::Violation;
 /// One operation: a lock, a uuid, and its `Idempotency-Key` or else the index of its only record.
 type Extension<'a> = (&'a str, &'a str, Result<&'a str, usize>);
 
-/// What one uuid asked for.
+/// The lease and the extensions that one uuid requested.
 #[derive(Default)]
 struct Requested {
     /// The longest lease; `None` if no acquire was recorded.
     lease_ms: Option<u64>,
-    /// Extensions that may have taken effect: when the first request was sent, and the sum up to here.
+    /// Extensions that may have taken effect: the first send time, and the running total.
     extensions: Vec<(Moment, u64)>,
 }
 
@@ -54,7 +54,8 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
             .and_then(|requested| requested.longest_ms(record.returned));
         if let Some(longest_ms) = longest_ms.filter(|longest_ms| left_ms > *longest_ms) {
             let what = format!(
-                "a lease has {left_ms} ms left, and {uuid:?} asked for {longest_ms} ms in all: {}",
+                "a lease has {left_ms} ms left, but {uuid:?} requested only {longest_ms} ms in \
+                 total: {}",
                 describe::record(record)
             );
             violations.push(Violation::new(Check::ExactlyOnce, what));

@@ -1,4 +1,4 @@
-//! X: a store that checks fencing tokens accepts none below its highest mark, and rejects no present holder or reader.
+//! X: a fenced store accepts no token below its high-water mark, and rejects no current holder.
 
 use std::collections::HashMap;
 
@@ -21,7 +21,7 @@ pub(super) fn check(grants: &[Grant<'_>], writes: &[Write]) -> Vec<Violation> {
         let was_held = |grant: &&&Grant<'_>| grant.acked < write.at && write.at < grant.until;
         if let Some(grant) = modes.into_iter().flatten().find(was_held) {
             let what = format!(
-                "the store rejected the present holder: {}; {}",
+                "the store rejected the current holder: {}; {}",
                 describe::write(write),
                 describe::grant(grant)
             );
@@ -33,7 +33,7 @@ pub(super) fn check(grants: &[Grant<'_>], writes: &[Write]) -> Vec<Violation> {
 
 fn accepted_below_the_highest(writes: &[Write]) -> Vec<Violation> {
     let mut accepted: Vec<&Write> = writes.iter().filter(|write| write.accepted).collect();
-    // Writes at the same time have no known order: increasing tokens are the harmless one.
+    // Writes at the same time have no known order, so assume increasing tokens.
     accepted.sort_unstable_by_key(|write| (&write.key, write.at, write.token));
     let mut violations = Vec::new();
     let mut highest: Option<&Write> = None;

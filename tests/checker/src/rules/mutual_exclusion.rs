@@ -27,7 +27,7 @@ pub(super) fn check(grants: &[Grant<'_>]) -> Vec<Violation> {
     violations
 }
 
-/// A holder beside which there is no room for `new`.
+/// Returns a holder that is incompatible with `new`.
 fn conflict<'a>(holders: &[&'a Grant<'a>], new: &Grant<'_>) -> Option<&'a Grant<'a>> {
     let mut taken = 0;
     holders

@@ -38,7 +38,7 @@ pub(super) fn by_entries(records: &[Record], entry_index: super::EntryIndex<'_>)
     violations
 }
 
-/// Of the waiters ahead in the queue, those that left it last.
+/// The waiters ahead in the queue that left it last.
 #[derive(Default)]
 struct Ahead<'a> {
     /// The granted one with the highest token.
@@ -72,9 +72,8 @@ impl<'a> Ahead<'a> {
     }
 }
 
-/// Checks the order against time alone. A granted acquire reports how long it waited. By the
-/// fastest clock that the bound allows, it had joined the queue that long before its reply at the
-/// latest: every request sent after that is behind it.
+/// Checks the order from times alone. A granted acquire reports how long it waited, which bounds
+/// the latest time at which it joined the queue. Every request sent later must be granted later.
 ///
 /// Only for a history in which no node was unreachable: its waiters are skipped until it returns,
 /// and clients cannot see that.

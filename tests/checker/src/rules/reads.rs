@@ -1,4 +1,5 @@
-//! L: a linearizable read returns the present state, and no reply names a grant that is known to be over.
+//! L: a linearizable read returns the current state, and no reply reports a grant known to have
+//! ended.
 
 use std::collections::HashMap;
 
@@ -16,7 +17,7 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
     violations
 }
 
-/// The token of a reply that says that this grant is alive.
+/// The token of the grant that a reply reports as held.
 fn alive(reply: &Reply) -> Option<u64> {
     match reply {
         Reply::Held(view) => Some(view.token),
@@ -50,7 +51,7 @@ fn reads_during_a_lease(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violati
         };
         if record.returned < grant.until && found != Some(grant.token) {
             let what = format!(
-                "a read missed the present holder: {}; {}",
+                "a read missed the current holder: {}; {}",
                 describe::record(record),
                 describe::grant(grant)
             );
@@ -100,7 +101,7 @@ fn replies_with_superseded_tokens(grants: &[Grant<'_>], records: &[Record]) -> V
     violations
 }
 
-/// After a reply says that a grant has ended, no later request returns that grant.
+/// After a reply reports that a grant has ended, no later request returns that grant.
 fn replies_after_the_end(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> {
     let ends = ends(grants, records);
     let mut violations = Vec::new();
@@ -111,7 +112,7 @@ fn replies_after_the_end(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violat
         let end = ends.get(&(record.key.as_str(), token));
         if let Some(end) = end.filter(|end| end.returned < record.invoked) {
             let what = format!(
-                "a grant is alive after its end: {}; {}",
+                "a grant is reported as held after it ended: {}; {}",
                 describe::record(end),
                 describe::record(record)
             );
@@ -121,10 +122,10 @@ fn replies_after_the_end(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violat
     violations
 }
 
-/// By key and token: the first reply that says that the grant has ended.
+/// The first reply that reports the end of each grant, by key and token.
 fn ends<'a>(grants: &[Grant<'a>], records: &'a [Record]) -> HashMap<(&'a str, u64), &'a Record> {
-    // A retry under the same Idempotency-Key gets the reply of the first request: it says nothing about
-    // any time after that one was sent.
+    // A retry under the same Idempotency-Key gets the first request's reply, which implies nothing
+    // about any time after the first request was sent.
     let mut first: HashMap<Operation<'_>, Moment> = HashMap::new();
     for record in records {
         if let Some(operation) = operation(record) {
@@ -173,7 +174,7 @@ fn operation(record: &Record) -> Option<Operation<'_>> {
     Some((&record.key, &record.uuid, is_release, name))
 }
 
-/// Whether a reply says that its client holds the lock no more.
+/// Returns `true` if a reply implies that its client no longer holds the lock.
 fn says_over(record: &Record) -> bool {
     let gone = |code: &str| code == "lock_not_found" || code == "not_owner";
     match (&record.op, &record.reply) {

@@ -1,4 +1,4 @@
-//! Each rule: what it lets pass, and what it must see.
+//! Tests that each rule accepts correct histories and rejects wrong ones.
 
 mod beliefs;
 mod exactly_once;
@@ -22,7 +22,7 @@ const TEN_PERCENT: ClockBound<'_> = ClockBound {
     periods: &[],
 };
 
-/// Which rules the script breaks, by a checker that takes all clocks for equal.
+/// The rules that the script violates, assuming no clock drift.
 fn broken(script: &Script) -> Vec<Check> {
     let verdict = check_history(&script.history, ClockBound::EXACT, None);
     verdict.violations.iter().map(|v| v.check).collect()

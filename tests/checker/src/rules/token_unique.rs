@@ -33,7 +33,7 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
         let key = *keys.entry(view.token).or_insert(&record.key);
         if key != record.key {
             let what = format!(
-                "token {} belongs to lock {key:?}, and a read returned it for another: {}",
+                "token {} belongs to lock {key:?}, but a read returned it for another lock: {}",
                 view.token,
                 describe::record(record)
             );

@@ -4,14 +4,13 @@ use std::collections::HashMap;
 
 use crate::history::{LockView, Op, Record, Reply};
 
-/// The seeded bugs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bug {
     /// A lease ends after half of its time.
     EndsEarly,
     /// The next token is sometimes an old one.
     TokenGoesBack,
-    /// A release is confirmed, and has no effect.
+    /// A release is confirmed, but has no effect.
     LivesAfterRelease,
     /// A read returns the state before the last change.
     LooksBack,
@@ -21,7 +20,7 @@ pub(crate) enum Bug {
     TakesFromAnother,
     /// A held lock is sometimes granted again.
     GrantsTwice,
-    /// An extension is confirmed, and has no effect.
+    /// An extension is confirmed, but has no effect.
     ExtendsInWords,
     /// A retry under the same `Idempotency-Key` takes effect again.
     ForgetsNames,
@@ -59,9 +58,9 @@ pub(super) fn window_ms(op: &Op) -> u64 {
 struct Hold {
     uuid: String,
     token: u64,
-    /// According to the replies.
+    /// The expiry that replies reported.
     told_ends_ms: u64,
-    /// In fact.
+    /// The actual expiry.
     ends_ms: u64,
 }
 
@@ -92,7 +91,7 @@ impl Lock {
     }
 }
 
-/// The endpoint (by whether it is an acquire, a release), the uuid and the `Idempotency-Key`.
+/// The operation (is acquire, is release), the uuid and the `Idempotency-Key`.
 type Name = (bool, bool, String, String);
 
 fn name(record: &Record) -> Option<Name> {
@@ -280,7 +279,7 @@ impl Server {
         });
     }
 
-    /// The reply to a retry: the first reply, with the present rest of the lease.
+    /// The reply to a retry: the first reply, with the lease that remains now.
     fn repeat(&self, key: &str, mut reply: Reply, now_ms: u64) -> Reply {
         let hold = self.locks.get(key).and_then(|lock| lock.hold.as_ref());
         if let Reply::Granted {

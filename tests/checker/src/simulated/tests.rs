@@ -1,4 +1,4 @@
-//! A correct server violates no rule on any network. Each seeded bug violates the rule against it.
+//! A correct server violates no rule on any network. Each seeded bug violates the expected rule.
 
 use std::time::Instant;
 
@@ -79,7 +79,7 @@ fn every_seeded_bug_breaks_the_rule_against_it() {
             Bug::ForgetsNames => Check::ExactlyOnce,
             Bug::StoreForgets => Check::FencedStore,
         };
-        assert!(by.contains(&due), "{bug:?} was seen by {by:?} alone");
+        assert!(by.contains(&due), "{bug:?} was only detected by {by:?}");
         if bug == Bug::TokenGoesBack {
             assert!(by.contains(&Check::TokenOrder), "{by:?}");
         }
@@ -88,7 +88,7 @@ fn every_seeded_bug_breaks_the_rule_against_it() {
         if !beyond.contains(&bug) {
             assert!(
                 by.contains(&Check::Linearizability),
-                "{bug:?}: the search saw nothing"
+                "{bug:?}: the linearizability search found no violation"
             );
         }
     }

@@ -21,7 +21,6 @@ use super::several::locks_of;
 use super::{Model, no};
 use crate::records::{HeldRecord, KeptAnswer, KeptState, RequestName, WaiterRecord};
 
-/// The terms of an acquire.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Terms {
     pub(super) lease_ms: u64,
@@ -36,7 +35,7 @@ pub(super) struct Attempt {
     pub(super) caller: Caller,
     pub(super) holder: Holder,
     pub(super) name: Option<RequestName>,
-    /// Attempts that were paid for before.
+    /// Attempts that were already charged.
     pub(super) credit: u32,
     /// `None` for a retry that joins the wait of the first request.
     pub(super) terms: Option<Terms>,
@@ -62,7 +61,7 @@ impl Model {
         self.acquire_resumed(operation, acquire, details, None)
     }
 
-    /// The same acquire, after its waiter was dropped. Nothing is charged twice.
+    /// Resumes an acquire whose waiter was dropped. Nothing is charged twice.
     pub(super) fn resume(&mut self, operation: OpId, resume: &Resume, details: Details) -> Outcome {
         let window_ms = resume.acquire.window_ms.min(WINDOW_MS_MAX);
         let waited_ms = resume.waited_ms.min(window_ms);
@@ -164,7 +163,7 @@ impl Model {
         outcome
     }
 
-    /// A retry may belong to the wait of another uuid, which may be over.
+    /// A retry may belong to another uuid's wait, which may have timed out.
     fn process_due_for_retry(&mut self, acquire: &Acquire) {
         let idempotency = acquire.idempotency.as_ref();
         let found = self.look_up(
@@ -178,7 +177,7 @@ impl Model {
         }
     }
 
-    /// A retried acquire reports the present rest of the lease.
+    /// A retried acquire reports the lease that remains now.
     fn repeat_acquire(&mut self, resource: &Resource, state: KeptState, waited_ms: u64) -> Outcome {
         let KeptState::Done(answer) = state else {
             return Outcome::Stale;
@@ -276,7 +275,7 @@ impl Model {
             let granted = self.grant(resource, &waiter, Some(attempt.operation));
             return granted.map_or(Outcome::Stale, Outcome::Granted);
         }
-        // It is held, or free and due to earlier waiters.
+        // The lock is held, or free but reserved for earlier waiters.
         if terms.window_ms == 0 {
             return self.refuse_to_wait(&locks, attempt, terms);
         }
@@ -352,7 +351,7 @@ impl Model {
             let own = counts.get(&resource.identity).copied();
             (own.unwrap_or_default(), counts.values().sum::<usize>())
         };
-        // Free locks with waiters count as held, and so does everybody who may get a resource beside others.
+        // Free locks with waiters count as held, and so does every waiter for a shared grant.
         let ((own, all), (sharing, all_sharing)) = (of(&self.leases_of), of(&self.sharing_of));
         let to_come = self.to_grant.len() + width as usize - 1;
         if all + all_sharing + to_come >= LOCKS_MAX {

@@ -67,7 +67,7 @@ impl Model {
         let request = self.waiting_request(attempt);
         self.attach_request(resource, ticket, request);
         if is_free {
-            // It was free while no client was connected: for this one it is free from now on.
+            // The lock was free while no client was connected: count it as free only from now.
             self.free_since_ms.remove(resource);
             if let Some(granted) = self.grant_next(resource, Some(attempt.operation)) {
                 return Outcome::Granted(granted);
@@ -137,7 +137,7 @@ impl Model {
         self.detach_processed(&request);
         self.keep_position(&resource, ticket, ends_ms);
         if let Some(displaced) = displaced {
-            // There is no room for it. Its waiter stays.
+            // The request exceeds the attachment limit. Its waiter stays.
             self.requests.remove(&displaced.operation);
             let waiter = self.waiter_at(&resource, ticket);
             let attempts = waiter.map_or(1, |waiter| waiter.attempts(self.now_ms));

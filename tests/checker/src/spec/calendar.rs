@@ -15,7 +15,7 @@ const fn days_in(year: u64, month: u64) -> u64 {
     }
 }
 
-/// When the month that a moment is in begins, and when the next does, in ms since 1970.
+/// The start of the month that contains `wall_ms` and of the next, in ms since the Unix epoch.
 pub(super) fn month(wall_ms: u64) -> (u64, u64) {
     let day = wall_ms / DAY_MS;
     // 400 years have 146,097 days; a licence is not older than some centuries.

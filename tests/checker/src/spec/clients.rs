@@ -21,7 +21,7 @@ fn is_settled((below, ranges): &Settled, sequence: u64) -> bool {
     sequence < *below || ranges.iter().any(is_in)
 }
 
-/// The numbers of both sets. If those are too many ranges, the second set's are left out.
+/// The union of both sets. If it has too many ranges, the second set's ranges are omitted.
 fn union(one: &Settled, other: &Settled) -> Settled {
     let mark = one.0.max(other.0);
     let joined = join(mark, [&one.1[..], &other.1].concat());
@@ -32,7 +32,7 @@ fn union(one: &Settled, other: &Settled) -> Settled {
     }
 }
 
-/// Two ranges that touch are one, and so are the mark and a range that touches it.
+/// Merges adjacent ranges, and merges the mark with a range adjacent to it.
 fn join(mark: u64, mut ranges: Vec<(u64, u64)>) -> Settled {
     ranges.push((0, mark - 1));
     ranges.sort_unstable();
@@ -60,7 +60,7 @@ impl ClientRecord {
         is_settled(&self.settled, sequence) || sequence > self.last_sequence
     }
 
-    /// A wait stays: its waiter will report its end.
+    /// Waiting operations are kept: their waiter will report the outcome.
     fn drop_settled(&mut self) {
         let mut operations = std::mem::take(&mut self.operations);
         operations.retain(|(sequence, request)| waits(request) || !self.is_settled(*sequence));
@@ -78,7 +78,7 @@ impl Model {
         record.waiting() == 0 && self.now_ms > record.last_ms + CLIENT_SILENCE_MS
     }
 
-    /// What is known of an operation, after its client was noted.
+    /// Registers the client, and looks up the state of its operation.
     pub(super) fn look_up_client(
         &mut self,
         client: &ClientKey,
@@ -88,8 +88,8 @@ impl Model {
         let now_ms = self.now_ms;
         let record = self.clients.get(client);
         if record.is_none_or(|record| self.is_silent(record)) {
-            // The same client may have been known, and forgotten, while this request was on its way.
-            // While the log had no entries, the time of its node stood still.
+            // The client may have been registered and have expired while this request was in
+            // flight. While the log had no entries, its node's cluster time stood still.
             let (from_ms, until_ms) = self.log_gap;
             let arrived = |ms: u64| if ms == from_ms { until_ms } else { ms };
             let is_recent = |ms: u64| now_ms <= arrived(ms) + CLIENT_OPENING_MS;
@@ -152,8 +152,7 @@ impl Model {
         }
     }
 
-    /// Forgets a client whose time has come, unless it was heard of since. Each of its operations counts
-    /// as work too.
+    /// Expires a client that has been inactive for too long. Each of its operations counts as work.
     pub(super) fn check_client(&mut self, client: &ClientKey) {
         let Some(record) = self.clients.get(client) else {
             return;

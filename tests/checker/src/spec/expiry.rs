@@ -1,8 +1,7 @@
-//! Due leases and waits end in bounded steps: see `docs/time.md`.
+//! Leases and waits expire in bounded steps: see `docs/time.md`.
 //!
-//! An entry has a budget of work. What it leaves undone is processed by later entries, but a
-//! command never sees it: before a command reads a lock, everything due on that lock and its own
-//! wait is processed.
+//! Each entry has a work budget, and later entries process what is left. A command never sees that
+//! backlog: everything due on its lock and its own wait is processed first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +14,7 @@ use super::limits::{ANSWER_COST, DETACHED_MS, WORK_OF_COMMAND, WORK_OF_EXPIRE};
 use super::{Deadline, Ends, Model, Subject};
 use crate::records::{HeldRecord, WaiterRecord, WaitingRequest};
 
-/// How much one entry ends, grants and detaches at most.
+/// The maximum number of expiries, grants and detachments in one entry.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Budget {
     expire: u32,
@@ -37,17 +36,17 @@ impl Budget {
     }
 }
 
-/// When a lock is processed next.
+/// The next scheduled work on a lock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Scheduled {
-    /// At the end of its first lease.
+    /// The expiry of its first lease.
     lease: Option<Deadline>,
-    /// At once: somebody fits, and this is the ticket.
+    /// The ticket of a waiter that can be granted the lock now.
     to_grant: Option<u64>,
 }
 
 impl Model {
-    /// The same model with other budgets.
+    /// Sets the work budgets of an expiry entry and of a command.
     #[must_use]
     pub fn with_budget(mut self, expire: u32, command: u32) -> Self {
         self.budget = Budget { expire, command };
@@ -67,7 +66,7 @@ impl Model {
     /// To be called after the grant or the first waiter of a lock has changed.
     pub(super) fn schedule(&mut self, resource: &Resource) {
         self.schedule_one(resource);
-        // Those who need this lock and others may get them now, or no more.
+        // Multi-key waiters that need this lock may have become grantable, or ceased to be.
         let places = self.places.get(resource).into_iter();
         let firsts: BTreeSet<_> = places.flat_map(BTreeMap::values).cloned().collect();
         for first in firsts {
@@ -84,7 +83,7 @@ impl Model {
         } else {
             Ends::Lease
         };
-        // Of locks that are held together, the first has the deadline. The same for a ticket.
+        // In a multi-key grant or wait, the first lock carries the deadline and the ticket.
         let is_first = !self.taken.contains_key(resource);
         let next_end = holding.filter(|_| is_first).and_then(Holding::next_end);
         let to_grant = self.next_to_grant(resource);
@@ -123,7 +122,7 @@ impl Model {
         (*end_ms < self.now_ms).then(|| (*number, subject.clone()))
     }
 
-    /// How many ends and grants are due.
+    /// The number of expiries and grants that are due.
     pub(super) fn overdue(&self) -> u64 {
         let kinds = [
             Ends::Window,
@@ -138,7 +137,7 @@ impl Model {
         (ended.sum::<usize>() + self.revoked.len() + self.to_grant.len()) as u64
     }
 
-    /// Whether anything is due that no entry has processed yet.
+    /// Returns `true` if an expiry or a grant is due but has not been processed.
     pub fn is_behind(&self) -> bool {
         let kinds = [
             Ends::Window,
@@ -278,7 +277,7 @@ impl Model {
         self.grant_next(resource, None);
     }
 
-    /// Whether a detached request has lost its wait, even if the waiter still exists.
+    /// Returns `true` if a detached request has lost its wait, even if the waiter still exists.
     pub(super) fn is_lost(&self, detached: &WaitingRequest) -> bool {
         let id = detached.operation;
         let known = self.nodes.get(&id.node);
@@ -292,13 +291,13 @@ impl Model {
             && !self.revoked.contains_key(&request.caller)
     }
 
-    /// How many waiters have a connected request.
+    /// The number of waiters with a connected request.
     pub(super) fn waiting(&self, resource: &Resource) -> u64 {
         let connected = self.connected.get(resource);
         connected.map_or(0, |connected| connected.len() as u64)
     }
 
-    /// Whether nothing is due on a waiter that would have to be processed before it is granted the lock.
+    /// Returns `true` if a waiter has no due work that must be processed before a grant.
     pub(super) fn can_be_granted(&self, resource: &Resource, ticket: u64) -> bool {
         let Some(waiter) = self.waiter_at(resource, ticket) else {
             return false;
@@ -353,7 +352,7 @@ impl Model {
         }
     }
 
-    /// Ends a waiter whose window or position has ended. Returns whether it is gone.
+    /// Removes a waiter whose window or position has expired. Returns `true` if it is gone.
     fn end_if_past(&mut self, resource: &Resource, ticket: u64) -> bool {
         let Some(waiter) = self.waiter_at(resource, ticket) else {
             return true;

@@ -50,8 +50,7 @@ impl Model {
         Err(Refusal::NotOwner)
     }
 
-    /// Returns the lock, and the place where the outcome will be kept; or the outcome, if it is
-    /// known already.
+    /// Returns the lock and the slot for the outcome, or the outcome if it is already known.
     fn begin(
         &mut self,
         caller: KeyId,
@@ -74,7 +73,7 @@ impl Model {
         Ok((resource, new))
     }
 
-    /// `keys`: if the request names several, all that the uuid must have.
+    /// `keys`: for a multi-key request, all keys that the uuid must hold.
     pub(super) fn extend(&mut self, extend: &Extend, keys: Option<&KeySet>) -> Outcome {
         self.process_due_for(extend.caller, &extend.key, &extend.holder);
         let idempotency = extend.idempotency.as_ref();
@@ -148,7 +147,7 @@ impl Model {
         Ok((token, left_ms))
     }
 
-    /// A restored cluster waits for the longest lease that its backup may not know.
+    /// Tracks the longest lease: a restored cluster must wait for leases missing from its backup.
     pub(super) fn note_lease(&mut self, left_ms: u64) {
         let longest = self.leases_by_day.entry(self.now_ms / DAY_MS).or_default();
         *longest = left_ms.max(*longest);
@@ -197,7 +196,7 @@ impl Model {
         Ok(())
     }
 
-    /// A retried extend reports the present rest of the lease.
+    /// A retried extend reports the lease that remains now.
     fn repeat(&self, resource: &Resource, state: KeptState) -> Outcome {
         let KeptState::Done(answer) = state else {
             return Outcome::Stale;

@@ -1,4 +1,4 @@
-//! How a lock is granted, and how a grant ends.
+//! Granting a lock, and ending a grant.
 
 use evermind_lock::claim::Share;
 use evermind_lock::command::OpId;
@@ -39,7 +39,7 @@ impl Model {
             }
             _ => None,
         };
-        // With a session, a lease has no end of its own.
+        // A lease that belongs to a session lasts as long as the session.
         let (mut expires_ms, mut left_ms) = (now_ms + waiter.lease_ms, waiter.lease_ms);
         if let Some(session) = waiter.terms.session {
             let max_ms = waiter.terms.max_hold_ms;
@@ -104,7 +104,7 @@ impl Model {
         answer
     }
 
-    /// Grants a resource to those who wait for it, as long as they fit.
+    /// Grants a resource to its waiters for as long as they are compatible with its holders.
     pub(super) fn grant_next(
         &mut self,
         resource: &Resource,
@@ -135,7 +135,7 @@ impl Model {
         answer
     }
 
-    /// Ends the lease with this token. `how`: by itself, by its client, or by force.
+    /// Ends the grant with this token. `how` is the event: expired, released or force-released.
     pub(super) fn end_grant(
         &mut self,
         resource: &Resource,
@@ -188,7 +188,8 @@ impl Model {
         if locks.len() == 1 {
             self.grant_next(resource, None);
         } else {
-            // Each goes to its next waiter at once, in the order of those who wait, even if no budget is left.
+            // Each lock goes to its next waiter at once, in ticket order, even if no budget is
+            // left.
             let turns = locks.iter().map(|lock| (self.next_in_queue(lock), lock));
             let mut turns: Vec<_> = turns.filter(|(next, _)| next.is_some()).collect();
             turns.sort_by_key(|(next, _)| *next);
@@ -224,7 +225,7 @@ impl Model {
         }
     }
 
-    /// The refusal of a request for these locks. It shows the first that is held.
+    /// The refusal of a request for these locks. It reports the first one that is held.
     pub(super) fn held(&self, locks: &[Resource], reason: HeldReason, attempts: u32) -> Refusal {
         Refusal::LockHeld {
             reason,
@@ -234,7 +235,7 @@ impl Model {
     }
 
     fn current(&self, resource: &Resource) -> Option<CurrentGrant> {
-        // The first lease to end. Those without an end of their own last as long as their session.
+        // The first lease to expire. A session's leases last as long as the session.
         let holding = self.holding(resource);
         let first = holding.and_then(|holding| {
             let (_, token) = holding.next_end()?;

@@ -1,4 +1,4 @@
-//! Who holds a resource, and who may hold it beside them.
+//! The holders of a resource, and which lock modes are compatible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +20,9 @@ use crate::records::{
 #[derive(Debug, Clone, Default)]
 pub(super) struct Holding {
     pub(super) held: BTreeMap<u64, HeldRecord>,
-    /// Nobody gets it before this time, after the lease with this token.
+    /// An active lock delay: its end, and the token of the expired lease.
     pub(super) closed: Option<(u64, u64)>,
-    /// What shared holders have in common: requests with lower tickets belong to them, and the first token.
+    /// For shared holders: the ticket below which requests may join, and the first token.
     phase: (u64, u64),
 }
 
@@ -31,17 +31,17 @@ impl Holding {
         self.held.values().find(|held| held.grant.holder == *holder)
     }
 
-    /// What ends next, and its token.
+    /// The next expiry of a lease or a lock delay, and its token.
     pub(super) fn next_end(&self) -> Option<(u64, u64)> {
         let leases = self.held.values();
         let leases = leases.map(|held| (held.grant.expires_ms, held.grant.token));
-        // Those without an end of their own last as long as their session.
+        // A lease that belongs to a session lasts as long as the session.
         let own = leases.filter(|(end_ms, _)| *end_ms < u64::MAX);
         own.chain(self.closed).min()
     }
 }
 
-/// The terms within the bounds.
+/// Clamps the requested options to their limits.
 pub(super) fn within_bounds(asked: &ClaimTerms, lease_ms: u64) -> ClaimTerms {
     let mut terms = asked.clone();
     if asked.keys.is_some() {
@@ -87,14 +87,14 @@ impl Model {
         held.find(|grant| grant.holder == *holder)
     }
 
-    /// The oldest holder whose time has not passed.
+    /// The oldest holder whose lease has not expired.
     pub(super) fn live_holder(&self, resource: &Resource) -> Option<&HeldRecord> {
         let mut held = self.holding(resource)?.held.values();
         held.find(|held| self.last_ms(held) >= self.now_ms)
     }
 
-    /// What others see: the token of the oldest holder, and when its lease ends. A lock that is closed after an expired
-    /// lease looks held.
+    /// The oldest holder's token and expiry, as other clients see them. A lock in its lock delay
+    /// appears held.
     pub(super) fn seen_by_others(&self, resource: &Resource) -> Option<(u64, u64)> {
         let holder = self.live_holder(resource);
         let closed = self.holding(resource).and_then(|holding| holding.closed);
@@ -105,7 +105,7 @@ impl Model {
             .or(closed)
     }
 
-    /// Whether one more holder fits.
+    /// Returns `true` if a new holder in this mode is compatible with the current holders.
     pub(super) fn fits(&self, resource: &Resource, share: Share) -> bool {
         let Some(holding) = self.holding(resource) else {
             return true;
@@ -130,7 +130,7 @@ impl Model {
         self.is_free_elsewhere(resource, next).then_some(next)
     }
 
-    /// Whether the other locks that a waiter needs are free for it too.
+    /// Returns `true` if the other locks of a multi-key waiter are available to it too.
     pub(super) fn is_free_elsewhere(&self, resource: &Resource, ticket: u64) -> bool {
         self.waiter_at(resource, ticket).is_some_and(|waiter| {
             let locks = locks_of(resource, &waiter.terms);
@@ -138,8 +138,9 @@ impl Model {
         })
     }
 
-    /// The waiter whose turn it is at this resource: the first one with a connected client, if it fits. With shared holders,
-    /// everybody who asked for a shared lock before the first of them got it, and before anybody who needs several locks.
+    /// The next waiter for this resource: the first with a connected client, if it is compatible.
+    /// With shared holders, also any shared waiter that queued before the first of them was
+    /// granted, and ahead of every multi-key waiter.
     pub(super) fn next_in_queue(&self, resource: &Resource) -> Option<u64> {
         let connected = self.connected.get(resource)?;
         let first = *connected.first()?;
@@ -160,7 +161,7 @@ impl Model {
             .copied()
     }
 
-    /// What the first holder has, or what the first waiter asks for.
+    /// The mode of the first holder, or else of the first waiter.
     pub(super) fn present_share(&self, resource: &Resource) -> Option<Share> {
         let holding = self.holding(resource);
         let closed = holding.and_then(|holding| holding.closed);
@@ -210,7 +211,7 @@ impl Model {
         }
     }
 
-    /// An exclusive holder lets others share the lock from now on.
+    /// Downgrades an exclusive holder to shared.
     pub(super) fn share_lock(&mut self, resource: &Resource, holder: &Holder) {
         let (now_ms, next_ticket) = (self.now_ms, self.tickets + 1);
         let Some(holding) = self.holdings.get_mut(resource) else {

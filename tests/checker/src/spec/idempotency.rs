@@ -19,11 +19,11 @@ use crate::records::{IdempotencyRecord, KeptAnswer, KeptRequest, KeptState, Requ
 pub(super) struct NewRequest {
     place: Place,
     fingerprint: [u8; 16],
-    /// Attempts that were paid for before.
+    /// Attempts that were already charged.
     pub(super) credit: u32,
 }
 
-/// Where the outcome of a request is kept.
+/// The slot that stores a request's outcome.
 #[derive(Debug, Clone)]
 pub(super) enum Place {
     Key(RecordKey),
@@ -31,9 +31,9 @@ pub(super) enum Place {
     Client(ClientKey, u64, bool),
 }
 
-/// What is known of a request.
+/// The result of looking up a request.
 pub(super) enum Lookup {
-    /// It cannot be recognised again.
+    /// The request has no name, so a retry cannot be recognised.
     None,
     New(NewRequest),
     /// `Open` or `Done`.
@@ -56,7 +56,7 @@ fn by_digest(identity: &IdentityId, operation: OperationKind, digest: [u8; 16]) 
     })
 }
 
-/// Where the outcome of an acquire is kept that a waiter or a grant lists.
+/// The slot that stores the outcome of an acquire named by a waiter or a grant.
 enum Listed {
     Key(RecordKey),
     Client(ClientId, u64),
@@ -71,7 +71,7 @@ fn listed(resource: &Resource, name: &RequestName) -> Listed {
     }
 }
 
-/// What a retry finds, if it is the same request.
+/// Returns the stored state, or a refusal if the retry's fingerprint differs.
 pub(super) fn known(request: &KeptRequest, fingerprint: [u8; 16]) -> Result<KeptState, Refusal> {
     if request.fingerprint != fingerprint {
         return Err(Refusal::IdempotencyMismatch);
@@ -80,7 +80,8 @@ pub(super) fn known(request: &KeptRequest, fingerprint: [u8; 16]) -> Result<Kept
 }
 
 impl Model {
-    /// The digest that stands for a key; `None` at level 1, and while its text has a record.
+    /// The digest of an `Idempotency-Key`; `None` at cluster version 1, or if a record has its
+    /// text.
     fn digest_of(
         &self,
         identity: &IdentityId,
@@ -97,7 +98,7 @@ impl Model {
         Sha256::digest(key.as_str()).first_chunk().copied()
     }
 
-    /// How an acquire is listed by its waiter.
+    /// The name under which a waiter lists an acquire.
     pub(super) fn name_of(&self, resource: &Resource, idempotency: &Idempotency) -> RequestName {
         match &idempotency.name {
             Name::Key(key) => {
@@ -108,7 +109,7 @@ impl Model {
         }
     }
 
-    /// Identifies the client of a request, and what is known of the request.
+    /// Authenticates a request, and looks up its deduplication state.
     pub(super) fn look_up(
         &mut self,
         (key, lock): (KeyId, &Key),
@@ -182,7 +183,7 @@ impl Model {
         }
     }
 
-    /// Keeps an outcome from now on. A refusal after which nothing was attempted is not kept.
+    /// Stores an outcome for retries, except for a refusal that was not an attempt.
     pub(super) fn keep_answer(&mut self, new: &NewRequest, answer: KeptAnswer) {
         if !matches!(&answer, KeptAnswer::Refused(refusal) if !is_attempt(refusal)) {
             self.keep(new, KeptState::Done(answer));
@@ -242,7 +243,7 @@ impl Model {
         }
     }
 
-    /// An acquire that waited for a lock can be sent again, as if it were new.
+    /// Drops the deduplication record of a waiting acquire, so that a retry counts as new.
     pub(super) fn drop_kept(&mut self, resource: &Resource, name: &RequestName) {
         match listed(resource, name) {
             Listed::Key(id) => self.drop_idempotency(&id),
@@ -308,7 +309,7 @@ impl Model {
     }
 }
 
-/// Whether a refused operation was attempted at all.
+/// Returns `true` if a refused operation counts as an attempt.
 fn is_attempt(refusal: &Refusal) -> bool {
     !matches!(
         refusal,

@@ -81,7 +81,7 @@ pub(super) struct Caller {
 }
 
 impl Model {
-    /// `access`: what the request does, and with which lock. `None` if only the key counts.
+    /// `access`: the required permission and the lock key. `None` checks only the API key.
     pub(super) fn caller(
         &self,
         key: KeyId,
@@ -127,7 +127,7 @@ impl Model {
         }
     }
 
-    /// Checks whether one more attempt may begin. An attempt that was paid for before always may.
+    /// Checks the quota for one more attempt. An attempt that was already charged always passes.
     pub(super) fn check_quota(
         &self,
         id: LicenceId,
@@ -162,7 +162,7 @@ impl Model {
         }
     }
 
-    /// Ends the waits of licences whose date has passed.
+    /// Ends the waits of expired licences.
     pub(super) fn end_expired_licences(&mut self) {
         while let Some(&(date, licence)) = self.dates.first()
             && date <= self.wall_ms
@@ -305,7 +305,7 @@ impl Model {
         self.licences.insert(id, new);
         match changes {
             (true, false) => self.end_waits_of_licence(id),
-            // What the old date ended is answered first: the keys can wait again.
+            // First refuse the waits that the old expiry ended, so that the keys can wait again.
             (false, true) => {
                 for key in self.keys_of(id) {
                     self.process_revoked_key(key);

@@ -10,7 +10,7 @@ use super::limits::MEMBERS_MAX;
 use super::{Model, no};
 
 impl Model {
-    /// A founded cluster has given out every id below the next one. Without a member, it is spent.
+    /// Returns `true` if the id was assigned before, and is neither a member's nor reserved.
     pub(super) fn is_spent(&self, node: NodeId) -> bool {
         let is_free = node >= self.next_node || self.reserved.contains_key(&node);
         !is_free && !self.members.contains_key(&node)
@@ -35,7 +35,7 @@ impl Model {
         above.max(self.next_node)
     }
 
-    /// What a node says about itself may change, its disk may not.
+    /// A node may change the details that it reports, but not its disk.
     pub(super) fn record_member(&mut self, report: MemberReport) -> Outcome {
         let node = report.node;
         if !self.members.contains_key(&node) {
@@ -58,7 +58,7 @@ impl Model {
         Outcome::Done
     }
 
-    /// A join token keeps one id, until a node has joined with it or 64 newer tokens have theirs.
+    /// A join token reserves one id, until a node joins with it or 64 newer tokens reserve ids.
     pub(super) fn reserve_node(&mut self, token: u64) -> Outcome {
         if self.global_prefix.is_none() {
             return no(Refusal::Member(MemberRefusal::Unknown(0)));
@@ -126,7 +126,7 @@ impl Model {
         Outcome::Done
     }
 
-    /// Nothing of a removed node may be left: its requests must have ended.
+    /// A node can only be removed once all its requests have ended.
     pub(super) fn remove_member(&mut self, node: NodeId) -> Outcome {
         let refuse = |why| no(Refusal::Member(why));
         let first = OpId {

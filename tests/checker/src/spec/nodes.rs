@@ -1,4 +1,4 @@
-//! Operations take effect once: the outcomes of each node's open operations are remembered.
+//! Deduplication by operation id: stores the outcomes of each node's open operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,13 +8,13 @@ use evermind_lock::outcome::{Decision, Limit, Outcome, Refusal};
 use super::limits::{MEMBERS_MAX, NODE_STEP_MAX, OPEN_OPERATIONS_MAX};
 use super::{Model, no};
 
-/// The newest start of one node.
+/// The state of a node's latest incarnation.
 #[derive(Debug)]
 pub(super) struct NodeState {
     pub(super) incarnation: u64,
     pub(super) answered_below: u64,
     pub(super) outcomes: BTreeMap<u64, Decision>,
-    /// How often all waiting requests of the node were detached at once, and when last.
+    /// Number of times that all the node's waiting requests were detached, and the last such time.
     pub(super) detachments: u64,
     pub(super) detached_ms: u64,
     /// Requests that were detached with their node, and whose waiters do not show it yet: generation,

@@ -1,4 +1,4 @@
-//! What clients say about themselves, and how others end their grants and waits.
+//! Owner descriptions, forced releases and evictions.
 
 use evermind_lock::command::{Description, EvictWaiter, ForceRelease, KeyId};
 use evermind_lock::key_terms::Permission;
@@ -18,7 +18,7 @@ use crate::records::{ForcedReleaseRecord, HeldRecord, TableRecord};
 type Claim = (Resource, Holder);
 
 impl Model {
-    /// A uuid begins to hold a lock, or to wait for it. What it says now is shown until that ends.
+    /// Stores the description of a new holder or waiter, until its grant or wait ends.
     pub(super) fn claim(&mut self, locks: &[Resource], holder: &Holder, says: &Description) {
         for lock in locks {
             let claim = (lock.clone(), holder.clone());
@@ -31,7 +31,7 @@ impl Model {
         }
     }
 
-    /// What was said is shown only of those who still hold the lock or wait for it.
+    /// Only the descriptions of current holders and waiters are part of the table.
     pub(super) fn oversight_records(&self) -> impl Iterator<Item = (RecordKey, TableRecord)> {
         let id = |(resource, holder): &Claim| ClaimId {
             resource: resource.clone(),
@@ -65,7 +65,7 @@ impl Model {
         }
     }
 
-    /// Why a uuid lost its lock, if someone else released it.
+    /// The refusal for a uuid whose lock was force-released, if it was.
     pub(super) fn why_forced(&self, resource: &Resource, holder: &Holder) -> Option<Refusal> {
         let forced = self.forced.get(&(resource.clone(), holder.clone()))?;
         let is_known = forced.until_ms >= self.now_ms;
@@ -106,7 +106,7 @@ impl Model {
             let same = same.filter(|(_, known)| known.until_ms >= self.now_ms);
             return match (same, self.seen_by_others(&resource)) {
                 (Some((_, known)), _) => Outcome::ForceReleased(known.owner.clone()),
-                // The lock was kept closed after this lease.
+                // The lock is in the lock delay that followed this lease.
                 (None, Some((other, _))) if other == token => {
                     self.end_grant(&resource, token, LockChange::ForceReleased);
                     Outcome::ForceReleased(None)

@@ -1,4 +1,4 @@
-//! The limit of a semaphore that someone has set counts, whatever requests say.
+//! Pinned limits: an explicitly set semaphore limit overrides the limit in requests.
 
 use evermind_lock::claim::Share;
 use evermind_lock::command::SetLimit;
@@ -12,7 +12,7 @@ use super::limits::{
 use super::{Ends, Model, Subject, no};
 use crate::records::WaiterRecord;
 
-/// The same request, if the semaphore has this limit.
+/// The mode with its semaphore limit replaced by `limit`.
 fn with_limit(share: Share, limit: u32) -> Share {
     match share {
         Share::Permits { permits, .. } => Share::Permits { permits, limit },
@@ -21,7 +21,7 @@ fn with_limit(share: Share, limit: u32) -> Share {
 }
 
 impl WaiterRecord {
-    /// Whether the semaphore will never have as many permits.
+    /// Returns `true` if the waiter requests more permits than the semaphore's limit.
     pub(super) fn wants_too_much(&self) -> bool {
         matches!(self.terms.share, Share::Permits { permits, limit } if permits > limit)
     }
@@ -32,7 +32,7 @@ impl Model {
         self.holding(resource).is_some() || self.queue_length(resource) > 0
     }
 
-    /// What a request asks for. Every request keeps the limit for another day.
+    /// Applies the pinned limit to a requested mode, and keeps the pin for another day.
     pub(super) fn with_pinned_limit(&mut self, resource: &Resource, share: Share) -> Share {
         let is_in_use = self.is_in_use(resource);
         match (self.pinned.get_mut(resource), share) {
@@ -46,7 +46,7 @@ impl Model {
         }
     }
 
-    /// The first limit that has had no use for a day.
+    /// The first pinned limit that has been unused for a day.
     pub(super) fn first_unpinned(&self) -> Option<Resource> {
         let over = self.pinned.iter();
         let over = over.filter(|(_, (_, until_ms))| *until_ms < self.now_ms);
@@ -54,7 +54,7 @@ impl Model {
         first.map(|(resource, _)| resource.clone())
     }
 
-    /// Forgets a limit, unless somebody still has permits or waits for some.
+    /// Drops a pinned limit, unless the semaphore still has holders or waiters.
     pub(super) fn unpin(&mut self, resource: &Resource) {
         if !self.is_in_use(resource) {
             self.pinned.remove(resource);
@@ -91,7 +91,7 @@ impl Model {
     }
 
     fn change_limit(&mut self, resource: &Resource, present: u32, limit: u32) {
-        // 1. What has ended before ends for its own reason.
+        // 1. Waits that were already due end for their original reason.
         let too_much = |waiter: &WaiterRecord| waiter.terms.share.permits() > limit.min(present);
         let queue = self.queues.get(resource).into_iter().flatten();
         let above: Vec<_> = queue
@@ -103,13 +103,13 @@ impl Model {
                 self.process_waiter(resource, ticket);
             }
         }
-        // 2. Holders keep what they have.
+        // 2. Holders keep their permits.
         if let Some(holding) = self.holdings.get_mut(resource) {
             for held in holding.held.values_mut() {
                 held.terms.share = with_limit(held.terms.share, limit);
             }
         }
-        // 3. Who waits for too much has waited until the ms before this one.
+        // 3. Waits for more permits than the new limit end as of the previous ms.
         let last_ms = self.now_ms.saturating_sub(1);
         for (ticket, waiter) in self.queues.get_mut(resource).into_iter().flatten() {
             waiter.terms.share = with_limit(waiter.terms.share, limit);
@@ -130,7 +130,7 @@ impl Model {
         self.schedule(resource);
     }
 
-    /// Ends a wait for more permits than there are since the limit was lowered.
+    /// Ends a wait for more permits than the lowered limit allows.
     pub(super) fn end_wait_for_too_much(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.give_up(resource, ticket, WaitEnd::LimitLowered) else {
             return;

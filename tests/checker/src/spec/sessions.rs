@@ -1,4 +1,4 @@
-//! Sessions of clients: their locks and waits last as long as they do.
+//! Sessions: a session's locks and waits end when it expires or is closed.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use super::limits::{
 use super::{Model, no};
 use crate::records::{HeldRecord, KeptAnswer, KeptState, SessionRecord};
 
-/// What ends with a session: first the grants, by lock and token, then the waits, by lock and ticket.
+/// A grant or wait of a session. Grants sort first (by lock and token), then waits (by ticket).
 type Claim<'a> = (bool, &'a Resource, u64);
 
 impl Model {
@@ -139,7 +139,7 @@ impl Model {
             && self.over_since_ms(id) > self.now_ms
     }
 
-    /// The first ms in which a session is over.
+    /// The first ms in which a session is expired or closed.
     pub(super) fn over_since_ms(&self, id: SessionId) -> u64 {
         let session = self.sessions.get(&id);
         session.map_or(0, |session| {
@@ -154,7 +154,7 @@ impl Model {
         held.grant.expires_ms.min(over_ms.saturating_sub(1))
     }
 
-    /// An acquire with a session takes its time and, where it says nothing, what the session says.
+    /// An acquire in a session inherits the session's TTL and, by default, its description.
     pub(super) fn join_session(
         &self,
         resource: &Resource,
@@ -195,7 +195,7 @@ impl Model {
         held.chain(waiting).collect()
     }
 
-    /// The session that is over for the longest time.
+    /// The session that expired or was closed first.
     pub(super) fn first_over(&self) -> Option<SessionId> {
         let over = self
             .sessions
@@ -205,7 +205,7 @@ impl Model {
         (first.0 <= self.now_ms).then_some(first.1)
     }
 
-    /// A lock of that session for which a client waits, by the lowest token of all.
+    /// The contended lock of that session with the lowest token.
     pub(super) fn contended_of_session(&self) -> Option<(u64, Resource)> {
         let session = self.first_over()?;
         let oldest = self.holdings.iter().filter_map(|(resource, holding)| {
@@ -218,7 +218,7 @@ impl Model {
         Some((token, resource.clone()))
     }
 
-    /// A grant whose session is over.
+    /// A grant whose session has expired or was closed.
     pub(super) fn over_with_session(&self, resource: &Resource) -> Option<u64> {
         let held = &self.holding(resource)?.held;
         let all = self
@@ -238,7 +238,7 @@ impl Model {
         })
     }
 
-    /// Ends one thing of a session that is over, or forgets the session.
+    /// Ends one grant or wait of a finished session, or drops the session if none is left.
     pub(super) fn end_one_of(&mut self, id: SessionId) {
         let first = self.claims(id).into_iter().min();
         match first.map(|(waits, resource, number)| (waits, resource.clone(), number)) {
@@ -253,7 +253,7 @@ impl Model {
         }
     }
 
-    /// Ends a grant whose time has passed. One whose session was closed counts as released.
+    /// Ends an expired grant. A grant whose session was closed counts as released.
     pub(super) fn end_over(&mut self, resource: &Resource, token: u64) {
         let resource = &self.kept_under(resource);
         let holding = self.holdings.get_mut(resource);
@@ -272,7 +272,7 @@ impl Model {
         self.end_grant(resource, token, how);
     }
 
-    /// Ends a wait whose session is over.
+    /// Ends a wait whose session has expired or was closed.
     pub(super) fn end_wait_of_session(&mut self, resource: &Resource, ticket: u64, over_ms: u64) {
         let Some(waiter) = self.give_up(resource, ticket, WaitEnd::SessionEnded) else {
             return;

@@ -1,6 +1,6 @@
-//! Several keys of one request: it gets all of them together, or none.
+//! Multi-key requests, which are granted all their keys at once or none.
 //!
-//! Its grant and its wait are kept under the first key.
+//! The grant and the wait are stored under the first key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,25 +31,25 @@ impl WaiterRecord {
 }
 
 impl Model {
-    /// The lock under which the holder of this one is kept.
+    /// The lock under which the grant of `resource` is stored.
     pub(super) fn kept_under(&self, resource: &Resource) -> Resource {
         self.taken.get(resource).unwrap_or(resource).clone()
     }
 
-    /// The lock under which a waiter is kept.
+    /// The lock under which a waiter is stored.
     pub(super) fn waits_under(&self, resource: &Resource, ticket: u64) -> Resource {
         let places = self.places.get(resource);
         let first = places.and_then(|places| places.get(&ticket));
         first.unwrap_or(resource).clone()
     }
 
-    /// How many wait for a lock, connected or not.
+    /// The number of waiters for a lock, connected or not.
     pub(super) fn queue_length(&self, resource: &Resource) -> usize {
         let own = self.queues.get(resource).map_or(0, BTreeMap::len);
         own + self.places.get(resource).map_or(0, BTreeMap::len)
     }
 
-    /// Whether nobody holds any of these locks, and nobody connected waits before this ticket.
+    /// Returns `true` if all these locks are free, with no connected waiter before this ticket.
     pub(super) fn all_free_for(&self, locks: &[Resource], ticket: u64) -> bool {
         locks.iter().all(|lock| {
             let first = self.connected.get(lock).and_then(BTreeSet::first);
@@ -57,7 +57,7 @@ impl Model {
         })
     }
 
-    /// Whether a waiter would get its locks if a client were connected.
+    /// Returns `true` if a waiter would be granted its locks once a client is connected.
     pub(super) fn is_open_for(&self, resource: &Resource, ticket: u64) -> bool {
         let Some(waiter) = self.waiter_at(resource, ticket) else {
             return false;
@@ -65,7 +65,7 @@ impl Model {
         if waiter.terms.keys.is_some() {
             return self.all_free_for(&locks_of(resource, &waiter.terms), ticket);
         }
-        // It may be kept for someone who needs other locks too.
+        // The lock may be reserved for an earlier multi-key waiter.
         let connected = self.connected.get(resource);
         let first = connected.and_then(BTreeSet::first);
         let is_kept = first.is_some_and(|first| {
@@ -75,7 +75,7 @@ impl Model {
         self.fits(resource, waiter.terms.share) && !is_kept
     }
 
-    /// A uuid uses a lock with the same others, or not at all.
+    /// Checks that a uuid always uses a lock with the same set of keys.
     pub(super) fn check_same_keys(
         &self,
         locks: &[Resource],
@@ -88,7 +88,7 @@ impl Model {
         Ok(())
     }
 
-    /// Whether a uuid has this lock, or waits for it, together with others than these.
+    /// Returns `true` if a uuid holds or waits for this lock with a different set of keys.
     pub(super) fn has_others(
         &self,
         lock: &Resource,

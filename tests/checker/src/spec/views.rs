@@ -1,4 +1,4 @@
-//! The state of the model, for comparisons.
+//! Read-only views of the model's state, for comparison with the server.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,16 +10,16 @@ use evermind_lock::record::RecordKey;
 use super::Model;
 use crate::records::{MetaRecord, NodeRecord, Records, TableRecord};
 
-/// A lease.
+/// A grant in the reference model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeldLock<'a> {
     /// The uuid that holds the lock.
     pub holder: &'a Holder,
-    /// Its fencing token.
+    /// The grant's fencing token.
     pub token: u64,
-    /// When the lease ends, in cluster time.
+    /// The last ms of the lease, in cluster time.
     pub expires_ms: u64,
-    /// What the acquire was charged.
+    /// Number of attempts charged for the acquire.
     pub attempts: u32,
 }
 
@@ -28,31 +28,31 @@ pub struct HeldLock<'a> {
 pub struct LockState {
     /// The fencing token.
     pub token: u64,
-    /// When the lease ends, in cluster time.
+    /// The last ms of the lease, in cluster time.
     pub expires_ms: u64,
-    /// How many waiters have a connected client.
+    /// Number of waiters with a connected client.
     pub waiting: u64,
-    /// Whether the holder asked for queue order.
+    /// True if the holder requested FIFO order.
     pub fifo: bool,
 }
 
 impl Model {
-    /// Cluster time.
+    /// The model's cluster time, in ms.
     pub fn now_ms(&self) -> u64 {
         self.now_ms
     }
 
-    /// How many API keys were ever made. Their numbers are 1 to this.
+    /// The number of API keys ever created. Their ids run from 1 to this number.
     pub fn keys_made(&self) -> u64 {
         self.keys_made
     }
 
-    /// The newest start of a node that has sent an operation.
+    /// The latest incarnation of `node`, or `None` if it has sent no operation.
     pub fn incarnation_of(&self, node: NodeId) -> Option<u64> {
         self.nodes.get(&node).map(|known| known.incarnation)
     }
 
-    /// The holder of a lock.
+    /// The oldest unexpired grant of a lock, if any.
     pub fn holder(&self, resource: &Resource) -> Option<HeldLock<'_>> {
         self.live_holder(resource).map(|held| HeldLock {
             holder: &held.grant.holder,
@@ -62,7 +62,7 @@ impl Model {
         })
     }
 
-    /// A lock; `None` if it is free.
+    /// The client-visible state of a lock, or `None` if it is free.
     pub fn lock(&self, resource: &Resource) -> Option<LockState> {
         let (token, expires_ms) = self.seen_by_others(resource)?;
         Some(LockState {
@@ -82,7 +82,7 @@ impl Model {
         all.filter_map(view).collect()
     }
 
-    /// Every holder of every lock, with its fencing token and the rest of its lease in ms.
+    /// Every holder of every lock, with its fencing token and its remaining lease in ms.
     pub fn live_grants(&self) -> Vec<(Resource, (u64, u64))> {
         let mut grants = Vec::new();
         for resource in self.held_locks().into_keys() {

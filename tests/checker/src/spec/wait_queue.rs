@@ -13,7 +13,7 @@ use super::{Ends, Model, Subject, no};
 use crate::records::{KeptAnswer, WaiterRecord, WaitingRequest};
 
 impl WaiterRecord {
-    /// Its requests, detached ones included.
+    /// The waiter's requests, including detached ones.
     pub(super) fn requests(&self) -> impl Iterator<Item = &WaitingRequest> {
         self.attached.iter().chain(&self.detached)
     }
@@ -122,7 +122,7 @@ impl Model {
     }
 
     pub(super) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<WaiterRecord> {
-        // Requests for the same locks and others may come to their turn now.
+        // Multi-key waiters for the same locks may now be grantable.
         let locks = locks_of(resource, &self.waiter_at(resource, ticket)?.terms);
         self.set_connected(resource, ticket, false);
         let queue = self.queues.get_mut(resource)?;
@@ -167,7 +167,7 @@ impl Model {
         self.detach_processed(request);
     }
 
-    /// The waiter shows that the request is detached, or has none any more.
+    /// Marks a request's detachment as applied to its waiter.
     pub(super) fn detach_processed(&mut self, request: &WaitingRequest) {
         let id = request.operation;
         if let Some(known) = self.nodes.get_mut(&id.node) {

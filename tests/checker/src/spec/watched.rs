@@ -1,4 +1,4 @@
-//! What those who watch locks are told.
+//! Generates the events for watchers.
 
 use evermind_lock::claim::Share;
 use evermind_lock::lock_event::{Asked, LockChange, LockEvent, WaitEnd};
@@ -9,7 +9,7 @@ use super::several::locks_of;
 use crate::records::{SessionRecord, WaiterRecord};
 
 impl Model {
-    /// The change concerns each of these locks.
+    /// Emits an event for each of these locks.
     pub(super) fn tell(
         &mut self,
         locks: &[Resource],

@@ -1,4 +1,4 @@
-//! What a node makes of a client's request.
+//! Converts a client's request to the action that a node proposes.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::story::{Story, queue_of_three};
 
-/// What a client is sent of [`queue_of_three`] from its beginning to its end.
+/// The complete event stream of [`queue_of_three`].
 fn all() -> Vec<Value> {
     let event = |kind: &str, at: &str, ms: u64| json!({ "type": kind, "cursor": format!("c-{at}"), "key": "k", "clusterMs": ms });
     let with = |mut event: Value, fields: &[(&str, u64)]| {
@@ -130,7 +130,7 @@ fn a_snapshot_has_the_locks_as_they_were_when_the_events_begin() {
     ] {
         story(wrong).breaks(&[Check::Events]);
     }
-    // It was asked for after the response to the last release.
+    // The stream was requested after the response to the last release.
     let mut stale = begins(2, 300, 6);
     stale.asked = Moment(u64::MAX);
     story(stale).breaks(&[Check::Events]);

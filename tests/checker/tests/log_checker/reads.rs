@@ -56,7 +56,7 @@ fn a_read_differs_in_one_field() {
     change(|view| view.fifo = false);
 }
 
-/// The token is right, and the other fields are of another time.
+/// The token is correct, but the other fields are from a different state.
 #[test]
 fn a_read_returns_a_past_or_future_state() {
     let swap = |a: usize, b: usize| {

@@ -1,5 +1,5 @@
-//! A correct server in one thread. It records its log and the history of its clients, and the tests
-//! then change one thing in them.
+//! A correct single-threaded server that records its log and its clients' history. Each test then
+//! corrupts one detail.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ use crate::actions::{action, fingerprint, resource};
 pub(crate) const TERM: u64 = 2;
 const MS: u64 = 1_000_000;
 
-/// See the documentation of the module.
+/// A scripted run of the server, with its log and its history.
 pub(crate) struct Story {
     pub(crate) entries: Vec<EntryRecord>,
     pub(crate) history: History,

@@ -1,4 +1,4 @@
-//! The second implementation of the specification and the server's table agree on every history.
+//! The reference model and the server's table agree on every history.
 //!
 //! More cases: `PROPTEST_CASES=20000 cargo test -p evermind-checker --test spec`
 #![allow(clippy::unwrap_used)]
@@ -74,7 +74,7 @@ fn compare(
         }
         prop_assert_eq!(step.decision, Some(decision), "decision of {}", &shown);
         prop_assert_eq!(step.events, events, "events of {}", &shown);
-        // The model knows nothing of what is for statistics only.
+        // The model does not produce the data that only feeds statistics.
         let lock_events = table.take_lock_events();
         let lock_events = lock_events.filter(|event| !matches!(event.change, LockChange::Used(_)));
         let lock_events: Vec<_> = lock_events
@@ -86,17 +86,12 @@ fn compare(
         for event in &lock_events {
             reach(reached, &("Watched", event.change));
         }
-        prop_assert_eq!(
-            step.lock_events,
-            lock_events,
-            "what {} tells those who watch",
-            &shown
-        );
+        prop_assert_eq!(step.lock_events, lock_events, "lock events of {}", &shown);
         prop_assert_eq!(model.now_ms(), table.now_ms());
         prop_assert_eq!(
             model.is_behind(),
             is_behind(&table),
-            "behind after {}",
+            "expiry backlog after {}",
             &shown
         );
         if model.is_behind() {
@@ -108,12 +103,12 @@ fn compare(
     Ok(())
 }
 
-/// Whether an expired lease or wait is not removed yet.
+/// Returns `true` if an expired lease or wait has not been removed yet.
 fn is_behind(table: &LockTable) -> bool {
     table.next_deadline_ms() == Some(table.now_ms())
 }
 
-/// So small that removals are often left to later entries.
+/// A budget so small that removals are often left to later entries.
 fn small_budget() -> impl Strategy<Value = ApplyBudget> {
     (1..6_u32, 1..3_u32).prop_map(|(expire, command)| ApplyBudget { expire, command })
 }
@@ -152,7 +147,7 @@ proptest! {
     }
 }
 
-/// Prefixes of what the histories must reach.
+/// Name prefixes of the outcomes that the histories must reach.
 const WANTED: &[&str] = &[
     "Granted Granted",
     "Queued",

@@ -18,7 +18,7 @@ pub(crate) struct Planned {
     pub(crate) what: What,
 }
 
-/// How a step gets into the log.
+/// The way in which a step enters the log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum How {
     /// As a new operation. All operations before it are answered, except this many.
@@ -83,24 +83,24 @@ pub(crate) enum What {
     Found,
     Join(u64, u64),
     Reserve(u64),
-    /// The API key, the session, and its time if it opens; otherwise whether it goes on.
+    /// The API key, the session, a TTL to open it, or else whether to keep it alive.
     Session(u64, u64, Option<u64>, bool),
-    /// The same for a request that opens a session, and may be repeated.
+    /// An idempotent request that opens a session: the API key, the TTL and the request's name.
     OpenOnce(u64, u64, Option<Named>),
     Change(u64, Role, Option<u64>),
     Remove(u64),
     Level(u8),
     /// The beginning of a change, or the outcome of an event.
     Audit(Option<u64>),
-    /// The key, its identity, how many tokens ago it was granted, and who wants it: an API key or the operator.
+    /// The key, its identity, the token's age, and the caller: an API key or the operator.
     ForceRelease(usize, usize, u64, Option<u64>),
-    /// Of what an acquire asked for, counted back from the newest: its new limit, and who wants it.
+    /// The acquire whose key is used (counted back from the newest), the new limit, and the caller.
     SetLimit(usize, u32, Option<u64>),
-    /// The key, its identity, the uuid that waits, and who wants it.
+    /// The key, its identity, the waiter's uuid, and the caller.
     Evict(usize, usize, usize, Option<u64>),
 }
 
-/// How a retry of a request is recognised.
+/// The name that identifies retries of a request.
 #[derive(Debug, Clone)]
 pub(crate) enum Named {
     Key(usize),
@@ -113,11 +113,11 @@ pub(crate) struct Numbered {
     pub(crate) client: u8,
     /// Counted back from the client's newest operation; `None` for a new one.
     pub(crate) back: Option<u64>,
-    /// How many operations before it are not settled.
+    /// Number of earlier operations that are not settled.
     pub(crate) open: u64,
-    /// A settled range above those, by its distance from the first and its length.
+    /// A settled range above the open operations: its offset from the first, and its length.
     pub(crate) range: Option<(u64, u64)>,
-    /// How long ago the request reached a node, if its client may be unknown.
+    /// Time since the request reached a node, if its client may be unknown.
     pub(crate) opened_ms_ago: Option<u64>,
     pub(crate) closes: bool,
 }
@@ -149,7 +149,7 @@ fn role() -> impl Strategy<Value = Role> {
     prop_oneof![Just(Role::Voter), Just(Role::Learner), Just(Role::Leaving)]
 }
 
-/// The new value of a field: none, another or no value.
+/// An update of an optional field: unchanged, removed, or a new value.
 #[allow(clippy::option_option, reason = "unchanged, removed, or a value")]
 fn changed(values: Range<u64>) -> impl Strategy<Value = Option<Option<u64>>> {
     proptest::option::of(proptest::option::weighted(0.7, values))

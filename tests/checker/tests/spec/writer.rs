@@ -22,16 +22,15 @@ use crate::plans::{How, Named, Numbered, Planned, What};
 
 const IDENTITIES: [&str; 2] = ["team-a", "team-b"];
 
-/// Turns plans into entries.
 pub(crate) struct Writer {
     index: u64,
     now_ms: u64,
     wall_ms: u64,
-    /// Incarnation, next sequence, and what was proposed in this incarnation.
+    /// Per server: incarnation, next sequence number, and the actions of this incarnation.
     servers: BTreeMap<usize, (u64, u64, Vec<Action>)>,
     /// Every acquire, with its attachment.
     acquires: Vec<(Acquire, Attachment)>,
-    /// How many operations each client has numbered.
+    /// Number of operations that each client has numbered.
     numbered: [u64; 3],
 }
 
@@ -65,7 +64,8 @@ fn several(lease_ms: u64) -> Option<KeySet> {
     KeySet::try_from(keys.iter().map(|number| key(*number)).collect::<Vec<_>>()).ok()
 }
 
-/// Half of the clients say who they are. The first key is a lock that many share, the second mostly a semaphore.
+/// Half of the clients send a description. The first key is a shared lock, the second mostly a
+/// semaphore.
 fn details(of: &Acquire) -> Option<Details> {
     let number = of.lease_ms;
     let permits = u32::try_from(1 + number % 2).unwrap();
@@ -262,7 +262,7 @@ impl Writer {
                 reason: Reason::new("it hangs").unwrap(),
             }),
             What::SetLimit(back, limit, by) => {
-                // Mostly of a semaphore that somebody uses or waits for.
+                // Prefer a semaphore that has holders or waiters.
                 let is_semaphore = |asked: &(Acquire, Attachment)| asked.0.key == key(1);
                 let semaphore = (0..back).filter_map(asked).find(is_semaphore);
                 Action::SetLimit(SetLimit {

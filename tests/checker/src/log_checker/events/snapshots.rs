@@ -1,5 +1,5 @@
-//! The locks with which a stream begins. Which entry they are of is not said: it is the last one that left the locks so
-//! before the first event or mark.
+//! Finds the log entry that a stream's initial snapshot reflects. The stream does not report it, so
+//! this takes the last matching entry before the first event or progress mark.
 
 use std::collections::BTreeSet;
 
@@ -12,17 +12,16 @@ use crate::history::{History, Moment};
 use crate::spec::Model;
 
 struct Snapshot<'a> {
-    /// Its place in the history.
+    /// Index of the stream in the history.
     number: usize,
     watched: &'a Watched,
-    /// The entries that may have left the locks so: the read is linearizable, and the stream goes on behind it.
+    /// The candidate entries: the read is linearizable, and the stream continues after it.
     from: u64,
     until: u64,
-    /// The last that did.
+    /// The last entry that matched.
     found: Option<u64>,
 }
 
-/// Every snapshot of a history.
 pub(in super::super) struct Snapshots<'a>(Vec<Snapshot<'a>>);
 
 impl<'a> Snapshots<'a> {
@@ -49,7 +48,7 @@ impl<'a> Snapshots<'a> {
         Self(snapshots.collect())
     }
 
-    /// An entry was applied.
+    /// Compares the open snapshots with the model after entry `index`.
     pub(in super::super) fn look(&mut self, index: u64, model: &Model) {
         let open = (self.0.iter_mut()).filter(|one| (one.from..=one.until).contains(&index));
         for snapshot in open {
@@ -59,14 +58,14 @@ impl<'a> Snapshots<'a> {
         }
     }
 
-    /// Where the events of a stream begin.
+    /// The position at which a stream's events start.
     pub(super) fn place(&self, number: usize) -> Option<Place> {
         let snapshot = self.0.iter().find(|one| one.number == number)?;
         snapshot.found.map(behind)
     }
 }
 
-/// The newest entry that any client knew of.
+/// The highest log index that any client had received before `at`.
 fn newest_known(history: &History, at: Moment) -> u64 {
     let before = history.records.iter().filter(|record| record.returned < at);
     let known = before.filter_map(|record| record.log_index);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Place, behind};
 
-/// Reads `CLUSTER-INDEX` or `CLUSTER-INDEX-COUNT`. Clients do not.
+/// Parses `CLUSTER-INDEX` or `CLUSTER-INDEX-COUNT`. Real clients treat cursors as opaque.
 pub(super) fn cursor(text: &str) -> Option<Place> {
     let mut parts = text.split('-').skip(1).map(str::parse);
     match (parts.next(), parts.next()) {
@@ -31,7 +31,7 @@ pub(super) fn kind(event: &LockEvent) -> &'static str {
     }
 }
 
-/// The line of an event. `line`: the one that was sent, for the name of the cluster.
+/// The expected JSON line for an event. The cluster name is taken from the received `line`.
 pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: bool) -> Value {
     let cluster = line["cursor"]
         .as_str()

@@ -1,14 +1,14 @@
-//! What holders may believe.
+//! The interval in which a holder may rely on its grant.
 
 use super::*;
 
 #[test]
 fn a_fast_clock_shortens_the_belief_exactly() {
-    // 1,100 ms by a clock 10% fast are 1,000 true ones; one more may be lost to rounding.
+    // 1,100 ms on a clock 10 % fast are 1,000 real ms; rounding may cost one more.
     let script = Script::new().grant("a", (5, 7), 1, 1_100);
     assert_eq!(believed(&script, TEN_PERCENT), [(ms(7), ms(1_005))]);
     assert_eq!(believed(&script, ClockBound::EXACT), [(ms(7), ms(1_105))]);
-    // Rounded down: 1 ms by that clock is 0.909090 true ones.
+    // Rounded down: 1 ms on that clock is 0.909090 real ms.
     assert_eq!(TEN_PERCENT.deadline(ms(0), 2), Moment(909_090));
     assert_eq!(TEN_PERCENT.deadline(ms(0), 0), ms(0));
 }

@@ -1,4 +1,4 @@
-//! W4: one effect.
+//! W4: exactly-once effects.
 
 use super::*;
 

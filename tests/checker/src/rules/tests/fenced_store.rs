@@ -1,4 +1,4 @@
-//! X: what fenced stores take.
+//! X: fenced stores.
 
 use super::*;
 

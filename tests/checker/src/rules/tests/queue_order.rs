@@ -1,8 +1,8 @@
-//! Q: the order of the line.
+//! Q: queue order.
 
 use super::*;
 
-/// Which rules break where the acquires' first entries are those of their log indexes' tens.
+/// The rules that are violated, given the first log entry of each uuid's acquire.
 fn with_entries(script: &Script, entries: &[(&str, u64)]) -> Vec<Check> {
     let entry = |record: &Record| {
         let known = entries.iter().find(|(uuid, _)| *uuid == record.uuid);
@@ -56,7 +56,7 @@ fn one_that_left_before_was_not_passed_over_and_one_that_left_later_was() {
 
 #[test]
 fn a_long_wait_proves_the_order_without_log_indexes() {
-    // a had waited 49 ms of the 60 at the least: it stood there at 51.
+    // a waited at least 49 of the 60 ms, so it had joined the queue by 51.
     let overtaken = |asked_ms| {
         Script::new()
             .add(ACQUIRE, "a", (0, 100), granted(2, 1, 50))

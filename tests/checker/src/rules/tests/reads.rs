@@ -1,4 +1,4 @@
-//! L: what looks see.
+//! L: linearizable reads.
 
 use super::*;
 

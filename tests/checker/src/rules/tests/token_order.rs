@@ -1,4 +1,4 @@
-//! F2: tokens rise.
+//! F2: tokens increase.
 
 use super::*;
 
