@@ -1,4 +1,4 @@
-//! Faults, and when they happen. The seed alone decides.
+//! The fault schedule, which depends only on the seed.
 
 mod apply;
 mod changed_disks;
@@ -20,46 +20,43 @@ use crate::rng::Rng;
 use crate::trace;
 use crate::world::World;
 
-/// How many of a thousand seeds have no faults.
+/// Share of seeds without faults, in parts per thousand.
 const PEACE_PER_MILLE: u64 = 120;
 
-/// The most faults at a time.
+/// Maximum number of concurrent faults.
 const AT_ONCE_MAX: usize = 3;
 
-/// How long a node is away so that its clients are detached, which takes 1.6 s, and keep their positions, which they
-/// do for 3 s more, until rule T3 applies 2 s after its return.
+/// Duration of a node's absence. Its clients are detached after 1.6 s and keep their positions for
+/// 3 s more, which must last until rule T3 applies, 2 s after the node's return.
 const AWAY_US: (u64, u64) = (1_750_000, 2_250_000);
 
-/// How often the disks are copied.
+/// The interval between disk copies.
 const COPY_DISKS_EVERY_US: u64 = 500_000;
 
 /// The faults of one run.
 pub struct Chaos {
     rng: Rng,
-    /// The kinds that this seed uses: a few together find more than all of them every time.
+    /// The kinds that this seed uses. Random subsets find more bugs than all kinds every time.
     kinds: Vec<Kind>,
     under_way: Vec<(u64, Fault)>,
     next_us: u64,
     pause_us: (u64, u64),
-    /// Machines that are about to lose their power, and by when.
+    /// Machines that are about to lose power, with the deadline.
     cuts: BTreeMap<HostId, u64>,
-    /// When stopped nodes are started again.
+    /// The restart times of stopped nodes.
     starts: BTreeMap<HostId, u64>,
     disks: ChangedDisks,
     churn: Churn,
-    /// How often each kind was injected.
     injected: BTreeMap<Kind, u64>,
-    /// How often an injected fault had an effect.
     observed: Observed,
-    /// How many processes ended because of their disk.
     stopped: u64,
     killed_while_joint: u64,
 }
 
 impl Chaos {
-    /// The faults of a seed.
+    /// Creates the fault schedule of a seed.
     pub fn new(rng: Rng) -> Self {
-        // Without faults, everything must be in time.
+        // Seeds without faults check the latency limits throughout.
         let peace = rng.chance(PEACE_PER_MILLE);
         let mut kinds: Vec<Kind> = Kind::ALL.to_vec();
         kinds.retain(|_| rng.chance(350));
@@ -91,30 +88,30 @@ impl Chaos {
         }
     }
 
-    /// How often each kind was injected.
+    /// The number of injected faults, by kind.
     pub fn injected(&self) -> &BTreeMap<Kind, u64> {
         &self.injected
     }
 
-    /// How often an injected fault of each kind had an observable effect.
+    /// The number of injected faults that had an observable effect, by kind.
     pub fn observed(&self) -> &BTreeMap<Kind, u64> {
         self.observed.counts()
     }
 
-    /// How many processes ended because of their disk.
+    /// The number of processes that exited because of a disk fault.
     pub fn stopped(&self) -> u64 {
         self.stopped
     }
 
-    /// How many leaders were killed between the two entries that change the voters.
+    /// The number of leaders that were killed during joint consensus.
     pub fn killed_while_joint(&self) -> u64 {
         self.killed_while_joint
     }
 
-    /// Begins and ends the faults that are due.
+    /// Starts and ends the faults that are due.
     ///
     /// # Errors
-    /// If a node has ended, and no fault explains it.
+    /// If a node has exited and no fault explains it.
     pub fn tick(&mut self, world: &mut World) -> Result<(), String> {
         let now_us = world.now_us();
         self.observed.look(world);
@@ -136,7 +133,7 @@ impl Chaos {
             self.disks.copy(world);
         }
         self.look_after_processes(world)?;
-        // A node on a changed disk must meet its peers, and its peers must know it.
+        // No new faults while a node has a changed disk: it must be able to reach its peers.
         if now_us < self.next_us || !self.disks.is_empty() {
             return Ok(());
         }
@@ -166,7 +163,7 @@ impl Chaos {
             return;
         }
         if let Fault::Rot(id, _) | Fault::WipedDisk(id) | Fault::OldDisk(id) = fault {
-            // A node that has lost its votes is refused by peers that know it, and by no others.
+            // Only peers that have recorded a node's disk can detect that it lost its votes.
             let is_alone = matches!(fault, Fault::Rot(..)) || self.is_quiet(world);
             if is_alone && self.disks.change(world, id, kind) {
                 self.starts.remove(&id);
@@ -177,8 +174,9 @@ impl Chaos {
         self.start(world, kind, fault, lasts_us);
     }
 
-    /// A follower stands still or is cut off from its peers. `None` if there is no leader, or no fault in this seed.
-    /// Returns for how long: its waiting clients are detached, and it is back in time to attach them again.
+    /// Pauses or isolates a follower just long enough for its waiting clients to be detached and
+    /// then reattached. Returns the duration in microseconds, or `None` if there is no leader or
+    /// the seed has no faults.
     pub fn take_away_follower(&mut self, world: &mut World) -> Option<u64> {
         let id = self.follower(world)?;
         let (kind, fault) = if self.rng.chance(500) {
@@ -216,12 +214,12 @@ impl Chaos {
         self.under_way.push((until_us, fault));
     }
 
-    /// Whether there is no fault, present or prepared, and every node runs.
+    /// Returns `true` if all nodes run, with no fault or membership change active or pending.
     pub fn is_quiet(&self, world: &World) -> bool {
         !self.churn.is_under_way() && self.is_healthy(world)
     }
 
-    /// The same, except that the members may be changing.
+    /// Like [`Self::is_quiet`], but allows a membership change.
     pub fn is_healthy(&self, world: &World) -> bool {
         self.under_way.is_empty()
             && self.cuts.is_empty()
@@ -234,7 +232,7 @@ impl Chaos {
             })
     }
 
-    /// Whether a process is down, or the network between clients and nodes is harmed.
+    /// Returns `true` if a process is down, or a fault affects the clients' network.
     pub fn harms_clients(&self, world: &World) -> bool {
         let faults = self.under_way.iter();
         let cut = faults.map(|(_, fault)| fault).any(Fault::harms_clients);
@@ -247,7 +245,7 @@ impl Chaos {
             || world.places.values().any(is_down)
     }
 
-    /// Whether one of two nodes is harmed, or the network between them.
+    /// Returns `true` if a fault affects node `a`, node `b`, or the network between them.
     pub fn harms_pair(&self, world: &World, a: HostId, b: HostId) -> bool {
         let by_fault = self
             .under_way
@@ -280,7 +278,7 @@ impl Chaos {
         }
     }
 
-    /// Cuts the power of machines whose disk lost it in a call, and of those whose time has come.
+    /// Powers off machines whose disk lost power during a call, or whose deadline has passed.
     fn cut_power(&mut self, world: &mut World) {
         for id in NODES {
             if !world.places[&id].host.is_running() {
@@ -299,15 +297,15 @@ impl Chaos {
         }
     }
 
-    /// Starts processes again that have ended, as a supervisor does.
+    /// Restarts processes that have exited, as a supervisor does.
     ///
     /// # Errors
-    /// If a node has ended, and no fault explains it.
+    /// If a node has exited and no fault explains it.
     pub fn look_after_processes(&mut self, world: &mut World) -> Result<(), String> {
-        // Before a process is replaced, and the counters of its disk with it.
+        // Observe first: restarting a process resets its disk's counters.
         self.observed.look(world);
         self.cut_power(world);
-        // The moment lasts for one commit: random faults would hardly ever hit it.
+        // Joint consensus lasts for one commit, so random faults would hardly ever hit it.
         if let Some(leader) = self.churn.newly_joint(world)
             && self.is_healthy(world)
             && self.rng.chance(400)
@@ -335,7 +333,7 @@ impl Chaos {
                 continue;
             }
             if let Some(ended) = world.ended(id) {
-                trace!(world.trace, "node {id} ended: {ended:?}");
+                trace!(world.trace, "node {id} exited: {ended:?}");
                 self.ended(world, id, &ended)?;
             }
         }
@@ -367,7 +365,7 @@ impl Chaos {
             Fate::Unchanged => {
                 if !why.contains("simulated:") {
                     return Err(format!(
-                        "node {id} ended, and no fault explains it: {ended:?}"
+                        "node {id} exited, and no fault explains it: {ended:?}"
                     ));
                 }
                 self.stopped += 1;

@@ -1,4 +1,5 @@
-//! The clients. Each sends one request after another, retries as the contract says, and records everything.
+//! The simulated clients. Each sends requests in sequence, retries as the contract specifies, and
+//! records everything.
 
 mod exchange;
 mod holders;
@@ -26,12 +27,12 @@ use crate::net::{HostId, Net};
 use crate::rng::Rng;
 use crate::trace::Trace;
 
-/// The id of the node on each machine, where it is not that of the machine.
+/// The node id on each machine, where it differs from the machine's id.
 #[derive(Debug, Default)]
 pub struct NodeIds(Mutex<BTreeMap<HostId, u64>>);
 
 impl NodeIds {
-    /// A machine has another node from now on.
+    /// Records that machine `host` now runs the node with id `node`.
     pub fn set(&self, host: HostId, node: u64) {
         let mut nodes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         nodes.insert(host, node);
@@ -43,41 +44,41 @@ impl NodeIds {
     }
 }
 
-/// What the clients share.
+/// The state that all simulated clients share.
 #[derive(Clone)]
 pub struct Clients {
     /// The network to the nodes.
     pub net: Net,
-    /// The history.
+    /// The recorder of the history.
     pub recorder: Arc<Recorder>,
     /// The stores that the locks guard.
     pub stores: Arc<Stores>,
     /// The licence and the API key that the operator has issued.
     pub issued: Arc<Issued>,
-    /// The operations that they number.
+    /// The sequence numbers of the clients' operations.
     pub numbering: Arc<Numbering>,
-    /// The nodes that they talk to.
+    /// The node id on each machine.
     pub nodes: Arc<NodeIds>,
-    /// Their randomness.
+    /// The clients' random number stream.
     pub rng: Rng,
     /// The trace of the run.
     pub trace: Trace,
-    /// Set to let them finish.
+    /// Set to tell the clients to finish.
     pub stop: Arc<AtomicBool>,
-    /// How many are still working.
+    /// Number of clients that are still running.
     pub working: Arc<AtomicU64>,
-    /// Notified when clients shall wait at every node: see `Run::absence`.
+    /// Notified to start a waiting acquire at every node: see `Run::absence`.
     pub wait_everywhere: Arc<Notify>,
-    /// Notified when a new client shall begin at every node: see `Run::long_absence`.
+    /// Notified to start a new client at every node: see `Run::long_absence`.
     pub open_everywhere: Arc<Notify>,
-    /// When the history began, by their clock.
+    /// The start of the history, on the clients' clock.
     pub began: Instant,
     /// The longest pause between two actions of a client.
     pub think_max: Duration,
 }
 
 impl Clients {
-    /// The present time on the history's clock.
+    /// The current time on the history's clock.
     pub fn now(&self) -> Moment {
         Moment(u64::try_from(self.began.elapsed().as_nanos()).expect("a short simulation"))
     }

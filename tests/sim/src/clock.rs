@@ -11,19 +11,18 @@ const EPOCH_MS: u64 = 1_800_000_000_000;
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The time since boot when the current process started or the last one ended.
+    /// The time since boot at the last start or exit of a process.
     base: Duration,
-    /// The time since the simulation began, likewise.
+    /// The time since the simulation began, at that same moment.
     total: Duration,
-    /// When the current process started, by its runtime.
+    /// The start time of the current process, on its runtime's clock.
     since: Option<Instant>,
-    /// The error of the date, in ms.
+    /// The wall clock's error, in ms.
     wall_off_ms: i64,
-    /// How often a wrong date was read.
     wrong_dates: u64,
 }
 
-/// The clocks of a machine. Clones are the same clocks.
+/// The boot clock and wall clock of a simulated machine. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct HostClock(Arc<Mutex<Inner>>);
 
@@ -39,12 +38,12 @@ impl HostClock {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A process starts, at this time of its runtime.
+    /// Records that a process started at `now` on its runtime's clock.
     pub fn started(&self, now: Instant) {
         self.lock().since = Some(now);
     }
 
-    /// The process has ended, at this time of its runtime.
+    /// Records that the process exited at `now` on its runtime's clock.
     pub fn stopped(&self, now: Instant) {
         let mut inner = self.lock();
         if let Some(since) = inner.since.take() {
@@ -54,24 +53,24 @@ impl HostClock {
         }
     }
 
-    /// Time has passed without a process.
+    /// Advances the clocks while no process is running.
     pub fn passed(&self, time: Duration) {
         let mut inner = self.lock();
         inner.base += time;
         inner.total += time;
     }
 
-    /// The machine was switched off: the clock since boot starts at 0.
+    /// Resets the boot clock to 0 after a power cut.
     pub fn rebooted(&self) {
         self.lock().base = Duration::ZERO;
     }
 
-    /// How often a wrong date was read.
+    /// The number of times that the wall clock was read while it was wrong.
     pub fn wrong_dates(&self) -> u64 {
         self.lock().wrong_dates
     }
 
-    /// Sets the error of the date.
+    /// Sets the wall clock's error, in ms.
     pub fn set_wall_off_ms(&self, off_ms: i64) {
         self.lock().wall_off_ms = off_ms;
     }

@@ -27,14 +27,14 @@ type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 /// The [`Pace::stall_ms`] of a frozen file system: no step completes until the pace changes.
 pub const HANG_MS: u64 = u64::MAX;
 
-/// How long the work of a disk takes.
+/// The latency of a simulated disk.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
-    /// The longest delay of one step.
+    /// The maximum delay of one step, in ms.
     pub slow_ms: u64,
-    /// How many of a thousand steps are delayed at all.
+    /// Share of steps that are delayed, in parts per thousand.
     pub slow_per_mille: u64,
-    /// An additional delay of every step: the disk stalls. See also [`HANG_MS`].
+    /// An additional delay of every step in ms, to simulate a stall. See also [`HANG_MS`].
     pub stall_ms: u64,
 }
 
@@ -65,7 +65,7 @@ pub struct DiskCopy {
     rows: Rows,
 }
 
-/// The disk of a node. Clones are the same disk.
+/// The simulated disk of a node. Clones share their state.
 #[derive(Clone)]
 pub struct HostDisk {
     disk: Arc<Mutex<SimDisk>>,
@@ -74,7 +74,6 @@ pub struct HostDisk {
     saved: Arc<Mutex<Rows>>,
     archive: Arc<Mutex<Archive>>,
     pace: Arc<Mutex<Pace>>,
-    /// How many steps were stalled.
     stalls: Arc<AtomicU64>,
     rng: Rng,
 }
@@ -112,7 +111,7 @@ impl HostDisk {
         lock(&self.disk).clone()
     }
 
-    /// The checkpoints.
+    /// The store that holds the node's checkpoints.
     pub fn tables(&self) -> MemoryTables {
         self.tables.clone()
     }
@@ -122,17 +121,17 @@ impl HostDisk {
         lock(&self.archive).clone()
     }
 
-    /// How many steps were stalled.
+    /// The number of steps that were stalled.
     pub fn stalls(&self) -> u64 {
         self.stalls.load(Ordering::Relaxed)
     }
 
-    /// Changes the speed.
+    /// Changes the disk's latency.
     pub fn set_pace(&self, change: impl FnOnce(&mut Pace)) {
         change(&mut lock(&self.pace));
     }
 
-    /// The process was killed.
+    /// Simulates the kill of the node's process. Unsynced writes survive.
     pub fn killed(&self) {
         let mut disk = lock(&self.disk);
         *disk = disk.kill();
@@ -140,8 +139,8 @@ impl HostDisk {
         self.keep_segments();
     }
 
-    /// The power was cut: a random part of the unsynced writes is lost. The checkpoint, which may be lost at any time,
-    /// stays, or is an earlier one, or is gone. Returns how many sectors and names were not synced.
+    /// Simulates a power cut: a random part of the unsynced writes is lost, and the checkpoint is
+    /// kept, rolled back or lost. Returns the number of unsynced sectors and directory entries.
     pub fn power_cut(&self) -> u64 {
         let mut disk = lock(&self.disk);
         let unsynced = disk.unsynced();
@@ -157,7 +156,7 @@ impl HostDisk {
         unsynced
     }
 
-    /// Remembers the present checkpoint.
+    /// Saves the current checkpoint, so that a power cut can roll back to it.
     pub fn save_table(&self) {
         *lock(&self.saved) = self.tables.save(&table_dir());
     }
@@ -170,8 +169,8 @@ impl HostDisk {
         }
     }
 
-    /// Replaces the disk by a copy, or by an empty one, until [`HostDisk::restore`]. What a process does on it is not part
-    /// of the committed log. Only while no process runs.
+    /// Replaces the disk with a copy, or an empty disk, until [`HostDisk::restore`]. Writes to the
+    /// replacement are not part of the committed log. No process may be running.
     pub fn replace(&self, copy: Option<DiskCopy>) {
         let copy = copy.unwrap_or_else(|| DiskCopy {
             disk: SimDisk::default(),
@@ -213,7 +212,7 @@ impl HostDisk {
             _ => path.starts_with(Path::new(DATA_DIR).join("snapshot")),
         })?;
         let mut bytes = disk.contents(&path);
-        // A sector with a single one is indistinguishable from a torn write of zeros.
+        // A sector with only one non-zero byte is indistinguishable from a torn write of zeros.
         let ones = |sector: &[u8]| sector.iter().filter(|byte| **byte != 0).count();
         let is_written: Vec<bool> = bytes.chunks(SECTOR_BYTES).map(|s| ones(s) > 1).collect();
         self.flip(&mut bytes, |at| is_written[at / SECTOR_BYTES])?;
@@ -234,7 +233,7 @@ impl HostDisk {
         (!from.is_empty()).then(|| self.rng.pick(from))
     }
 
-    /// Whether damaged bytes are still where they were: the node has not noticed them.
+    /// Returns `true` if the damaged bytes are still on the disk, unrepaired.
     pub fn has(&self, damage: &Damage) -> bool {
         if damage.part == Part::Table {
             let rows = self.tables.save(&table_dir());

@@ -14,19 +14,18 @@ pub struct Host {
     runtime: Option<Runtime>,
     rng: Rng,
     clock: HostClock,
-    /// How much faster than real time its clocks run.
+    /// Drift of its clocks relative to real time.
     rate_ppm: i64,
-    /// Local time that the runtime, which counts whole ms, does not have yet.
+    /// Local time not yet passed to the runtime, which counts whole ms.
     owed_us: u64,
-    /// How far its clocks are ahead of real time.
     ahead_us: i64,
     paused: Option<Pause>,
 }
 
-/// The ways in which a machine can stand still.
+/// The ways in which a machine can be paused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pause {
-    /// SIGSTOP: the clocks run on, and timers expire at once afterwards.
+    /// SIGSTOP: the clocks keep running, and overdue timers fire on resume.
     Process,
     /// A virtual machine is frozen, and its clocks with it.
     Machine,
@@ -48,22 +47,22 @@ impl Host {
         }
     }
 
-    /// Its clocks.
+    /// The machine's clocks.
     pub fn clock(&self) -> &HostClock {
         &self.clock
     }
 
-    /// Whether it has a process.
+    /// Returns `true` if the machine has a process.
     pub fn is_running(&self) -> bool {
         self.runtime.is_some()
     }
 
-    /// How far its clocks are ahead of real time, in microseconds.
+    /// The offset of the machine's clocks from real time, in microseconds; positive is ahead.
     pub fn ahead_us(&self) -> i64 {
         self.ahead_us
     }
 
-    /// Whether it is suspended.
+    /// Returns `true` if the machine is paused.
     pub fn is_paused(&self) -> bool {
         self.paused.is_some()
     }
@@ -100,7 +99,7 @@ impl Host {
         }
     }
 
-    /// SIGKILL.
+    /// Kills the process, as SIGKILL does.
     pub fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             let context = runtime.enter();
@@ -111,17 +110,17 @@ impl Host {
         self.paused = None;
     }
 
-    /// Its clocks run this much faster from now on.
+    /// Sets the drift of the machine's clocks, in ppm; positive is faster.
     pub fn set_rate_ppm(&mut self, rate_ppm: i64) {
         self.rate_ppm = rate_ppm;
     }
 
-    /// Lets it stand still.
+    /// Pauses the machine.
     pub fn pause(&mut self, how: Pause) {
         self.paused = Some(how);
     }
 
-    /// Lets it continue.
+    /// Resumes a paused machine.
     pub fn resume(&mut self) {
         let paused = self.paused.take();
         if paused == Some(Pause::Suspended) {
@@ -138,7 +137,7 @@ impl Host {
         }
     }
 
-    /// Advances real time.
+    /// Advances real time by `us` microseconds.
     pub fn tick(&mut self, us: u64) {
         if self.paused == Some(Pause::Machine) {
             return;
@@ -148,7 +147,7 @@ impl Host {
         self.owed_us += local_us;
         self.ahead_us += faster;
         let Some(runtime) = &self.runtime else {
-            // The hardware clock runs on.
+            // The hardware clock keeps running.
             self.clock.passed(Duration::from_micros(self.owed_us));
             self.owed_us = 0;
             return;

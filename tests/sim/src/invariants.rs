@@ -10,28 +10,28 @@ use evermind_raft::api::ClusterStatus;
 
 use crate::net::HostId;
 
-/// What the running nodes say of the cluster at one moment.
+/// The cluster status that each running node reports at one moment.
 pub struct ClusterView {
-    /// Real time since the simulation began.
+    /// Real time since the simulation began, in microseconds.
     pub now_us: u64,
-    /// Node, its process's number, and what it says of the cluster.
+    /// For each node: its machine, its process number and its status.
     pub nodes: Vec<(HostId, u64, ClusterStatus)>,
-    /// For how long all faults have been over; `None` while there are any.
+    /// Time since the last fault ended, in microseconds; `None` while a fault is active.
     pub healed_us: Option<u64>,
 }
 
 /// A condition that holds at every moment of a run.
 pub trait Invariant {
-    /// Its name in reports.
+    /// The invariant's name in reports.
     fn name(&self) -> &'static str;
-    /// Checks the present view against the earlier ones.
+    /// Checks the current view against the earlier ones.
     ///
     /// # Errors
-    /// The observation that breaks it.
+    /// A description of the violation.
     fn check(&mut self, view: &ClusterView) -> Result<(), String>;
 }
 
-/// Every invariant, as at the start of a run.
+/// Creates all invariants in their initial state.
 pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(applied::AppliedForward::default()),

@@ -1,4 +1,5 @@
-//! `evermind-sim`: runs seeds, and prints the result of each as a line of JSON. Run it by `cargo xtask sim`.
+//! `evermind-sim`: runs seeds, and prints the result of each as a line of JSON. Run it with `cargo
+//! xtask sim`.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -13,28 +14,28 @@ use evermind_sim::run::{self, Report};
 use evermind_sim::trace::Trace;
 use serde_json::json;
 
-/// Runs simulated clusters, one seed after another.
+/// Run simulated clusters, one seed after another.
 #[derive(Debug, Parser)]
 struct Args {
-    /// The first seed.
+    /// First seed to run.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The number of seeds.
+    /// Number of seeds to run.
     #[arg(long, default_value_t = 1)]
     count: u64,
-    /// Run every n-th seed twice, and compare the two runs; 0 runs none twice.
+    /// Run every n-th seed twice to check determinism (0 disables this).
     #[arg(long, default_value_t = 0)]
     twice_every: u64,
     /// Spread the cluster over three regions.
     #[arg(long)]
     regions: bool,
-    /// Replace so many nodes, one after another, instead of running seeds.
+    /// Replace N nodes in sequence instead of running seeds.
     #[arg(long, value_name = "N", conflicts_with_all = ["count", "regions"])]
     replacements: Option<u64>,
-    /// Stop after the first seed with a finding.
+    /// Stop after the first failing seed.
     #[arg(long)]
     until_found: bool,
-    /// Print the seeded bugs that are compiled in, a line of JSON each, and exit.
+    /// List the compiled-in seeded bugs as JSON lines, and exit.
     #[arg(long)]
     list_mutants: bool,
     /// Write the trace of a single seed to this file.
@@ -103,7 +104,7 @@ fn here(args: &Args) -> Result<()> {
     }
     let out = match &args.trace {
         Some(path) => {
-            let file = File::create(path).with_context(|| format!("{path} cannot be written"))?;
+            let file = File::create(path).with_context(|| format!("cannot write {path}"))?;
             Some(Box::new(BufWriter::new(file)) as Box<dyn Write + Send>)
         }
         None => None,
@@ -116,15 +117,15 @@ fn here(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Runs a seed in a process of its own, because libraries have counters for a whole process, such as task ids.
+/// Runs a seed in its own process, because libraries have process-wide counters such as task ids.
 fn elsewhere(args: &Args, seed: u64) -> Result<serde_json::Value> {
-    let program = std::env::current_exe().context("this program's own path")?;
+    let program = std::env::current_exe().context("cannot find the path of this binary")?;
     let output = Command::new(program)
         .args(["--seed", &seed.to_string()])
         .args(args.regions.then_some("--regions"))
         .stderr(Stdio::null())
         .output()
-        .context("starting a seed's process")?;
+        .context("cannot start the process for a seed")?;
     let text = String::from_utf8_lossy(&output.stdout);
     match serde_json::from_str(text.trim()) {
         Ok(line) if output.status.success() => Ok(line),
@@ -136,7 +137,7 @@ fn elsewhere(args: &Args, seed: u64) -> Result<serde_json::Value> {
         _ => Ok(finding(
             seed,
             "panic",
-            &format!("its process ended: {}", output.status),
+            &format!("the seed's process exited: {}", output.status),
         )),
     }
 }
@@ -173,7 +174,7 @@ fn pick_mutant() -> Result<()> {
         Ok(())
     }
     #[cfg(not(evermind_mutants))]
-    bail!("EVERMIND_MUTANT={name}, and no seeded bugs are compiled in\nhint: cargo xtask mutants")
+    bail!("EVERMIND_MUTANT={name}, but no seeded bugs are compiled in\nhint: cargo xtask mutants")
 }
 
 /// Runs a seed in a thread, whose panic is a finding.

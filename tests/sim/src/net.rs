@@ -1,8 +1,9 @@
 //! The network: TCP as applications see it.
 //!
-//! Segments that a cut link drops are sent again, in order, when the link is back: a cut shows as silence, not as a gap.
-//! Lost segments arrive late. If a process ends, its kernel closes its connections. A machine without power does not
-//! answer, and replies with a reset once it runs again.
+//! Segments that a cut link drops are sent again, in order, when the link is back: a cut shows as
+//! silence, not as a gap. Lost segments arrive late. If a process exits, its kernel closes its
+//! connections. A machine without power does not answer, and replies with a reset once it runs
+//! again.
 
 mod connection;
 mod listener;
@@ -35,21 +36,21 @@ const RESEND_US: u64 = 200_000;
 /// The retransmission timeout of a SYN.
 const SYN_AGAIN: Duration = Duration::from_secs(1);
 
-/// More than any usual latency.
+/// A link with at least this latency counts as slow.
 const SLOW_US: u64 = 5_000;
 
 /// One direction between two machines.
 #[derive(Debug, Clone)]
 pub struct Link {
-    /// Drops every segment.
+    /// True if the link drops every segment.
     pub cut: bool,
     /// The shortest and the longest latency, in microseconds.
     pub latency_us: (u64, u64),
-    /// How many of a thousand segments are lost.
+    /// Segment loss rate, in parts per thousand.
     pub loss_per_mille: u64,
 }
 
-/// What happened to segments and connections.
+/// Counters of network events.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub struct Effects {
     /// Delivered segments.
@@ -79,7 +80,7 @@ struct Inner {
     slowed: u64,
 }
 
-/// The network. Clones are the same network.
+/// The simulated network. Clones share their state.
 #[derive(Clone)]
 pub struct Net(Arc<Mutex<Inner>>);
 
@@ -131,7 +132,7 @@ impl Net {
         self.lock().swallowed_by_cuts
     }
 
-    /// How many segments were sent on slow links.
+    /// The number of segments sent on slow links.
     pub fn slowed(&self) -> u64 {
         self.lock().slowed
     }
@@ -141,7 +142,7 @@ impl Net {
         self.lock().effects
     }
 
-    /// Delivers what is due.
+    /// Delivers the segments that are due at `now_us`.
     pub fn tick(&self, now_us: u64) {
         self.lock().tick(now_us);
     }
@@ -218,7 +219,7 @@ impl Inner {
         Ok(SimStream::new(net.clone(), id, 0))
     }
 
-    /// When a segment that is sent now arrives; `None` if the link is cut.
+    /// The arrival time of a segment sent now; `None` if the link is cut.
     fn due(&mut self, from: HostId, to: HostId) -> Option<u64> {
         let link = &self.links[&(from, to)];
         if link.cut {
@@ -279,7 +280,7 @@ impl Inner {
             .retain(|_, connection| !connection.is_over());
     }
 
-    /// Delivers what is due in one direction of a connection.
+    /// Delivers the due segments in one direction of a connection.
     fn deliver(&mut self, id: u64, side: usize) {
         let now_us = self.now_us;
         while let Some(connection) = self.connections.get_mut(&id) {
@@ -293,7 +294,7 @@ impl Inner {
                     connection.delay(side, now_us + RESEND_US);
                     break;
                 }
-                // The machine has restarted, and does not know this connection.
+                // The machine has restarted, and has no state for this connection.
                 connection.drop_first(side);
                 connection.reset(side);
                 self.effects.resets += 1;

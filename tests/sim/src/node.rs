@@ -32,30 +32,30 @@ pub const ADMIN_TOKEN: &str = "evermind-simulation-admin-token-0123456789abcdef"
 /// The identity of the configured API key.
 pub const IDENTITY: &str = "sim";
 
-/// Why a process ended by itself.
+/// The reason why a process exited on its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ended {
-    /// It could not start.
+    /// The node failed to start, with this error.
     NotStarted(String),
-    /// It stopped.
+    /// The node stopped after starting, with this error.
     Stopped(String),
 }
 
 /// The visible state of a process.
 #[derive(Default)]
 pub struct Seen {
-    /// Set once it has started.
+    /// The node, once it has started.
     pub node: Option<Node>,
-    /// Set once it has ended by itself.
+    /// The exit reason, once the process has exited on its own.
     pub ended: Option<Ended>,
 }
 
-/// A process. Clones are the same process.
+/// A handle to a simulated process. Clones share their state.
 #[derive(Clone, Default)]
 pub struct Process(Arc<Mutex<Seen>>);
 
 impl Process {
-    /// Its present state.
+    /// Locks and returns the process's current state.
     pub fn seen(&self) -> MutexGuard<'_, Seen> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -65,32 +65,32 @@ impl Process {
 pub struct Machine {
     /// The id of the node.
     pub id: HostId,
-    /// Its network.
+    /// The simulated network.
     pub net: Net,
-    /// Its disk.
+    /// The machine's disk.
     pub disk: HostDisk,
-    /// Its clocks.
+    /// The machine's clocks.
     pub clock: HostClock,
-    /// Its randomness.
+    /// The process's random number stream.
     pub rng: Rng,
-    /// How much log it keeps.
+    /// The node's log retention.
     pub log_kept: LogKept,
-    /// The limits for the work of one log entry.
+    /// The work budget of one log entry.
     pub apply_budget: ApplyBudget,
-    /// How it gets its cluster, if it is not a founder.
+    /// The settings for joining a cluster; `None` for an initial member.
     pub join: Option<JoinConfig>,
-    /// Its timing profile.
+    /// The node's timing profile.
     pub timing: Timing,
-    /// How much it is to lead.
+    /// The node's leader priority.
     pub leader_preference: u8,
 }
 
-/// The address of a machine for the other nodes.
+/// The peer address of a machine.
 pub fn address(id: HostId) -> String {
     format!("n{id}:{PEER_PORT}")
 }
 
-/// Members change faster than in a real cluster: the simulated time is short.
+/// Timing with faster membership changes than in production, because simulated runs are short.
 pub const TIMING: Timing = Timing {
     promotion: Duration::from_millis(700),
     lost: Duration::from_secs(2),
@@ -118,7 +118,7 @@ impl Connect for Dialer {
 }
 
 impl Machine {
-    /// Runs `evermind serve` on this machine, until it ends by itself.
+    /// Runs the equivalent of `evermind serve` on this machine until it exits.
     pub async fn run(self, process: Process) {
         let ended = self.serve(&process).await;
         process.seen().ended = Some(ended);
@@ -134,7 +134,7 @@ impl Machine {
             Ok(listener) => listener,
             Err(error) => return refused(error),
         };
-        let identity = IdentityId::new(IDENTITY).expect("it is one");
+        let identity = IdentityId::new(IDENTITY).expect("a valid identity");
         let config = NodeConfig {
             node_id: self.join.is_none().then_some(self.id),
             data_dir: PathBuf::from(DATA_DIR),
@@ -192,7 +192,7 @@ impl Machine {
             biased;
             reason = node.stopped() => Ended::Stopped(reason.to_string()),
             () = evermind_api::serve(callers, app, std::future::pending()) => {
-                Ended::Stopped("the HTTP server ended".to_owned())
+                Ended::Stopped("the HTTP server stopped".to_owned())
             }
         }
     }

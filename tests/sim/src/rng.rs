@@ -15,7 +15,7 @@ pub struct Rng {
 }
 
 impl Rng {
-    /// The stream of a seed.
+    /// Creates the root stream of a seed.
     pub fn new(seed: u64) -> Self {
         Self {
             seed,
@@ -23,7 +23,7 @@ impl Rng {
         }
     }
 
-    /// Another stream of the same seed.
+    /// Derives an independent stream from the seed and `name`.
     #[must_use]
     pub fn named(&self, name: &str) -> Self {
         let bytes = [&self.seed.to_le_bytes(), name.as_bytes()].concat();
@@ -37,20 +37,20 @@ impl Rng {
         draw(&mut self.rng.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// From `low` to `high`, both included.
+    /// A random number from `low` to `high`, inclusive.
     pub fn between(&self, low: u64, high: u64) -> u64 {
         self.with(|rng| rng.random_range(low..=high))
     }
 
-    /// True in this many of a thousand draws.
+    /// Returns `true` with a probability of `per_mille` / 1,000.
     pub fn chance(&self, per_mille: u64) -> bool {
         self.between(0, 999) < per_mille
     }
 
-    /// Picks one of these.
+    /// Picks a random element.
     ///
     /// # Panics
-    /// If there are none.
+    /// If `from` is empty.
     pub fn pick<T: Copy>(&self, from: &[T]) -> T {
         let last = from.len().checked_sub(1).expect("something to pick from");
         let at = self.between(0, last as u64);

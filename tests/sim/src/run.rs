@@ -27,36 +27,36 @@ use crate::trace;
 use crate::trace::Trace;
 use crate::world::World;
 
-/// How long there are faults, in simulated time.
+/// Duration of the fault phase, in simulated time.
 const TROUBLE_US: u64 = 25_000_000;
-/// The same in a few seeds: longer than an outcome is kept under its `Idempotency-Key`.
+/// Duration of the fault phase in long seeds: longer than an `Idempotency-Key` is retained.
 const LONG_TROUBLE_US: u64 = 150_000_000;
-/// How many of a thousand seeds are long.
+/// Share of long seeds, in parts per thousand.
 const LONG_PER_MILLE: u64 = 40;
-/// How long a healed cluster may take until all nodes serve and have applied the same.
+/// Maximum time after the last fault until all nodes are ready and at the same applied index.
 const HEAL_US_MAX: u64 = 30_000_000 + SERVE_AGAIN_US + 22_000_000;
 /// A client that is not served by then never will be.
 const GIVE_UP_SERVING_US: u64 = 30_000_000;
-/// How many of a thousand seeds with faults end them with a node that is away while clients wait there.
+/// Share of seeds with faults that end with [`Run::absence`], in parts per thousand.
 const ABSENCE_PER_MILLE: u64 = 500;
-/// How long the cluster is healthy before the clients wait there, and how long they wait before the node is away.
+/// The delay before clients start to wait at a node, and again before that node is taken away.
 const WAIT_BEFORE_US: u64 = 500_000;
-/// How many of a thousand other seeds with faults end them with a node that is cut off for long.
+/// Share of the other seeds with faults that end with [`Run::long_absence`], per thousand.
 const LONG_ABSENCE_PER_MILLE: u64 = 200;
-/// How long it is cut off before new clients come: longer than an opening request may be on its way.
+/// Partition time before new clients arrive: longer than an opening request may be in flight.
 const LONG_ABSENCE_US: u64 = CLIENT_OPENING_MS * 1_000 + 500_000;
-/// How long it stays cut off after that, so that it reads their requests before it catches up.
+/// Further partition time, so that the node reads their requests before it catches up.
 const OPEN_BEFORE_US: u64 = 100_000;
 /// A cluster that does not serve after this time skips the absence.
 const SERVES_WITHIN_US: u64 = 5_000_000;
-/// How long the clients continue after the heal, at least.
+/// Minimum time for which the clients continue after the last fault.
 const SERVE_AGAIN_US: u64 = 3_000_000;
-/// How long the nodes run on after the last client. In a few seeds that is long enough for the invariants that need a
-/// cluster at rest.
+/// Time for which the nodes keep running after the last client. In a few seeds it is long enough
+/// for the invariants that need an idle cluster.
 const STAY_US: [u64; 6] = [
     1_500_000, 1_500_000, 1_500_000, 1_500_000, 1_500_000, 22_000_000,
 ];
-/// How often the invariants are checked.
+/// The interval between invariant checks.
 const CHECK_EVERY_US: u64 = 10_000;
 
 /// The result of one seed.
@@ -64,31 +64,31 @@ const CHECK_EVERY_US: u64 = 10_000;
 pub struct Report {
     /// The seed.
     pub seed: u64,
-    /// Lines of the trace.
+    /// Number of lines in the trace.
     pub lines: u64,
     /// The digest of the trace: equal for equal seeds.
     pub digest: String,
-    /// How often each action, outcome, client behaviour and kind of fault occurred; 0 for what did not.
+    /// Coverage: occurrences of each action, outcome, client behaviour and kind of fault.
     pub reached: BTreeMap<String, u64>,
-    /// How often each kind of fault was injected, with or without an effect.
+    /// Number of injected faults by kind, with or without an effect.
     pub injected: BTreeMap<Kind, u64>,
-    /// How many processes ended because of their disk.
+    /// The number of processes that exited because of a disk fault.
     pub stopped: u64,
-    /// How many sectors and names were not synced at power cuts.
+    /// Total number of unsynced sectors and directory entries at power cuts.
     pub unsynced_at_cuts: u64,
-    /// What the network did.
+    /// The network's counters.
     pub effects: Effects,
-    /// How many processes were started.
+    /// Number of processes started.
     pub starts: u64,
     /// Simulated time, in microseconds.
     pub simulated_us: u64,
-    /// From the last fault until the cluster was whole again, in microseconds.
+    /// Time from the last fault until the cluster had recovered, in microseconds.
     pub healed_us: u64,
-    /// The time without faults, in which everything had to be in time, in microseconds.
+    /// Total time without faults, in which the latency limits applied, in microseconds.
     pub healthy_us: u64,
     /// The highest term of any node.
     pub terms: u64,
-    /// The findings.
+    /// The violations found, if any.
     pub outcome: Outcome,
 }
 
@@ -105,7 +105,7 @@ struct Run {
     trouble_us: u64,
 }
 
-/// Runs a seed.
+/// Runs the simulation for one seed, and checks it.
 pub fn seed(seed: u64, trace: &Trace) -> Report {
     let rng = Rng::new(seed);
     let mut world = World::new(&rng, trace.clone());
@@ -177,7 +177,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
 }
 
 impl Run {
-    /// The time with faults.
+    /// Runs the fault phase.
     fn trouble(&mut self) -> Result<(), String> {
         while self.world.now_us() < self.trouble_us {
             self.world.tick();
@@ -198,9 +198,8 @@ impl Run {
         self.check_invariants()
     }
 
-    /// Clients wait at every node, and then one node is away for so long that its clients are detached. It ends with
-    /// [`Run::heal`]. Without this, few seeds have a client that waits before and after such a fault, and nothing else
-    /// that is wrong.
+    /// Makes clients wait at every node, then takes one node away until its clients are detached.
+    /// [`Run::heal`] ends the fault. Random faults rarely produce this case in isolation.
     fn absence(&mut self) -> Result<(), String> {
         if !self.serves_again()? {
             return Ok(());
@@ -229,7 +228,7 @@ impl Run {
         self.steps(OPEN_BEFORE_US)
     }
 
-    /// Ends the faults. Returns whether the cluster serves soon after.
+    /// Ends the faults. Returns `true` if the cluster serves requests soon after.
     fn serves_again(&mut self) -> Result<bool, String> {
         self.chaos.heal(&mut self.world);
         let by_us = self.world.now_us() + SERVES_WITHIN_US;
@@ -250,7 +249,7 @@ impl Run {
         Ok(())
     }
 
-    /// The time after the faults: the clients finish, and all nodes come to the same state.
+    /// Runs the recovery phase: the clients finish, and all nodes converge.
     fn heal(&mut self) -> Result<(), String> {
         self.chaos.heal(&mut self.world);
         let healed_at_us = self.world.now_us();
@@ -263,7 +262,8 @@ impl Run {
             let now_us = self.world.now_us();
             if now_us - healed_at_us > HEAL_US_MAX {
                 return Err(format!(
-                    "the cluster does not heal: {} s after the last fault, clients finished: {}, nodes: {:?}",
+                    "the cluster did not recover: {} s after the last fault, clients finished: \
+                     {}, nodes: {:?}",
                     HEAL_US_MAX / 1_000_000,
                     self.world.clients_are_done(),
                     self.view().nodes

@@ -47,7 +47,7 @@ impl Trace {
             .now_us = now_us;
     }
 
-    /// Something happened.
+    /// Records an event.
     pub fn line(&self, what: fmt::Arguments<'_>) {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         let line = format!("{:>10} us  {what}\n", inner.now_us);
@@ -59,7 +59,7 @@ impl Trace {
         }
     }
 
-    /// Of everything so far: how many lines, and their digest.
+    /// The number of lines so far, and their digest.
     pub fn digest(&self) -> (u64, u128) {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(out) = &mut inner.out {
@@ -69,7 +69,7 @@ impl Trace {
     }
 }
 
-/// One line of the trace, as `println!` would take it.
+/// Records a line in the trace. Takes the trace, then arguments as for `println!`.
 #[macro_export]
 macro_rules! trace {
     ($trace:expr, $($what:tt)*) => { $trace.line(format_args!($($what)*)) };

@@ -32,7 +32,7 @@ use crate::rng::Rng;
 use crate::trace;
 use crate::trace::Trace;
 
-/// The step of the simulation, in real time.
+/// The length of one simulation step, in microseconds of real time.
 pub const TICK_US: u64 = 1_000;
 
 /// The greatest age of a checkpoint that a power cut brings back.
@@ -48,17 +48,16 @@ pub struct World {
     pub net: Net,
     /// The machines of the nodes.
     pub places: BTreeMap<HostId, Place>,
-    /// What the clients share.
+    /// The state that the clients share.
     pub clients: Clients,
-    /// The first API key exists by then. The faults begin later.
+    /// The time by which the first API key exists, in microseconds. Faults start after it.
     pub bootstrapped_us: u64,
-    /// How many sectors and names were not synced at power cuts.
+    /// Total number of unsynced sectors and directory entries at power cuts.
     pub unsynced_at_cuts: u64,
-    /// How often each machine lost its power.
     power_cuts: BTreeMap<HostId, u64>,
     /// The disks of nodes that left the cluster: node, files, and removed segments.
     pub retired: Vec<(u64, SimDisk, Archive)>,
-    /// When the clocks ran fast, for the checker.
+    /// The periods in which clocks ran fast, for the checker.
     clock_rates: ClockRates,
     clients_host: Host,
     now_us: u64,
@@ -150,12 +149,12 @@ impl World {
         }
     }
 
-    /// The limits for the work of one log entry.
+    /// The work budget of one log entry.
     pub fn apply_budget(&self) -> ApplyBudget {
         self.apply_budget
     }
 
-    /// Real time since the simulation began.
+    /// Real time since the simulation began, in microseconds.
     pub fn now_us(&self) -> u64 {
         self.now_us
     }
@@ -171,24 +170,24 @@ impl World {
         });
     }
 
-    /// Lets clients wait at every node. To be called once at most.
+    /// Starts a waiting acquire at every node. Call at most once.
     pub fn wait_everywhere(&self) {
         self.clients.working.fetch_add(1, Ordering::Relaxed);
         self.clients.wait_everywhere.notify_one();
     }
 
-    /// Lets a new client begin at every node. To be called once at most, in place of [`World::wait_everywhere`].
+    /// Starts a new client at every node. Call at most once, instead of [`World::wait_everywhere`].
     pub fn open_everywhere(&self) {
         self.clients.working.fetch_add(1, Ordering::Relaxed);
         self.clients.open_everywhere.notify_one();
     }
 
-    /// Lets the clients finish.
+    /// Tells the clients to finish.
     pub fn stop_clients(&self) {
         self.clients.stop.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a request that was sent after this time was granted a lock.
+    /// Returns `true` if a request sent after `moment_us` was granted a lock.
     pub fn has_granted_since(&self, moment_us: u64) -> bool {
         self.clients.recorder.with(|history| {
             history.records.iter().any(|record| {
@@ -203,7 +202,7 @@ impl World {
         self.clients_started
     }
 
-    /// Whether every client got an answer to a request that it sent after this time.
+    /// Returns `true` if every client got a reply to a request sent after `moment_us`.
     pub fn has_served_all_since(&self, moment_us: u64) -> bool {
         self.clients.recorder.with(|history| {
             let records = history.records.iter().rev();
@@ -216,7 +215,7 @@ impl World {
         })
     }
 
-    /// Whether every client has finished.
+    /// Returns `true` if every client has finished.
     pub fn clients_are_done(&self) -> bool {
         self.clients.working.load(Ordering::Relaxed) == 0
     }
@@ -248,17 +247,17 @@ impl World {
         place.host.start(machine.run(place.process.clone()));
     }
 
-    /// Gives a machine without a process a new disk, with which it joins the cluster. Returns `false` if no other node
-    /// can make a token.
+    /// Gives a stopped machine a new disk, with which it joins the cluster. Returns `false` if no
+    /// other node can create a join token.
     pub fn replace_disk(&mut self, id: HostId) -> bool {
         let others: Vec<HostId> = NODES.into_iter().filter(|other| *other != id).collect();
         let token = others.iter().find_map(|other| {
             let place = &self.places[other];
             let node = place.process.seen().node.clone()?;
-            // Longer than the date of any machine is wrong.
+            // Valid for longer than the largest wall-clock error.
             let (token, _) =
                 node.join_token(1, Duration::from_hours(2 * 365 * 24), Replaces::ByAddress);
-            // It may come after the node that joins.
+            // The reservation may arrive after the joining node.
             place.host.spawn(async move {
                 let _ = node.reserve_id(&token).await;
             });
@@ -286,7 +285,7 @@ impl World {
         }
     }
 
-    /// SIGKILL.
+    /// Kills a node's process, as SIGKILL does.
     pub fn kill(&mut self, id: HostId) {
         trace!(self.trace, "node {id} is killed");
         let place = self.places.get_mut(&id).expect("a node");
@@ -309,12 +308,12 @@ impl World {
         trace!(self.trace, "{unsynced} sectors and names were not synced");
     }
 
-    /// How often a machine lost its power.
+    /// The number of power cuts of a machine.
     pub fn power_cuts(&self, id: HostId) -> u64 {
         self.power_cuts.get(&id).copied().unwrap_or(0)
     }
 
-    /// The clocks of a node run this much faster from now on.
+    /// Sets the drift of a node's clocks, in ppm; positive is faster.
     pub fn set_rate_ppm(&mut self, id: HostId, rate_ppm: i64) {
         let place = self.places.get_mut(&id).expect("a node");
         place.host.set_rate_ppm(rate_ppm);
@@ -326,7 +325,7 @@ impl World {
         self.clock_rates.periods(self.now_us)
     }
 
-    /// Why the process of a node ended by itself, if it has.
+    /// The reason why a node's process exited on its own, if it has.
     pub fn ended(&self, id: HostId) -> Option<Ended> {
         self.places[&id].process.seen().ended.clone()
     }
@@ -342,7 +341,7 @@ impl World {
         newest.map(|(_, id)| id)
     }
 
-    /// Whether the running peers of a node have recorded which disk it has.
+    /// Returns `true` if a node's running peers have recorded the identity of its disk.
     pub fn has_recorded_disk(&self, id: HostId) -> bool {
         let node_id = self.places[&id].node;
         self.places
@@ -359,7 +358,8 @@ impl World {
             })
     }
 
-    /// Whether the current process of a node has answered a request from the log, and its peers have applied that entry.
+    /// Returns `true` if a node's current process has answered a request from a log entry that its
+    /// peers have applied.
     pub fn has_answered(&self, id: HostId) -> bool {
         let (started_us, node) = (self.places[&id].started_us, self.places[&id].node);
         let answered = self.clients.recorder.with(|history| {
@@ -380,7 +380,7 @@ impl World {
         })
     }
 
-    /// The newest entry that any node has applied.
+    /// The highest applied index of any node.
     pub fn applied(&self) -> u64 {
         let applied = |place: &Place| {
             let seen = place.process.seen();
@@ -393,7 +393,7 @@ impl World {
             .unwrap_or_default()
     }
 
-    /// What the running nodes say of the cluster. `healed_us`: for how long all faults have been over.
+    /// Collects the status of the running nodes. `healed_us` is the time since the last fault.
     pub fn view(&self, healed_us: Option<u64>) -> ClusterView {
         let nodes = self.places.iter().filter_map(|(id, place)| {
             let seen = place.process.seen();
@@ -407,7 +407,7 @@ impl World {
         }
     }
 
-    /// Whether every node serves, and all have applied the same entries.
+    /// Returns `true` if every node is ready, and all have the same applied index.
     pub fn is_whole(&self) -> bool {
         let mut applied = Vec::new();
         for place in self.places.values() {

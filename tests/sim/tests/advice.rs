@@ -1,7 +1,8 @@
-//! Clients that take the advice on a lock, with work whose true length is known.
+//! Tests the tuning advice for a lock with simulated clients whose work time is known.
 //!
-//! Each seed draws a kind of work, its length, how busy the lock is, and the settings. The clients run through the real rules.
-//! Then they take the advice, and new clients of the same kind run with it. `EVERMIND_ADVICE_SEEDS` runs more seeds.
+//! Each seed generates a distribution of work times, a load and the lock settings. The clients run
+//! against the real rules, first with those settings and then with the advised ones.
+//! `EVERMIND_ADVICE_SEEDS` runs more seeds.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 #![allow(
@@ -20,7 +21,7 @@ use evermind_raft::statistics::advice::{Advice, advise};
 use evermind_raft::statistics::replay::{self, Job, Replay, run};
 use evermind_raft::statistics::{LockStatistics, LockSummary};
 
-/// As many as a node keeps for a replay.
+/// The number of jobs that a node keeps for a replay.
 const JOBS: usize = 4_000;
 const NEVER_MS: u64 = u64::MAX / 4;
 
@@ -51,7 +52,7 @@ const KINDS: [Kind; 6] = [
 struct Random(u64);
 
 impl Random {
-    /// More than 0, and up to 1.
+    /// A uniform random number above 0, and up to 1.
     fn part(&mut self) -> f64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut bits = self.0;
@@ -72,7 +73,7 @@ impl Random {
         (2.0 * self.exponential()).sqrt() * (std::f64::consts::TAU * self.part()).cos()
     }
 
-    /// With a mean of about 1. `progress`: how much of the run is over.
+    /// A work time with a mean of about 1. `progress` is the completed fraction of the run.
     fn work(&mut self, kind: Kind, progress: f64) -> f64 {
         match kind {
             Kind::Exponential | Kind::OnOff => self.exponential(),
@@ -85,14 +86,14 @@ impl Random {
     }
 }
 
-/// What the clients do beside their work.
+/// The clients' behaviour on refusal and on release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Clients {
-    /// A refused one goes away.
+    /// A refused client gives up.
     Plain,
-    /// The same, and one in a thousand never releases.
+    /// As `Plain`, and 0.1 % of clients never release.
     Failing,
-    /// A refused one asks again until it gets the lock.
+    /// A refused client retries until it gets the lock.
     Persistent,
 }
 
@@ -158,7 +159,7 @@ impl World {
     }
 }
 
-/// Runs jobs, and returns what a node then knows of the lock.
+/// Runs jobs, and returns the statistics that a node then has for the lock.
 fn watched(jobs: &[Job], asked: Asked) -> (Replay, LockStatistics, LockSummary) {
     let mut statistics = LockStatistics::new(0);
     let mut now_ms = 0;
@@ -185,7 +186,7 @@ fn take(advice: &[Advice], asked: Asked) -> Asked {
             Advice::FinerKeys => {}
         }
     }
-    // What `GET /v1/optimize` advises: the fewest retries that fill the window.
+    // The advice of `GET /v1/optimize`: the fewest retries that fill the window.
     then.retry_attempts = then.window_ms.div_ceil(60_000);
     then
 }
@@ -218,7 +219,7 @@ fn error(real: u64, forecast: u64) -> u64 {
     real.abs_diff(forecast) * 100 / real.max(1)
 }
 
-/// Sums over all seeds, and how many of them were not as they should be.
+/// Totals over all seeds, and the number of seeds that missed each bound.
 #[derive(Debug, Default)]
 struct Tally {
     seeds: u64,
@@ -231,7 +232,7 @@ struct Tally {
     attempts_before: u64,
     attempts_after: u64,
     seeds_that_cost_more: u64,
-    /// Those of them in which a longer lease lets clients finish that had lost the lock. Others now wait for them.
+    /// Costlier seeds in which a longer lease lets clients finish that had lost the lock.
     cost_more_for_safety: u64,
     /// The largest rise of the attempts, in percent.
     worst_rise: u64,
@@ -243,10 +244,10 @@ struct Tally {
     /// More than 10 % off.
     attempts_forecasts_off: u64,
     wait_forecasts_off: u64,
-    /// Of refusals or expiries: off by more than 10 %, and by more than three standard deviations.
+    /// Forecasts of refusals or expiries that are off by over 10 % and three standard deviations.
     count_forecasts_off: u64,
-    /// Those of them in which another number of clients failed with the lock. No record shows that a refused client would
-    /// have failed, and each failure causes a run of refusals.
+    /// Wrong forecasts in seeds where a different number of holders crashed. No record shows that a
+    /// refused client would have crashed, and each crash causes a run of refusals.
     off_by_failures: u64,
 }
 
@@ -255,12 +256,12 @@ struct Outcome {
     is_advised: bool,
     before: Replay,
     after: Replay,
-    /// What the node's records had said of the advice.
+    /// The node's forecast for the advised settings.
     forecast: Replay,
     /// Neither the lease nor the window got longer. Longer ones give clients the lock that were refused, and let others
     /// finish: both take time. Persistent clients get the lock with any window.
     is_as_short: bool,
-    /// Of 20,000 others, those that still work when their lease ends, before and after.
+    /// Clients in 20,000 that outlive their lease, before and after.
     late: [u64; 2],
 }
 
@@ -322,7 +323,7 @@ impl Tally {
         let worst = &mut self.worst_attempts_forecast;
         *worst = (*worst).max(error(after.attempts, forecast.attempts));
         let off = error(after.mean_wait_ms(), forecast.mean_wait_ms());
-        // Only a mean of many waits is one.
+        // A mean is only meaningful over many waits.
         let has_many = after.waits_ms.iter().filter(|ms| **ms > 0).count() >= 400;
         self.wait_forecasts_off += u64::from(has_many && off > 10);
         let is_off = |real: u64, forecast: u64| {
@@ -355,7 +356,7 @@ fn the_advice_also_helps_clients_that_ask_until_they_get_the_lock() {
     assert!(tally.seeds_that_wait_longer <= tally.seeds / 10);
 }
 
-/// The closer bounds for clients that ask only once.
+/// The tighter bounds for clients that try only once.
 fn check_single_tries(tally: &Tally) {
     assert!(tally.worst_rise < 10 && tally.worst_attempts_forecast <= 10);
     assert!(tally.seeds_that_wait_longer <= tally.seeds / 20);

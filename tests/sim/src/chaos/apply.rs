@@ -1,4 +1,4 @@
-//! The beginning and the end of faults.
+//! Starts and ends faults.
 
 use evermind_storage::testing;
 
@@ -8,7 +8,7 @@ use crate::node::NODES;
 use crate::trace;
 use crate::world::{World, usual_link};
 
-/// A machine whose disk is idle loses its power after this time.
+/// If the disk stays idle, the power is cut after this time.
 const CUT_WITHIN_US: u64 = 30_000;
 
 fn on_every_link(world: &World, change: impl Fn(&mut Link)) {

@@ -1,6 +1,6 @@
 //! Disks that change while their node is stopped: damaged, wiped, or replaced by an older copy.
 //!
-//! The contract (`docs/operations.md`) demands that the node refuses to start, or repairs the
+//! The contract (`docs/operations.md`) requires that the node refuses to start, or repairs the
 //! damage. Then its operator restores the disk.
 
 use std::collections::BTreeMap;
@@ -12,16 +12,15 @@ use crate::node::Ended;
 use crate::trace;
 use crate::world::World;
 
-/// How long a node may run on a disk that it must refuse, while its peers are up.
+/// Maximum time that a node may run on a disk that it must refuse, while its peers are up.
 const REFUSES_WITHIN_US: u64 = 10_000_000;
 
-/// A node with an empty disk has found no cluster after this time.
+/// A node with an empty disk counts as waiting for a cluster after this time.
 const WAITS_US: u64 = 3_000_000;
 
-/// How many starts of a node its peers must have seen since a copy was made.
+/// Minimum number of a node's starts that its peers must have seen since a copy was made.
 const STARTS_SINCE_COPY: u64 = 1;
 
-/// A disk that changed.
 struct Changed {
     kind: Kind,
     /// The disk before the change.
@@ -31,19 +30,18 @@ struct Changed {
     since_us: u64,
 }
 
-/// Disks that changed, and copies of disks.
 #[derive(Default)]
 pub(super) struct ChangedDisks {
     changed: BTreeMap<HostId, Changed>,
-    /// For each node: copies, and how many of its processes had been ready by then.
+    /// Per node: copies of its disk, each with the number of successful starts at that time.
     copies: BTreeMap<HostId, Vec<(u64, DiskCopy)>>,
     /// The ids of the nodes that the copies belong to.
     nodes: Vec<u64>,
 }
 
-/// Why a node has ended.
+/// The cause of a node's exit.
 pub(super) enum Fate {
-    /// It refused a changed disk, and has its own disk back.
+    /// It refused a changed disk, and its original disk has been restored.
     Refused(Kind),
     /// Its disk had not changed.
     Unchanged,
@@ -58,9 +56,9 @@ impl ChangedDisks {
         self.changed.contains_key(&id)
     }
 
-    /// Copies the disk of each node once in the life of each process that was ready.
+    /// Copies each node's disk once per process that became ready.
     pub(super) fn copy(&mut self, world: &World) {
-        // A copy that knows none of the present members finds nobody who could refuse it.
+        // A copy that lists none of the current members would contact no peer that could refuse it.
         let nodes: Vec<u64> = world.places.values().map(|place| place.node).collect();
         if self.nodes != nodes {
             self.copies.clear();
@@ -124,10 +122,10 @@ impl ChangedDisks {
         is_changed
     }
 
-    /// Looks at a node that has a changed disk and runs. Returns the kind of a damage that it has repaired.
+    /// Checks a running node with a changed disk. Returns the kind of damage it repaired, if any.
     ///
     /// # Errors
-    /// If it had to refuse the disk.
+    /// If the node should have refused the disk.
     pub(super) fn look(&mut self, world: &World, id: HostId) -> Result<Option<Kind>, String> {
         let place = &world.places[&id];
         let Some(changed) = self.changed.get(&id) else {
@@ -136,12 +134,15 @@ impl ChangedDisks {
         let has_started = place.process.seen().node.is_some();
         match (changed.kind, &changed.damage) {
             (Kind::RotLog, _) if has_started => {
-                Err(format!("node {id} started: with a damaged log"))
+                Err(format!("node {id} started with a damaged log"))
             }
             (Kind::WipedDisk | Kind::OldDisk, _)
                 if world.now_us() > changed.since_us + REFUSES_WITHIN_US =>
             {
-                Err(format!("node {id} continues: with {:?}", changed.kind))
+                Err(format!(
+                    "node {id} keeps running despite {:?}",
+                    changed.kind
+                ))
             }
             (kind, Some(damage)) if has_started => {
                 let is_repaired = !place.disk.has(damage);
@@ -152,7 +153,7 @@ impl ChangedDisks {
         }
     }
 
-    /// Whether a node with an empty disk has waited for a cluster for some time.
+    /// Returns `true` if a node with an empty disk has waited for a cluster for some time.
     pub(super) fn is_waiting(&self, world: &World, id: HostId) -> bool {
         let place = &world.places[&id];
         let changed = self.changed.get(&id);
@@ -164,10 +165,10 @@ impl ChangedDisks {
         })
     }
 
-    /// A node has ended. If it had a changed disk, its own disk is put back.
+    /// Handles a node's exit. If it had a changed disk, restores the original.
     ///
     /// # Errors
-    /// If the change is no reason for it to end.
+    /// If the change does not explain the exit.
     pub(super) fn ended(
         &mut self,
         world: &mut World,
@@ -179,7 +180,7 @@ impl ChangedDisks {
         };
         let explains = match (changed.kind, ended) {
             (Kind::RotLog, Ended::NotStarted(why) | Ended::Stopped(why)) => why.contains("damaged"),
-            // It could do without the snapshot only if its log began early enough.
+            // It can start without the snapshot only if its log reaches back far enough.
             (Kind::RotSnapshot, Ended::NotStarted(_)) | (Kind::WipedDisk | Kind::OldDisk, _) => {
                 true
             }
@@ -187,7 +188,7 @@ impl ChangedDisks {
         };
         if !explains {
             return Err(format!(
-                "node {id} ended, and did not name {:?}: {ended:?}",
+                "node {id} exited without reporting {:?}: {ended:?}",
                 changed.kind
             ));
         }

@@ -13,10 +13,9 @@ use crate::node::NODES;
 use crate::trace;
 use crate::world::World;
 
-/// How often the operator repeats a command.
+/// The interval at which the operator repeats a command.
 const ASK_EVERY_US: u64 = 1_000_000;
 
-/// A change that is under way.
 struct Change {
     kind: Kind,
     id: HostId,
@@ -25,11 +24,11 @@ struct Change {
     asked_us: u64,
     /// A demoted node has lost its vote.
     is_demoted: bool,
-    /// The first of the two entries that change the voters was seen.
+    /// True once joint consensus has been observed.
     was_joint: bool,
 }
 
-/// See the module's text.
+/// The membership change in progress, if any.
 #[derive(Default)]
 pub(super) struct Churn(Option<Change>);
 
@@ -38,7 +37,7 @@ impl Churn {
         self.0.is_some()
     }
 
-    /// Begins a change. Returns `false` if the last one is not over, or a node is missing.
+    /// Starts a change. Returns `false` if another is in progress, or a node is missing.
     pub(super) fn begin(&mut self, world: &mut World, id: HostId, kind: Kind) -> bool {
         if self.is_under_way() || !is_whole(world) {
             return false;
@@ -70,14 +69,14 @@ impl Churn {
         true
     }
 
-    /// Returns the leader when it is first seen between the two entries of this change.
+    /// Returns the leader when it is first seen in joint consensus for this change.
     pub(super) fn newly_joint(&mut self, world: &World) -> Option<HostId> {
         let change = self.0.as_mut().filter(|change| !change.was_joint)?;
         change.was_joint = leader(world)?.status().joint;
         world.leader().filter(|_| change.was_joint)
     }
 
-    /// Continues the change. Returns its kind once the cluster is whole again.
+    /// Advances the change. Returns its kind once all three nodes are voters again.
     pub(super) fn tick(&mut self, world: &World) -> Option<Kind> {
         let change = self.0.as_mut()?;
         let now_us = world.now_us();
@@ -118,8 +117,8 @@ impl Churn {
         None
     }
 
-    /// A process has ended. Returns whether that is because its node was removed: then the machine joins again,
-    /// with a new disk.
+    /// Handles a process exit. Returns `true` if the node was removed from the cluster; its machine
+    /// then rejoins with a new disk.
     pub(super) fn ended(&self, world: &mut World, id: HostId, why: &str) -> bool {
         let is_removed = why.contains("was removed from the cluster");
         let is_expected = self.0.as_ref().is_some_and(|change| change.id == id);
@@ -137,7 +136,7 @@ fn leader(world: &World) -> Option<Node> {
     seen.node.clone()
 }
 
-/// Whether every member has the role that it is to have.
+/// Returns `true` if every member has its requested role.
 fn is_settled(status: &ClusterStatus) -> bool {
     let mut members = status.members.iter();
     !status.joint
@@ -145,8 +144,8 @@ fn is_settled(status: &ClusterStatus) -> bool {
         && members.all(|member| member.voter && member.wanted == Some(WantedRole::Voter))
 }
 
-/// Whether all machines have a member that votes, and all of them know it. Until then the loss of a disk can cost
-/// the majority of the voters before.
+/// Returns `true` if every node reports that all machines are voters. Until then, losing a disk can
+/// cost the previous configuration its majority.
 pub fn is_whole(world: &World) -> bool {
     world.places.values().all(|place| {
         let seen = place.process.seen();

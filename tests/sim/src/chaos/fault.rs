@@ -11,7 +11,7 @@ use crate::world::World;
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident,)*) => {
-        /// The kinds of faults.
+        /// A kind of fault that the simulator can inject.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum Kind {
@@ -34,21 +34,21 @@ kinds! {
     Bridge,
     /// One node is cut off from the clients, in one direction or both.
     Clients,
-    /// A link that fails again and again.
+    /// A link fails and recovers repeatedly.
     Flapping,
     /// Many segments are lost.
     Loss,
     /// Segments are delayed, up to more than the election timeout.
     Delay,
-    /// One node hears another one later than the third does.
+    /// The link between two nodes is slower than the others.
     SlowLink,
     /// SIGKILL of one node, of two, or of all.
     Kill,
     /// A power cut of one node, of two, or of all: unsynced writes may be lost.
     PowerCut,
-    /// SIGSTOP of one node. Its clocks run on.
+    /// SIGSTOP of one node. Its clocks keep running.
     Stop,
-    /// A machine and its clocks stand still, as a virtual machine does that is moved.
+    /// A machine and its clocks freeze, as in the migration of a virtual machine.
     Freeze,
     /// A machine is suspended: the clock since boot counts the time, timers do not.
     Suspend,
@@ -62,9 +62,9 @@ kinds! {
     PowerCutInCall,
     /// A bit flips in the log of a stopped node, which must refuse to start.
     RotLog,
-    /// A bit flips in the newest snapshot of a stopped node, which does without it or refuses to start.
+    /// A bit flips in a stopped node's newest snapshot. It must recover or refuse to start.
     RotSnapshot,
-    /// A row is damaged in the checkpoint of a stopped node, which does without it.
+    /// A row is damaged in a stopped node's checkpoint. It must rebuild the checkpoint.
     RotTable,
     /// A node starts with an empty disk, and must stop: its votes are lost.
     WipedDisk,
@@ -72,7 +72,7 @@ kinds! {
     OldDisk,
     /// The clocks of one node are 10 % too fast or too slow.
     Rate,
-    /// The date of one node is set to a wrong one.
+    /// The wall clock of one node is set to a wrong time.
     Date,
     /// The leader is asked to transfer its leadership.
     Transfer,
@@ -80,18 +80,18 @@ kinds! {
     NewDisk,
     /// The operator removes a node. Its machine joins again, with a new disk.
     Remove,
-    /// The operator takes the vote of a node, and gives it back.
+    /// The operator demotes a voter to a learner, and promotes it again.
     Demote,
 }
 
-/// One fault.
+/// A fault with its parameters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
     /// These links are cut, each in one direction.
     Cut(Vec<(HostId, HostId)>),
     /// This link is cut every other period, in microseconds.
     Flapping(HostId, HostId, u64),
-    /// This many of a thousand segments are lost on every link.
+    /// Segment loss on every link, in parts per thousand.
     Loss(u64),
     /// Every link is slower by this much, in microseconds.
     Delay(u64),
@@ -103,13 +103,13 @@ pub enum Fault {
     PowerCut(Vec<HostId>),
     /// This node is suspended.
     Pause(HostId, Pause),
-    /// Each step of this disk takes so many ms more.
+    /// Each step of this node's disk is delayed by the given number of ms.
     Stall(HostId, u64),
-    /// After so many more calls, one call of this disk fails.
+    /// One call to this node's disk fails, after the given number of calls.
     DiskError(HostId, u64),
-    /// After so many more calls, this disk is full.
+    /// This node's disk is full after the given number of calls.
     DiskFull(HostId, u64),
-    /// After so many more calls, the power fails in the middle of one.
+    /// This node loses power during a disk call, after the given number of calls.
     PowerCutInCall(HostId, u64),
     /// This node is killed, a part of its data is damaged, and it starts again.
     Rot(HostId, Part),
@@ -117,9 +117,9 @@ pub enum Fault {
     WipedDisk(HostId),
     /// This node is killed, and starts with an older copy of its disk.
     OldDisk(HostId),
-    /// The clocks of this node are faster by so many ppm.
+    /// This node's clocks drift by the given ppm; positive is faster.
     Rate(HostId, i64),
-    /// The date of this node is wrong by so many ms.
+    /// This node's wall clock is off by the given number of ms.
     Date(HostId, i64),
     /// This node transfers its leadership, if it leads.
     Transfer(HostId),
@@ -138,9 +138,9 @@ impl Fault {
         Self::Cut(others.flat_map(|other| both_ways(id, other)).collect())
     }
 
-    /// Draws a fault of a kind, and its duration in microseconds. `None` if it is impossible now.
+    /// Generates a fault of `kind` and its duration in microseconds; `None` if impossible now.
     pub(super) fn draw(kind: Kind, rng: &Rng, world: &World) -> Option<(Self, u64)> {
-        // The leader more often than the others: it has the most to lose.
+        // Prefer the leader, where a fault has the greatest effect.
         let leader = world.leader().filter(|_| rng.chance(600));
         let one = leader.unwrap_or_else(|| rng.pick(&NODES));
         let others: Vec<HostId> = NODES.into_iter().filter(|id| *id != one).collect();
@@ -200,10 +200,10 @@ impl Fault {
         Some((fault, lasts_us))
     }
 
-    /// Whether the two cannot happen at the same time.
+    /// Returns `true` if the two faults cannot be active at the same time.
     pub(super) fn excludes(&self, other: &Self) -> bool {
         match (self, other) {
-            // Only one clock is wrong at a time: more is not claimed.
+            // The guarantees only cover one wrong clock at a time.
             (Self::Rate(..), Self::Rate(..))
             | (Self::Loss(_), Self::Loss(_))
             | (Self::Delay(_) | Self::SlowLink(..), Self::Delay(_) | Self::SlowLink(..))
@@ -215,7 +215,7 @@ impl Fault {
         }
     }
 
-    /// Whether it may harm a client's connection, or end a process.
+    /// Returns `true` if the fault may break a client's connection or stop a process.
     pub(super) fn harms_clients(&self) -> bool {
         match self {
             Self::Cut(links) => links.iter().any(|(a, b)| [*a, *b].contains(&CLIENTS)),
@@ -240,7 +240,7 @@ impl Fault {
         }
     }
 
-    /// Whether it may keep two nodes from reaching each other, or change the leader.
+    /// Returns `true` if the fault may disconnect the two nodes, or change the leader.
     pub(super) fn harms_pair(&self, a: HostId, b: HostId) -> bool {
         let is_between = |from: HostId, to: HostId| (from, to) == (a, b) || (from, to) == (b, a);
         match self {
@@ -255,7 +255,7 @@ impl Fault {
         }
     }
 
-    /// Whether there is a running process for it to harm.
+    /// Returns `false` if all processes that the fault targets are down.
     pub(super) fn is_possible(&self, world: &World) -> bool {
         self.process_of().is_none_or(|ids| {
             let is_up = |id: &HostId| world.places[id].host.is_running();
@@ -263,7 +263,7 @@ impl Fault {
         })
     }
 
-    /// The nodes whose process or disk it harms.
+    /// The nodes whose process or disk the fault targets.
     fn process_of(&self) -> Option<Vec<HostId>> {
         match self {
             Self::Kill(ids) | Self::PowerCut(ids) => Some(ids.clone()),

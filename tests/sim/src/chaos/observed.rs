@@ -1,4 +1,4 @@
-//! Whether an injected fault had an effect. One without does not count.
+//! Verifies that injected faults have an effect. A fault without one does not count as coverage.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use super::{Fault, Kind};
 use crate::net::HostId;
 use crate::world::World;
 
-/// A clock is observably wrong from this difference on.
+/// The minimum clock error that counts as observable.
 const OFF_US: u64 = 1_000;
 /// A process is observably suspended after this time.
 const STILL_US: u64 = 5_000;
 
-/// The observation that shows the effect of a fault. The numbers are those before it began.
+/// The observation that shows a fault's effect. Counters hold their value from before the fault.
 #[derive(Debug)]
 enum Sign {
     /// A cut link dropped more segments.
@@ -45,7 +45,7 @@ enum Sign {
 pub(super) struct Watch {
     kind: Kind,
     sign: Sign,
-    /// When it ends; `None` if it lasts until it has an effect.
+    /// The fault's end time; `None` if it lasts until it has an effect.
     until_us: Option<u64>,
 }
 
@@ -125,7 +125,7 @@ impl Watch {
         }
     }
 
-    /// Whether it can have no more effect.
+    /// Returns `true` if the fault can no longer have an effect.
     fn is_over(&self, world: &World) -> bool {
         let of_the_past = match &self.sign {
             Sign::Failed(id, _, process) => world.places[id].starts != *process,
@@ -138,7 +138,7 @@ impl Watch {
     }
 }
 
-/// How far the time of a machine is ahead of real time.
+/// The offset of a machine's clock from real time.
 fn apart_us(world: &World, id: HostId) -> i64 {
     let host = &world.places[&id].host;
     host.ahead_us()
@@ -173,7 +173,7 @@ impl Observed {
         self.open.retain(|watch| watch.until_us.is_none());
     }
 
-    /// A fault had an effect.
+    /// Counts a fault that had an effect.
     pub(super) fn count(&mut self, kind: Kind) {
         *self.counts.entry(kind).or_default() += 1;
     }

@@ -28,11 +28,11 @@ pub(super) struct Question {
     pub(super) key: String,
     /// Empty until the server has chosen one.
     pub(super) uuid: String,
-    /// Whether the field `uuid` is left out.
+    /// True if the `uuid` field is omitted.
     pub(super) server_uuid: bool,
     pub(super) idempotency: Option<String>,
     pub(super) op: Op,
-    /// Whether it is sent with an API key that the operator issued, and so by another identity.
+    /// True if the request uses a tenant's API key, and so another identity.
     pub(super) tenant: bool,
     pub(super) soft_fail: bool,
 }
@@ -71,7 +71,7 @@ impl Question {
         Some((path, body))
     }
 
-    /// Half of the uuids say who they are.
+    /// Half of the uuids send an owner label.
     fn owner(&self) -> Option<&str> {
         let digits = self.uuid.trim_end_matches(['0', '2', '4', '6', '8']);
         (digits.len() < self.uuid.len()).then_some(&self.uuid)
@@ -146,7 +146,7 @@ impl Question {
     }
 }
 
-/// A request that reads.
+/// Builds an authenticated GET request.
 pub(super) fn get(path: &str, secret: &str) -> Request<Full<Bytes>> {
     Request::builder()
         .uri(path)
@@ -156,7 +156,6 @@ pub(super) fn get(path: &str, secret: &str) -> Request<Full<Bytes>> {
         .expect("a valid request")
 }
 
-/// The head of a response.
 struct Parts {
     status: u16,
     retry_after_s: Option<u64>,
@@ -270,7 +269,7 @@ impl<'a> Exchange<'a> {
             record.reply,
             record.log_index
         );
-        // Other replies may come before the cluster looks at the client.
+        // Other replies may be sent before the cluster has registered the client.
         if matches!(
             record.reply,
             Reply::Granted { .. } | Reply::Extended { .. } | Reply::Released
@@ -285,7 +284,7 @@ impl<'a> Exchange<'a> {
         answer.reply
     }
 
-    /// Earlier requests under the same `Idempotency-Key` were for the uuid that the client knows only now.
+    /// Fills in the server-generated uuid on earlier requests with the same `Idempotency-Key`.
     fn name_earlier(&self, granted: &Record) {
         if granted.idempotency.is_none() {
             return;
@@ -341,7 +340,6 @@ impl<'a> Exchange<'a> {
         timeout(within, self.call_with(node, request)).await.ok()?
     }
 
-    /// Closes the connection.
     pub(super) fn hang_up(&mut self) {
         self.open = None;
     }
@@ -361,7 +359,7 @@ impl<'a> Exchange<'a> {
         Some((status, serde_json::from_slice(&body).unwrap_or(Value::Null)))
     }
 
-    /// Sends a request on the open connection, or on a new one. Returns the response as it begins.
+    /// Sends a request on the open connection, or a new one. Returns once the headers arrive.
     pub(super) async fn send(
         &mut self,
         node: HostId,

@@ -1,4 +1,5 @@
-//! A reader, writer or holder of permits that records when it believed in its grant, and uses a fenced store.
+//! A reader, writer or permit holder that records when it relied on its grant, and uses a fenced
+//! store.
 
 use std::time::Duration;
 
@@ -16,10 +17,9 @@ use crate::rng::Rng;
 const LOCK: &str = "read-write";
 const SEMAPHORE: &str = "semaphore";
 const LIMIT: u64 = 5;
-/// Longer than its waits.
+/// The request timeout, which is longer than this client's usual waits.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-/// Works until the clients finish.
 pub(super) async fn work(clients: &Clients, number: u64, rng: Rng) {
     let mut holder = Holder {
         clients,
@@ -79,7 +79,7 @@ impl Holder<'_> {
             .map(drop)
     }
 
-    /// `mode` counts unless the request is shared.
+    /// `mode` is used unless the request is for a shared lock.
     async fn acquire(&mut self, body: &Value, mut mode: Mode) -> Option<Hold> {
         let asked = self.clients.now();
         let reply = self.post("/lock/acquire", body).await?;

@@ -22,7 +22,7 @@ pub const TENANT: &str = "tenant";
 /// A new cluster has its first API key by then.
 const BOOTSTRAPPED: Duration = Duration::from_millis(1_500);
 
-/// The simulated day, to the minute: see [`crate::clock`].
+/// The simulated date and hour: see [`crate::clock`].
 const DAY_AND_HOUR: &str = "2027-01-15T08";
 
 /// A licence key or an API key that does not exist.
@@ -63,7 +63,6 @@ impl Issued {
     }
 }
 
-/// Works until the clients finish.
 pub(super) async fn work(clients: &Clients, number: u64, rng: Rng) {
     let mut operator = Operator {
         clients,
@@ -88,7 +87,7 @@ struct Operator<'a> {
 }
 
 impl Operator<'_> {
-    /// Ends the grants and the waits of clients, as the operator of a cluster does when one hangs.
+    /// Force-releases grants and evicts waiters, as an operator does when a client hangs.
     async fn intervene(&mut self) {
         let (identity, prefix) = self.rng.pick(&[(IDENTITY, ""), (TENANT, "tenant:")]);
         let key = format!("shared-{}", self.rng.between(1, SHARED_KEYS));
@@ -107,7 +106,7 @@ impl Operator<'_> {
         }
         let view = self.call(Method::GET, &lock, None).await;
         let token = view.and_then(|view| view["fencingToken"].as_u64());
-        // One that was read long ago: the lock may have been granted to another client, which must keep it.
+        // Use a stale token: the lock may now belong to another client, which must keep it.
         let old = token.and_then(|token| self.seen.insert(name.clone(), token));
         let Some(token) = old.filter(|_| self.rng.chance(400)).or(token) else {
             return;

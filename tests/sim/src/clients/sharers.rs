@@ -1,7 +1,8 @@
-//! A client that shares locks: readers and writers, permits of a semaphore, several locks at once, and locks of a session.
+//! A client that shares locks: readers and writers, permits of a semaphore, several locks at once,
+//! and locks of a session.
 //!
-//! The checker replays each of its requests from the log. It reuses uuids at random, so it cannot say what it holds;
-//! [`super::holders`] use the same locks, and can.
+//! The checker replays each of its requests from the log. It reuses uuids at random, so it cannot
+//! track its grants; [`super::holders`] use the same locks and do track them.
 
 use std::time::Duration;
 
@@ -15,14 +16,13 @@ use crate::node::{ADMIN_TOKEN, API_KEY, IDENTITY, NODES};
 use crate::rng::Rng;
 use crate::trace;
 
-/// What it uses. Locks of others have one holder.
+/// The keys that this client uses. All other keys are exclusive locks.
 const KEYS: [&str; 5] = ["read-write", "semaphore", POOL, "left", "right"];
 /// A semaphore whose limit is changed while it is in use.
 const POOL: &str = "pool";
-/// Longer than most waits here.
+/// The request timeout, which is longer than this client's usual waits.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-/// Works until the clients finish.
 pub(super) async fn work(clients: &Clients, number: u64, rng: Rng) {
     let mut sharer = Sharer {
         clients,
@@ -44,7 +44,7 @@ struct Sharer<'a> {
     exchange: Exchange<'a>,
     number: u64,
     rng: Rng,
-    /// Those that it has opened, which may be over.
+    /// The sessions that it has opened, which may have expired.
     sessions: Vec<String>,
 }
 
@@ -80,7 +80,7 @@ impl Sharer<'_> {
         }
     }
 
-    /// As the operator does, because the API key has no right to it.
+    /// Uses the admin token, because the API key lacks the permission.
     async fn set_limit(&mut self) {
         let path = format!("/admin/locks/{IDENTITY}/{POOL}");
         let body = json!({ "limit": self.rng.between(2, 8) });
@@ -96,13 +96,13 @@ impl Sharer<'_> {
         }
         let other = self.rng.pick(&KEYS);
         if other != key && self.rng.chance(500) {
-            // Refused now and then: a semaphore is no lock.
+            // Sometimes refused: a multi-key request cannot include a semaphore.
             body["keys"] = json!([key, other]);
         } else {
             body["key"] = json!(key);
         }
         if body.get("keys").is_some() {
-            // Only exclusively.
+            // Multi-key requests are always exclusive.
         } else if key == "semaphore" || key == POOL {
             // Now and then two clients disagree about the limit.
             body["limit"] = json!(if self.rng.chance(20) { 6 } else { 5 });

@@ -1,4 +1,4 @@
-//! Stores that check fencing tokens: what the locks guard.
+//! The resources that the locks guard: stores that check fencing tokens.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

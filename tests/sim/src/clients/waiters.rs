@@ -13,8 +13,8 @@ use crate::node::NODES;
 /// The number under which these requests are recorded. The other clients count from 1.
 const NUMBER: u64 = 0;
 
-/// Two locks, with the lease of the holder and the interval at which the others ask. The first lock
-/// is free again while the node is away, the second after it is back.
+/// Two locks, with the holder's lease and the waiters' retry delay. The first lock becomes free
+/// while the node is away, the second after it is back.
 const LOCKS: [(&str, u64, u64); 2] = [("free-early", 1_800, 400), ("free-late", 7_000, 900)];
 
 /// Holds each lock, and waits for it at every node until it is granted or refused.

@@ -1,4 +1,4 @@
-//! A client that watches locks. After every end of a stream it goes on behind its cursor, at any node.
+//! A client that watches locks. When a stream closes, it resumes after its cursor at any node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,12 +18,11 @@ use crate::node::{ADMIN_TOKEN, API_KEY, IDENTITY, NODES};
 use crate::rng::Rng;
 use crate::trace;
 
-/// How long it waits for the beginning of a response: longer than an election.
+/// The timeout for response headers, which is longer than an election.
 const PATIENCE: Duration = Duration::from_secs(6);
-/// How many of a thousand events it processes before it fails, and forgets those that it has read and not processed.
+/// Chance per event, in parts per thousand, that the client crashes and loses unprocessed events.
 const FAILS_PER_MILLE: u64 = 10;
 
-/// Works until the simulation ends.
 pub(super) async fn work(clients: &Clients, number: u64, rng: Rng) {
     let mut watcher = Watcher {
         clients,
@@ -67,9 +66,9 @@ struct Watcher<'a> {
     number: u64,
     rng: Rng,
     filter: WatchFilter,
-    /// Behind the last event that it has processed.
+    /// The cursor after the last processed event.
     cursor: Option<String>,
-    /// The nodes that do not have what follows.
+    /// The nodes that no longer have the events after the cursor.
     gone_at: BTreeSet<HostId>,
 }
 
@@ -123,7 +122,7 @@ impl Watcher<'_> {
             }
         }
         if status != Some(200) && self.gone_at.len() == NODES.len() {
-            // No node has it: begin again.
+            // No node has the cursor: start again without one.
             self.cursor = None;
             self.gone_at.clear();
         }
@@ -143,7 +142,7 @@ impl Watcher<'_> {
             return;
         }
         let mut text = Vec::new();
-        // Now and then it goes elsewhere, as from a node that is cut off.
+        // Sometimes switch nodes, as a client does when its node is partitioned.
         let stays = Duration::from_millis(self.rng.between(200, 6_000));
         while let Ok(Some(Ok(frame))) = timeout(stays, body.frame()).await {
             text.extend_from_slice(&frame.into_data().unwrap_or_else(|_| Bytes::new()));

@@ -17,13 +17,13 @@ mod situations;
 /// Locks that all clients of an identity compete for.
 pub(super) const SHARED_KEYS: u64 = 3;
 
-/// How long a patient client waits for a reply: longer than any window.
+/// The request timeout of a patient client, which is longer than any waiting window.
 pub(super) const PATIENCE: Duration = Duration::from_secs(17);
 
-/// For everything but an acquire that waits.
+/// The timeout of all requests except waiting acquires.
 const SHORT: Duration = Duration::from_secs(6);
 
-/// How often a client repeats a request that got no answer.
+/// Maximum number of attempts for a request without a reply.
 const TRIES_MAX: u32 = 6;
 
 /// The longest lease: an extension by this much is always refused.
@@ -44,7 +44,7 @@ struct Client<'a> {
     released: Option<Question>,
     /// The id under which it numbers its operations; `None` until the next one.
     numbered_as: Option<String>,
-    /// Whether it uses an API key that the operator issued, and may revoke.
+    /// True if it uses an API key that the operator issued and may revoke.
     tenant: bool,
 }
 
@@ -130,7 +130,7 @@ impl Client<'_> {
             sleep(Duration::from_millis(self.rng.between(1, 300))).await;
         }
         if let Some((client, sequence)) = question.idempotency.as_deref().and_then(numbered) {
-            // The rest is repeated late, or forgotten.
+            // The other operations are retried late, or never settled.
             if self.rng.chance(800) {
                 self.clients.numbering.settle(client, sequence);
             }
@@ -177,7 +177,7 @@ impl Client<'_> {
         let numbering = &self.clients.numbering;
         let client = self.numbered_as.get_or_insert_with(|| {
             let client = format!("{:016x}{:016x}", self.number, self.made);
-            // One in twenty does not say that it may be unknown.
+            // 5 % of new clients wrongly claim to be registered already.
             if self.rng.chance(50) {
                 numbering.know(&client);
             }

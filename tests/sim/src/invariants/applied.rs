@@ -11,7 +11,7 @@ use crate::net::HostId;
 pub(super) struct AppliedForward {
     processes: BTreeMap<HostId, (u64, u64)>,
     highest: u64,
-    /// When the highest index was noted last; its values then and the time before.
+    /// The time of the last sample of `highest`, and the last two samples.
     noted_us: u64,
     noted: [u64; 2],
 }
@@ -37,7 +37,7 @@ impl Invariant for AppliedForward {
             let (last_process, last) = self.processes.entry(*id).or_default();
             if last_process == process && applied < *last {
                 return Err(format!(
-                    "node {id} had applied entry {last}, and now {applied}"
+                    "the applied index of node {id} went back from {last} to {applied}"
                 ));
             }
             (*last_process, *last) = (*process, applied);
@@ -45,7 +45,8 @@ impl Invariant for AppliedForward {
             let caught_up = view.healed_us.is_some_and(|us| us > CAUGHT_UP_AFTER_US);
             if caught_up && applied < self.noted[1] {
                 return Err(format!(
-                    "node {id} has applied entry {applied} long after the heal, and {} had been applied",
+                    "node {id} is still at entry {applied} long after the last fault, but {} had \
+                     been applied",
                     self.noted[1]
                 ));
             }

@@ -1,22 +1,22 @@
-//! The voters change quickly: a cluster that needs two majorities at once is easier to stop.
+//! Joint consensus must be brief: a cluster that needs two majorities is less available.
 
 use crate::chaos::Chaos;
 use crate::world::World;
 
-/// The longest time between two sets of voters while there is no fault.
+/// The maximum duration of joint consensus without faults.
 const JOINT_US_MAX: u64 = 5_000_000;
 
-/// Checks how long the leader needs two majorities.
+/// Checks the duration of joint consensus.
 #[derive(Debug, Default)]
 pub struct ShortJoint {
     since_us: Option<u64>,
 }
 
 impl ShortJoint {
-    /// Checks the present members.
+    /// Checks the current membership.
     ///
     /// # Errors
-    /// If the last change of the voters is not over, and nothing hinders it.
+    /// If joint consensus has lasted too long without a fault.
     pub fn check(&mut self, world: &World, chaos: &Chaos) -> Result<(), String> {
         let leader = world.leader().map(|id| &world.places[&id]);
         let is_joint = leader.is_some_and(|place| {

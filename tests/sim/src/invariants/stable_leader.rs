@@ -16,14 +16,14 @@ const SETTLED_US: u64 = 3_000_000;
 /// Checks that no term ends without a fault.
 #[derive(Debug, Default)]
 pub struct StableLeader {
-    /// Since when two nodes, and the network between them, have had no fault.
+    /// The time since which each pair of nodes, and their link, has been free of faults.
     unharmed: BTreeMap<(HostId, HostId), u64>,
-    /// The leader, its term, and since when it leads.
+    /// The leader, its term, and the time of its election.
     leads: Option<(HostId, u64, u64)>,
 }
 
 impl StableLeader {
-    /// Checks the present term.
+    /// Checks the current term.
     ///
     /// # Errors
     /// If there is a new term although the leader and a follower could reach each other.
@@ -51,8 +51,8 @@ impl StableLeader {
             && let Some(follower) = self.follower_of(leader, now_us)
         {
             return Err(format!(
-                "stable leader: term {its_term} became {term}, and leader {leader} and follower {follower} had no fault for \
-                 {} s",
+                "stable leader: term {its_term} became {term}, although leader {leader} and \
+                 follower {follower} had no fault for {} s",
                 SETTLED_US / 1_000_000
             ));
         }

@@ -1,4 +1,4 @@
-//! Terms do not race.
+//! The term must not increase faster than elections can explain.
 
 use super::{ClusterView, Invariant};
 
@@ -31,7 +31,9 @@ impl Invariant for TermsBounded {
         if view.healed_us.is_some_and(|us| us > SETTLED_AFTER_US) {
             let settled = *self.settled.get_or_insert(term);
             if term > settled {
-                return Err(format!("term {settled} became {term} long after the heal"));
+                return Err(format!(
+                    "term {settled} became {term} long after the last fault"
+                ));
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use tokio::io::ReadBuf;
 
 use super::HostId;
 
-/// The most bytes that are unacknowledged or unread. With more, the sender waits.
+/// Maximum number of unacknowledged or unread bytes before the sender blocks.
 const WINDOW_BYTES: usize = 256 << 10;
 
 /// A unit of transmission.
@@ -36,7 +36,7 @@ impl fmt::Display for Segment {
 /// One direction.
 #[derive(Default)]
 struct Pipe {
-    /// Segments in flight, with their time of arrival; `None` behind a cut.
+    /// Segments in flight, with their arrival time; `None` while the link is cut.
     flight: VecDeque<(Option<u64>, Segment)>,
     last_due_us: u64,
     arrived: BytesMut,
@@ -100,7 +100,7 @@ impl Connection {
         if let Segment::Bytes(bytes) = &what {
             pipe.unacknowledged += bytes.len();
         }
-        // Segments stay in order: those behind a cut delay later ones.
+        // Segments stay in order: one that is held by a cut delays later ones.
         let held = pipe.flight.back().is_some_and(|(due, _)| due.is_none());
         let due = due.filter(|_| !held).map(|due| due.max(pipe.last_due_us));
         pipe.last_due_us = due.unwrap_or(pipe.last_due_us);
@@ -167,7 +167,7 @@ impl Connection {
         what
     }
 
-    /// Acknowledges what has arrived.
+    /// Acknowledges the bytes that have arrived.
     pub(super) fn acknowledge(&mut self, side: usize) {
         let pipe = &mut self.pipes[side];
         let arrived = std::mem::take(&mut pipe.to_acknowledge);

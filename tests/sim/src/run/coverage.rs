@@ -1,14 +1,14 @@
-//! What the simulator must reach in a run of many seeds: the code behind it is not tested otherwise.
+//! The coverage that a run of many seeds must reach.
 
 use std::collections::BTreeMap;
 
 use crate::chaos::{Chaos, Kind};
 
-/// Actions and outcomes of the log, ends of waits, and behaviours of clients, as the checker names them.
+/// Actions, outcomes, ends of waits and client behaviours, under the checker's names.
 ///
-/// Without `Resume`, which one seed in a hundred reaches: a run of 200 would often go on for that alone. Scripts of the
-/// lock table and the test of the lock rules `resumed` have it. And without waits that end because a limit was lowered,
-/// which are as rare: the random histories of the second model have them.
+/// `Resume` is omitted: only 1 % of seeds reach it, so a run of 200 would often have to continue
+/// for it alone. The lock table's scripts and the `resumed` test cover it. Waits that end because a
+/// limit was lowered are as rare; the reference model's random histories cover them.
 const EXPECTED: &[&str] = &[
     "action Abandon",
     "action Acquire",
@@ -96,8 +96,8 @@ const EXPECTED: &[&str] = &[
     "wait refused LockHeld WindowPassed",
 ];
 
-/// Adds the faults that had an effect to what the checker has counted. What must be reached and was not has a count
-/// of 0.
+/// Adds the observed faults to the checker's coverage counters. Required items that were not
+/// reached get a count of 0.
 pub fn table(mut reached: BTreeMap<String, u64>, chaos: &Chaos) -> BTreeMap<String, u64> {
     for name in EXPECTED {
         reached.entry((*name).to_owned()).or_default();

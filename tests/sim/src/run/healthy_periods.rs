@@ -16,7 +16,7 @@ const TRANSIT_MS: u64 = 4;
 /// A fault may have effects this long before it is recorded.
 const NOTICED_US: u64 = 5_000;
 
-/// After the heal, every client is served within this time.
+/// After the last fault, every client must be served within this time.
 const SERVED_WITHIN_MS: u64 = 30_000;
 
 /// Records the periods without faults.
@@ -34,7 +34,7 @@ fn moment(us: u64) -> Moment {
 }
 
 impl HealthyPeriods {
-    /// Records the present state.
+    /// Starts or ends a healthy period, according to the current faults.
     pub fn tick(&mut self, world: &World, chaos: &Chaos) {
         let now_us = world.now_us();
         if chaos.harms_clients(world) {
@@ -59,7 +59,7 @@ impl HealthyPeriods {
         }
     }
 
-    /// All faults have ended, and no more will follow.
+    /// Records that all faults have ended and no more will follow.
     pub fn mended(&mut self, world: &World) {
         self.mended_us = Some(world.now_us());
     }
@@ -78,7 +78,7 @@ impl HealthyPeriods {
         self.ended.iter().map(lasted).sum()
     }
 
-    /// Returns the periods for the checker, and the clients that were not served after the heal.
+    /// Returns the periods for the checker, and a violation for each client that never recovered.
     pub fn judge(self, world: &World, history: &History) -> (Health, Vec<Violation>) {
         let unserved = self.mended_us.map(|us| {
             let clients = 1..=world.clients_started();
@@ -90,7 +90,7 @@ impl HealthyPeriods {
     }
 }
 
-/// Whether all nodes are ready and agree on the leader.
+/// Returns `true` if all nodes are ready and agree on the leader.
 fn serves(world: &World) -> bool {
     let leader = world.leader().map(|id| world.places[&id].node);
     leader.is_some()

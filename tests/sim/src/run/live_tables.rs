@@ -16,7 +16,7 @@ use crate::net::HostId;
 use crate::node::IDENTITY;
 use crate::world::World;
 
-/// How often the tables are read.
+/// The interval between reads of the tables.
 const EVERY_US: u64 = 100_000;
 
 /// The applied index is read again after this time: a snapshot is installed a moment before the index changes.
@@ -35,7 +35,7 @@ struct Open {
 /// The usage of all licences, once a node has answered.
 type Charged = Arc<Mutex<Option<BTreeMap<LicenceId, u64>>>>;
 
-/// Reads the tables of the nodes.
+/// Samples the in-memory tables of the running nodes.
 #[derive(Default)]
 pub struct LiveTables {
     open: Vec<Open>,
@@ -43,7 +43,7 @@ pub struct LiveTables {
 }
 
 impl LiveTables {
-    /// All views.
+    /// Returns all views collected.
     pub fn into_views(self) -> Vec<LiveView> {
         self.views
     }
@@ -142,12 +142,12 @@ fn running(world: &World, id: HostId) -> Option<Node> {
     place.process.seen().node.clone()
 }
 
-/// `None` before the node knows the API key.
+/// Returns `None` until the node has applied the API key.
 fn view(id: HostId, node: &Node) -> Option<LiveView> {
     let caller = Caller {
         key: LiveView::FIRST_KEY,
         licence: LicenceId(1),
-        identity: IdentityId::new(IDENTITY).expect("it is one"),
+        identity: IdentityId::new(IDENTITY).expect("a valid identity"),
         status: LicenceStatus::Active,
         terms: None,
     };

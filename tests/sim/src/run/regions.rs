@@ -1,7 +1,8 @@
 //! One seed of a cluster over three regions, with clients in the first one.
 //!
-//! A run has four parts, all of them under load: a time without faults, in which nobody may stand for election; the loss of
-//! the preferred region, and its return; a change of the timing profile, node by node; and the checker's verdict.
+//! A run has four parts, all of them under load: a period without faults, in which no election may
+//! start; the loss of the preferred region, and its return; a change of the timing profile, node by
+//! node; and the checker's verdict.
 
 use std::collections::BTreeMap;
 
@@ -26,18 +27,18 @@ const HOME: HostId = 1;
 /// The round trips between the regions.
 const ROUND_TRIPS_US: [(HostId, HostId, u64); 3] =
     [(1, 2, 60_000), (1, 3, 80_000), (2, 3, 120_000)];
-/// Within a region.
+/// The latency range within a region.
 const LOCAL_US: (u64, u64) = (100, 500);
 /// A segment may take this much longer than half the round trip.
 const JITTER_US: u64 = 3_000;
-/// How long there is no fault, in most seeds and in every [`LONG_EVERY`]th.
+/// Duration of the fault-free period: normally, and in every [`LONG_EVERY`]th seed.
 const QUIET_US: (u64, u64) = (20 * SECOND_US, 600 * SECOND_US);
 const LONG_EVERY: u64 = 20;
-/// A cluster that is whole has a leader within this time, and all nodes are ready.
+/// With all nodes up, a leader is elected and all nodes are ready within this time.
 const READY_US: u64 = 20 * SECOND_US;
 /// The preferred node leads again within this time after its return.
 const BACK_US: u64 = 45 * SECOND_US;
-/// A client that waits at a lost node notices it within this time, and asks another one.
+/// A client that waits at a lost node fails over within this time.
 const PATIENCE_US: u64 = 40 * SECOND_US;
 /// A release at the leader takes the round trip to the nearest follower, and this much more at most.
 const OWN_US: u64 = 10_000;
@@ -142,7 +143,7 @@ impl Run {
         Ok(())
     }
 
-    /// Nobody stands for election, and the leader commits with the nearest follower.
+    /// Checks that no election starts, and that the leader commits with the nearest follower.
     fn quiet(&mut self, lasts_us: u64) -> Result<(), String> {
         let (from_us, term) = (self.world.now_us(), self.term());
         while self.world.now_us() < from_us + lasts_us {
@@ -172,7 +173,7 @@ impl Run {
         let nearest_us = ROUND_TRIPS_US[0].2 + 2 * JITTER_US;
         if *median_us > nearest_us + OWN_US {
             return Err(format!(
-                "a release at the leader takes {median_us} us in the median"
+                "the median release at the leader takes {median_us} us"
             ));
         }
         self.reach("a release at the leader in one round trip");
@@ -267,7 +268,9 @@ impl Run {
             return Ok(());
         }
         if let Some(ended) = NODES.iter().find_map(|id| self.world.ended(*id)) {
-            return Err(format!("a node ended, and no fault explains it: {ended:?}"));
+            return Err(format!(
+                "a node exited, and no fault explains it: {ended:?}"
+            ));
         }
         let view = self.world.view(None);
         for invariant in &mut self.invariants {

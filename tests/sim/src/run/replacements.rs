@@ -1,4 +1,4 @@
-//! Replaces one node after another, thousands of times. Nothing may grow with the number of nodes that ever were.
+//! Replaces nodes thousands of times, and checks that no state grows with the number of past nodes.
 
 use std::time::Duration;
 
@@ -12,38 +12,39 @@ use crate::rng::Rng;
 use crate::trace::Trace;
 use crate::world::World;
 
-/// This machine keeps its disk, and remembers all the others.
+/// This machine is never replaced, so it sees all other nodes come and go.
 const WITNESS: HostId = 1;
-/// What is remembered after so many replacements is compared with what is remembered at the end.
+/// The state after this many replacements is the baseline for the state at the end.
 const FIRST: u64 = 20;
-/// A replacement takes some 4 s with the times of the simulation.
+/// A replacement takes about 4 s with the simulator's timing.
 const REPLACED_WITHIN: Duration = Duration::from_mins(1);
 
-/// The result.
+/// The result of a replacement run.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
-    /// How many nodes were replaced.
+    /// Number of nodes replaced.
     pub replacements: u64,
     /// The id of the newest node.
     pub newest_node: u64,
-    /// How many nodes the oldest one remembers at the end, in each place.
+    /// The number of nodes in each of the oldest node's data structures at the end.
     pub remembered: String,
     /// Simulated time, in seconds.
     pub simulated_s: u64,
 }
 
-/// Replaces nodes.
+/// Replaces `count` nodes in sequence.
 ///
 /// # Errors
-/// If one is not replaced in time, an id returns, or something has grown.
+/// If a replacement times out, a node id is reused, or per-node state has grown.
 pub fn run(seed: u64, count: u64, trace: &Trace) -> Result<Report, String> {
     let mut world = World::new(&Rng::new(seed).named("replacements"), trace.clone());
     for id in NODES {
         world.start(id);
     }
-    // The founders' addresses are recorded a moment later. Without them nobody knows whose place a new node takes.
-    until(&mut world, "the cluster is whole", |world| {
+    // Wait until the initial members' addresses are recorded: they determine which member a new
+    // node replaces.
+    until(&mut world, "all nodes are voters", |world| {
         is_whole(world) && NODES.iter().all(|id| world.has_recorded_disk(*id))
     })?;
     let (mut newest, mut first) = (NODES[2], None);
@@ -52,17 +53,17 @@ pub fn run(seed: u64, count: u64, trace: &Trace) -> Result<Report, String> {
         let old = world.places[&id].node;
         world.kill(id);
         if !world.replace_disk(id) {
-            return Err("no node can make a token".to_owned());
+            return Err("no node can create a join token".to_owned());
         }
         world.retired.clear();
         world.start(id);
-        let what = format!("node {old} is replaced, as the {number}th");
+        let what = format!("node {old} is replaced (replacement {number})");
         until(&mut world, &what, |world| {
             world.places[&id].node != old && is_whole(world)
         })?;
         let node = world.places[&id].node;
         if node <= newest {
-            return Err(format!("node {node} has an id that was given out before"));
+            return Err(format!("node id {node} was reused"));
         }
         newest = node;
         if number == FIRST.min(count) {
@@ -71,7 +72,7 @@ pub fn run(seed: u64, count: u64, trace: &Trace) -> Result<Report, String> {
     }
     let last = remembered(&world)?;
     if first != Some(last) {
-        return Err(format!("grown from {first:?} to {last:?}"));
+        return Err(format!("per-node state grew from {first:?} to {last:?}"));
     }
     Ok(Report {
         replacements: count,
@@ -101,7 +102,7 @@ fn until(world: &mut World, what: &str, is_so: impl Fn(&World) -> bool) -> Resul
             world.tick();
         }
         if let Some(ended) = NODES.iter().find_map(|id| world.ended(*id)) {
-            return Err(format!("{what}: a node ended: {ended:?}"));
+            return Err(format!("{what}: a node exited: {ended:?}"));
         }
     }
     Ok(())

@@ -22,13 +22,14 @@ use crate::node::NODES;
 use crate::run::healthy_periods::HealthyPeriods;
 use crate::world::World;
 
-/// Where the checker finds log segments that the node has removed.
+/// The directory with the log segments that the node has purged.
 const ARCHIVE_DIR: &str = "/archive";
 
 /// The findings of a run.
 #[derive(Debug, Default, Serialize)]
 pub struct Outcome {
-    /// Why the run ended early: a broken invariant, a node that ended without a reason, or a cluster that did not heal.
+    /// The reason why the run ended early: a violated invariant, an unexplained exit, or no
+    /// recovery.
     pub broken: Option<String>,
     /// The checker's findings.
     pub verdict: Verdict,
@@ -39,7 +40,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Whether nothing is broken or undecided.
+    /// Returns `true` if there are no violations and nothing is undecided.
     pub fn is_clean(&self) -> bool {
         self.broken.is_none() && self.verdict.is_clean()
     }
@@ -125,20 +126,20 @@ pub fn check(
     outcome
 }
 
-/// Finds a refusal without a log entry, and without a reason.
+/// Finds a refusal that has no log entry and that no fault explains.
 fn unreasonable(history: &History, bootstrapped_us: u64) -> Option<String> {
     let refused = history.records.iter().find(|record| match &record.reply {
         Reply::Refused { status, .. } if record.log_index.is_none() => match status {
             503 | 429 => false,
             // The operator may have revoked the key.
             401 | 403 if record.key.starts_with(TENANT) => false,
-            // The cluster did not know its first API key yet.
+            // The cluster had not applied its first API key yet.
             401 => record.invoked.0 / 1_000 > bootstrapped_us,
             _ => true,
         },
         _ => false,
     })?;
-    Some(format!("a refusal without a reason: {refused:?}"))
+    Some(format!("unexplained refusal: {refused:?}"))
 }
 
 fn committed(world: &World, applied: u64) -> Result<(Committed, FinalState), Violation> {
@@ -165,11 +166,10 @@ fn committed(world: &World, applied: u64) -> Result<(Committed, FinalState), Vio
             .map_err(|error| unreadable(*node, &error))?;
         logs.push(log.known_committed());
     }
-    // What was applied had been synced by a majority, and stays there.
+    // An applied entry was synced by a majority, and must survive the power cut.
     let have = logs.iter().filter(|log| log.last_index() >= Some(applied));
     if have.count() < 2 {
-        let what =
-            format!("entry {applied} was applied, and a majority of the disks does not have it");
+        let what = format!("entry {applied} was applied, but is not on a majority of the disks");
         return Err(Violation::new(Check::ReplicaAgreement, what));
     }
     let committed = Committed::merge(&logs, applied)?.with_budget(world.apply_budget());

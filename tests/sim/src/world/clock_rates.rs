@@ -16,14 +16,14 @@ pub struct ClockRates {
 }
 
 impl ClockRates {
-    /// The clocks of a node run this much faster from `now_us` on. Slow ones do not matter.
+    /// Records that a node's clocks drift by `rate_ppm` from `now_us` on. Slow clocks are ignored.
     pub fn set(&mut self, id: HostId, rate_ppm: i64, now_us: u64) {
         self.over.extend(self.present(now_us));
         self.now.insert(id, u64::try_from(rate_ppm).unwrap_or(0));
         self.since_us = now_us;
     }
 
-    /// Every spell until `now_us`, none of which overlaps another.
+    /// All fast periods up to `now_us`. They do not overlap.
     pub fn periods(&self, now_us: u64) -> Vec<FastPeriod> {
         let present = self.present(now_us);
         self.over.iter().copied().chain(present).collect()

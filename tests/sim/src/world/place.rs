@@ -1,4 +1,4 @@
-//! The machine of a node, and what its next process is started with.
+//! A node's machine, and the settings of its next process.
 
 use evermind_raft::node::{JoinConfig, Node, Timing};
 
@@ -8,32 +8,32 @@ use crate::node::Process;
 
 /// The machine of a node.
 pub struct Place {
-    /// The machine.
+    /// The machine's runtime and clocks.
     pub host: Host,
-    /// Its disk.
+    /// The machine's disk.
     pub disk: HostDisk,
-    /// Its current process, or its last one.
+    /// The current process, or the last one.
     pub process: Process,
-    /// The id of its node: another one after it has joined with a new disk.
+    /// The id of the machine's node. It changes when the machine rejoins with a new disk.
     pub node: u64,
-    /// How its node has joined; `None` for a founder.
+    /// The settings with which the node joined; `None` for an initial member.
     pub join: Option<JoinConfig>,
-    /// The timing profile of its next process.
+    /// The timing profile of the next process.
     pub timing: Timing,
-    /// How much its node is to lead.
+    /// The node's leader priority.
     pub leader_preference: u8,
-    /// How often a process was started.
+    /// Number of processes started on this machine.
     pub starts: u64,
-    /// How many of these processes became ready.
+    /// Number of processes that became ready.
     pub ready_starts: u64,
     /// The last process that became ready.
     pub(crate) ready: u64,
-    /// When the current process was started.
+    /// The start time of the current process.
     pub(crate) started_us: u64,
 }
 
 impl Place {
-    /// Whether its process serves requests.
+    /// Returns `true` if the machine's node is running and ready.
     pub fn is_ready(&self) -> bool {
         let seen = self.process.seen();
         self.host.is_running() && seen.node.as_ref().is_some_and(Node::is_ready)

@@ -1,5 +1,5 @@
-//! A copy of an opening request lies unread, as in a proxy, while its client finishes at another
-//! node. See "What can still go wrong" in `docs/clients.md`.
+//! A duplicate of an opening request is delayed, as in a proxy, while its client finishes at
+//! another node. See "What can still go wrong" in `docs/clients.md`.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ const DELAYS_S: [u64; 3] = [59, 61, 120];
 const NEAR: HostId = 1;
 /// The node that reads the copy.
 const FAR: HostId = 2;
-/// Longer than a story.
+/// Longer than any scenario.
 const LEASE_MS: u64 = 600_000;
 /// The lease of a grant that no client waits for.
 const GHOST_LEASE_MS: u64 = 2_000;
@@ -104,8 +104,8 @@ impl Story {
             .zip(body["expiresIn"].as_u64())
     }
 
-    /// Carries out the calls. After the delay it delivers a copy of `opening` twice, and tells the
-    /// replies and their effect on the lock.
+    /// Sends the calls, then after the delay a copy of `opening`, twice. Describes the replies and
+    /// their effect on the lock.
     async fn tell(&self, calls: &[Call], opening: &Call) -> String {
         for call in calls {
             assert_eq!(self.call(NEAR, call).await, "ok", "{call:?}");
@@ -185,7 +185,7 @@ fn opening_requests_delayed_by_59_61_and_120_s() {
         world.tick();
     }
 
-    // All stories run at the same time, because each takes minutes.
+    // All scenarios run concurrently, because each takes minutes of simulated time.
     let mut host = Host::new(rng.named("stories"), HostClock::default());
     host.start(async {});
     let mut stories = Vec::new();

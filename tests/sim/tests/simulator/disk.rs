@@ -49,7 +49,7 @@ fn paced(pace: Pace) -> HostDisk {
     disk
 }
 
-/// How long one job takes on a disk.
+/// The time that one job takes on a disk.
 async fn took(disk: &HostDisk) -> Duration {
     let began = Instant::now();
     let (done, wait) = tokio::sync::oneshot::channel();

@@ -30,7 +30,7 @@ fn view(seconds: u64, nodes: Vec<(u64, u64, ClusterStatus)>) -> ClusterView {
     }
 }
 
-/// The same view, `seconds` after all faults ended.
+/// Marks a view as taken `seconds` after the last fault.
 fn healed(seconds: u64, mut view: ClusterView) -> ClusterView {
     view.healed_us = Some(seconds * 1_000_000);
     view

@@ -1,5 +1,5 @@
-//! Tests of the simulator itself: a fault that is not really injected proves nothing. And stories of a whole
-//! cluster that take minutes of its time.
+//! Tests of the simulator itself, because a fault that is not really injected proves nothing, and
+//! whole-cluster scenarios that take minutes of simulated time.
 //!
 //! A failed test prints the command that runs it alone.
 #![allow(clippy::unwrap_used)]

@@ -137,7 +137,10 @@ fn a_full_window_makes_the_writer_wait_for_the_reader() {
     assert!(!a.was_woken());
     assert_eq!(b.receive(), Received::Bytes(vec![7; WINDOW_BYTES]));
     wire.pass_us(LATENCY_US);
-    assert!(a.was_woken(), "there is room, and the writer was not woken");
+    assert!(
+        a.was_woken(),
+        "the window is open, but the writer was not woken"
+    );
     assert_eq!(a.fill(), WINDOW_BYTES);
 }
 

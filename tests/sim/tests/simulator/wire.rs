@@ -20,7 +20,7 @@ use crate::rerun_hint::RerunHint;
 pub(crate) const A: HostId = 1;
 /// The machine that is dialed.
 pub(crate) const B: HostId = 2;
-/// Where B listens.
+/// The port on which B listens.
 pub(crate) const PORT: u16 = 80;
 /// The default latency.
 pub(crate) const LATENCY_US: u64 = 2_000;
@@ -162,12 +162,12 @@ impl End {
         step(Pin::new(&mut self.stream), &mut Context::from_waker(&waker))
     }
 
-    /// Whether this end was woken since the last call.
+    /// Returns `true` if this end was woken since the last call.
     pub(crate) fn was_woken(&mut self) -> bool {
         self.woken.0.swap(false, Ordering::Relaxed)
     }
 
-    /// Reads what has arrived.
+    /// Reads the bytes that have arrived.
     pub(crate) fn receive(&mut self) -> Received {
         let mut space = vec![0; 1 << 20];
         let mut buffer = ReadBuf::new(&mut space);
@@ -182,12 +182,12 @@ impl End {
         }
     }
 
-    /// Writes. Returns the number of accepted bytes, or `Pending` if there is no room.
+    /// Writes. Returns the number of accepted bytes, or `Pending` if the window is full.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.step(|stream, cx| stream.poll_write(cx, bytes))
     }
 
-    /// Writes a short text, for which there must be room.
+    /// Writes a short text, which must fit in the window.
     #[track_caller]
     pub(crate) fn send(&mut self, text: &str) {
         match self.write(text.as_bytes()) {
@@ -196,7 +196,7 @@ impl End {
         }
     }
 
-    /// Writes until there is no room. Returns the number of accepted bytes.
+    /// Writes until the window is full. Returns the number of accepted bytes.
     pub(crate) fn fill(&mut self) -> usize {
         let bytes = vec![7; 100_000];
         let mut filled = 0;
@@ -207,7 +207,7 @@ impl End {
         filled
     }
 
-    /// Whether a write fails.
+    /// Returns `true` if a write fails.
     pub(crate) fn is_write_refused(&mut self) -> bool {
         matches!(self.write(b"more"), Poll::Ready(Err(_)))
     }

@@ -1,4 +1,4 @@
-//! Situations that a random order of requests hardly ever reaches.
+//! Scenarios that a random sequence of requests hardly ever reaches.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::clients::exchange::{Exchange, Question};
 use crate::net::HostId;
 use crate::node::NODES;
 
-/// More than may wait under one uuid.
+/// Exceeds the limit on waiting requests per uuid.
 const REQUESTS_OF_ONE_UUID: u64 = 18;
 
 impl Client<'_> {
@@ -132,8 +132,8 @@ impl Client<'_> {
         }
     }
 
-    /// Acquires several locks whose leases end at the same time, and extends them just then, the last one first: an
-    /// ended lease must be gone, even while entries still process those before it.
+    /// Acquires several locks whose leases expire together, and extends them at that moment, last
+    /// first. An expired lease must be gone even while earlier expiries are still being processed.
     pub(super) async fn extend_at_the_end(&mut self) {
         const LEASE: Duration = Duration::from_millis(1_200);
         let began = Instant::now();
