@@ -97,7 +97,7 @@ impl Cluster {
                 });
                 let flag = arguments.iter().position(|word| word == "--advertise-peer");
                 arguments[flag.expect("every node has it") + 1] = advertised(*id, peer).into();
-                // The addresses are not those of loopback, although no other machine reaches them.
+                // These addresses are not loopback, although no other machine can reach them.
                 arguments.extend(["--insecure-http".into(), "--insecure-peers".into()]);
                 // Off loopback the metrics need a token. With this one, `get` can read them too.
                 arguments.extend(["--metrics-token-file".into(), dir.join("api-key").into()]);
@@ -162,7 +162,6 @@ impl Cluster {
         found.expect("nodes are 1, 2 and 3")
     }
 
-    /// The directory of the run.
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
@@ -171,7 +170,6 @@ impl Cluster {
         self.nodes.iter().map(|node| node.http).collect()
     }
 
-    /// A node's address for peers.
     pub(crate) fn peer(&self, id: u64) -> SocketAddr {
         self.peers[usize::try_from(id - 1).expect("nodes are 1, 2 and 3")]
     }
@@ -183,7 +181,6 @@ impl Cluster {
         }
     }
 
-    /// `kill -9`.
     pub(crate) fn kill(&self, id: u64) {
         self.node(id).kill();
     }
@@ -196,7 +193,6 @@ impl Cluster {
         });
     }
 
-    /// SIGCONT.
     pub(crate) fn resume(&self, id: u64) {
         self.node(id).signal(Signal::SIGCONT);
     }
@@ -223,7 +219,7 @@ impl Cluster {
         until(&format!("node {id} is ready"), READY_WITHIN, || {
             assert!(
                 self.node(id).is_running(),
-                "node {id} ended while it started: {}",
+                "node {id} exited during startup: {}",
                 self.last_log_lines(id)
             );
             let answer = self.get(id, "/readyz");
@@ -254,7 +250,6 @@ impl Cluster {
         (agree.count() >= 2).then_some(*head)
     }
 
-    /// Nodes that do not lead.
     pub(crate) fn followers(&self) -> Vec<u64> {
         let leader = self.leader();
         others(leader)
@@ -287,7 +282,7 @@ impl Cluster {
         connection.call(&request, STATUS_TIMEOUT).ok()
     }
 
-    /// How often a node's log contains `text`, counted from its first start.
+    /// The number of occurrences of `text` in a node's log, since its first start.
     pub(crate) fn reports(&self, id: u64, text: &str) -> u64 {
         self.node(id).log_text().matches(text).count() as u64
     }

@@ -1,4 +1,4 @@
-//! The interface of a fault to its run: cluster, load, and what is recorded about the fault.
+//! The context of a fault: the cluster, the load, and the recorded effects.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ use crate::load::Load;
 use crate::load::caller::{Caller, Operation};
 use crate::tally::Tally;
 
-/// Every node must serve again this long after the faults end.
+/// After the last fault, every node must serve again within this time.
 const SERVES_WITHIN: Duration = Duration::from_secs(30);
 
 /// First number of the clients that check whether a node serves.
@@ -51,12 +51,11 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Whether to inject another fault. At least one is always injected.
+    /// Returns `true` if there is time for another fault. At least one is always injected.
     pub(crate) fn has_time(&self) -> bool {
         self.injected() == 0 || Instant::now() < self.ends
     }
 
-    /// Counts an injected fault.
     pub(crate) fn record_fault(&self) {
         self.injected.fetch_add(1, Ordering::Relaxed);
         guard(&self.tally).record_fault();
@@ -97,7 +96,7 @@ impl<'a> Context<'a> {
         guard(&self.failures).clone()
     }
 
-    /// Adds a figure to the table.
+    /// Adds a note to the report's table.
     pub(crate) fn note(&self, text: String) {
         guard(&self.notes).push(text);
     }
@@ -110,12 +109,11 @@ impl<'a> Context<'a> {
         guard(&self.rng).choice(NODES).expect("there are nodes")
     }
 
-    /// A random number below `bound`.
     pub(crate) fn random_below(&self, bound: u64) -> u64 {
         guard(&self.rng).u64(..bound)
     }
 
-    /// Leaves cluster and clients to themselves.
+    /// Sleeps while the cluster and the clients keep running.
     #[allow(clippy::unused_self, reason = "reads as part of the run")]
     pub(crate) fn sleep_ms(&self, millis: u64) {
         thread::sleep(Duration::from_millis(millis));
@@ -139,8 +137,7 @@ impl<'a> Context<'a> {
         self.record_effect("terms changed", 1);
     }
 
-    /// Ends every fault: links pass packets, and every process runs. Returns how long it took until each
-    /// node served again.
+    /// Heals all links and restarts or resumes all nodes. Returns the time until all of them serve.
     pub(crate) fn heal(&self) -> Duration {
         let cluster = self.cluster;
         if let Some(lan) = &cluster.lan {
@@ -158,12 +155,12 @@ impl<'a> Context<'a> {
         let healed = Instant::now();
         for id in NODES {
             until(
-                &format!("node {id} serves after the heal"),
+                &format!("node {id} serves after the last fault"),
                 SERVES_WITHIN.saturating_sub(healed.elapsed()),
                 || {
                     assert!(
                         cluster.node(id).is_running(),
-                        "node {id} ended after the heal: {}",
+                        "node {id} exited after the last fault: {}",
                         cluster.last_log_lines(id)
                     );
                     self.serves(id).then_some(())
@@ -173,7 +170,7 @@ impl<'a> Context<'a> {
         healed.elapsed()
     }
 
-    /// Whether a node grants a free lock and releases it.
+    /// Returns `true` if a node grants a free lock and releases it.
     pub(crate) fn serves(&self, id: u64) -> bool {
         let uuid = format!("probe-{id}-{}", self.load.timeline.now().0);
         let mut caller = self.caller(PROBES + id, id);

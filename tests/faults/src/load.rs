@@ -21,7 +21,6 @@ use self::time::Timeline;
 use self::worker::Worker;
 use crate::cluster::Cluster;
 
-/// The running clients.
 #[derive(Debug)]
 pub(crate) struct Load {
     pub(crate) recorder: Recorder,
@@ -31,7 +30,7 @@ pub(crate) struct Load {
     pub(crate) table_views: TableViews,
     stop: AtomicBool,
     answered: AtomicU64,
-    /// Requests that were sent again for want of a definite answer.
+    /// Requests that were retried because they had no definite answer.
     retries: AtomicU64,
     pub(crate) healthy: HealthyPeriods,
     failures: Mutex<Vec<String>>,
@@ -85,7 +84,7 @@ impl Load {
         failures.clone()
     }
 
-    /// Writes to the store that `key` protects. Returns whether the write was accepted.
+    /// Writes to the store that `key` protects. Returns `true` if the write was accepted.
     pub(crate) fn write(&self, key: &str, uuid: &str, token: u64) -> bool {
         self.stores
             .write(&self.recorder, self.timeline, key, uuid, token)

@@ -40,7 +40,7 @@ struct Cli {
     /// Run only this row (repeatable)
     #[arg(long, value_name = "N")]
     row: Vec<u32>,
-    /// Run every row once, within an hour in all (or --minutes)
+    /// Run every row once, within one hour in total (or --minutes)
     #[arg(long, conflicts_with_all = ["row", "ci"])]
     all: bool,
     /// With --all: run only the Ith of N parts of the matrix, one part per machine
@@ -61,10 +61,10 @@ struct Cli {
     /// Directory for data, logs and the report
     #[arg(long, value_name = "DIR", default_value = "target/faults")]
     dir: PathBuf,
-    /// Be the client of row 8: hold this lock and write
+    /// Internal: act as the client of row 8, which holds this lock and writes
     #[arg(long, hide = true, value_name = "KEY", requires = "at")]
     hold: Option<String>,
-    /// The node of that client
+    /// Internal: the node that the --hold client connects to
     #[arg(long, hide = true, value_name = "HOST:PORT")]
     at: Option<String>,
 }
@@ -116,7 +116,7 @@ fn run_once(rows: &[Row], budget: Budget, dir: &Path, report: &mut Report) {
     }
 }
 
-/// Runs the rows once, or again and again until the time is over.
+/// Runs the rows once, or repeatedly until `--minutes` have elapsed.
 fn run_repeatedly(cli: &Cli, rows: &[Row], dir: &Path, report: &mut Report) {
     let minutes = |minutes: u64| Instant::now() + Duration::from_secs(minutes * 60);
     let ends = cli.minutes.map(minutes);

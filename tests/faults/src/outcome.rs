@@ -29,7 +29,7 @@ pub(crate) struct Outcome {
     pub(crate) resolved: u64,
     pub(crate) took_effect: u64,
     pub(crate) without_effect: u64,
-    /// Windows in which the general search looked for a linearization.
+    /// Windows that the linearizability search covered.
     pub(crate) windows: u64,
     /// Views of running nodes' tables.
     pub(crate) live_views: u64,
@@ -44,7 +44,7 @@ pub(crate) struct Outcome {
     pub(crate) served_after_ms: u64,
     pub(crate) took_s: u64,
     pub(crate) status: Status,
-    /// Why it failed. For the negative control: the failure that was found.
+    /// The reasons for the failure. For the negative control: the failure that was found.
     pub(crate) failures: Vec<String>,
     /// Directories with the data, logs and history of failed runs.
     pub(crate) kept: Vec<String>,

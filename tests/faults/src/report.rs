@@ -35,7 +35,6 @@ pub(crate) struct Report {
     not_run: Vec<NotRun>,
 }
 
-/// A row without a run.
 #[derive(Debug, Serialize)]
 struct NotRun {
     row: u32,
@@ -148,7 +147,7 @@ impl Report {
     }
 }
 
-/// The rows of a call, and those that need a feature that does not exist yet.
+/// Lists the given rows, and the rows that other commands run.
 pub(crate) fn list(rows: &[Row]) -> String {
     let mut text = String::new();
     for row in rows {

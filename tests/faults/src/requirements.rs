@@ -1,5 +1,5 @@
-//! What rows require of the machine. A container may deny it, and then no installation helps: these rows
-//! are reported as not run. A missing program is another matter: its row fails and names the package.
+//! Probes the privileges that rows need. If a container denies one, its rows are reported as not
+//! run. A missing tool is different: its row fails and names the package to install.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -33,14 +33,14 @@ pub(crate) fn supported(rows: Vec<Row>, dir: &Path, report: &mut Report) -> Vec<
     supported
 }
 
-/// Tries something that some of these rows require. Returns why the machine denies it.
+/// Probes a privilege that some of these rows need. Returns the reason if it is denied.
 fn denied(
     rows: &[Row],
     needs: impl Fn(&Row) -> bool,
     attempt: impl FnOnce() -> Result<(), Failure>,
 ) -> Option<String> {
     match rows.iter().any(needs).then(attempt)? {
-        Err(Failure::Failed(why)) => Some(format!("this machine denies it: {why}")),
+        Err(Failure::Failed(why)) => Some(format!("not permitted on this machine: {why}")),
         Ok(()) | Err(Failure::NotStarted(_)) => None,
     }
 }
@@ -61,7 +61,7 @@ fn disks(dir: &Path) -> Result<(), Failure> {
     let image = dir.join(format!("probe-{}", std::process::id()));
     let path = crate::system::image::text(&image);
     let file = File::create(&image).expect("an image file");
-    file.set_len(1 << 20).expect("room for an image");
+    file.set_len(1 << 20).expect("disk space for an image");
     let device = tool::attempt("losetup", &["--find", "--show", &path]);
     let result = device.and_then(|device| tool::attempt("losetup", &["--detach", device.trim()]));
     let _ = fs::remove_file(&image);

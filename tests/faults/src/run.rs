@@ -29,7 +29,7 @@ const IDLE_FOR: Duration = Duration::from_millis(2_500);
 /// Failures reported for one run.
 const FAILURES_MAX: usize = 8;
 
-/// The course of a run, whether or not it completed.
+/// The observations of a run, whether or not it completed.
 #[derive(Debug, Default)]
 struct Course {
     injected: u64,
@@ -252,9 +252,9 @@ fn loss(verdict: &Verdict, failures: &[String]) -> Option<String> {
     found.map(ToString::to_string).or_else(|| refused.cloned())
 }
 
-/// Whether a node refused to start because it found that data is missing.
+/// Returns `true` if a node refused to start because data is missing.
 fn is_refused_start(failure: &str) -> bool {
-    let ended = ["ended while it started", "ended after the heal"];
+    let ended = ["exited during startup", "exited after the last fault"];
     let gone = [
         "vanished",
         "is gone",
@@ -313,7 +313,7 @@ mod tests {
             assert_eq!(loss(&found(check), &[]).is_some(), is_loss, "{check}");
         }
         let shows = |failure: &str| loss(&Verdict::default(), &[failure.to_owned()]).is_some();
-        let start = "node 2 ended while it started: error: the node cannot start";
+        let start = "node 2 exited during startup: error: the node cannot start";
         assert!(shows(&format!(
             "{start}: entries that were on disk have vanished"
         )));

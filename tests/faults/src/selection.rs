@@ -1,4 +1,4 @@
-//! The rows that a call selects.
+//! Selects the rows to run from the command-line options.
 
 use std::str::FromStr;
 
@@ -15,8 +15,8 @@ pub(crate) struct Shard {
 }
 
 impl Shard {
-    /// Whether this part has the row at this position. Neighbouring rows are of one kind and take about
-    /// as long as each other, so they go to different parts.
+    /// Returns `true` if this shard runs the row at `position`. Neighbouring rows take about
+    /// equally long, so they go to different shards.
     fn has(self, position: usize) -> bool {
         position % self.count == self.number - 1
     }

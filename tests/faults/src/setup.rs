@@ -24,7 +24,7 @@ pub(crate) enum Clocks {
 /// The rate of each node's clocks under [`Clocks::Rates`].
 pub(crate) const RATES: [(u64, &str); 3] = [(1, "1.1"), (2, "0.9"), (3, "1.0")];
 
-/// What a row must show in addition to the checks of every row.
+/// The row's expectation, in addition to the checks of every row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Expect {
     /// Operations may fail with an error.
@@ -46,11 +46,11 @@ pub(crate) struct Setup {
     pub(crate) clients: u64,
     /// Duration of the faults.
     pub(crate) seconds: u64,
-    /// The same under `--ci`; `None` leaves the row out.
+    /// Duration of the faults under `--ci`; `None` skips the row.
     pub(crate) ci_seconds: Option<u64>,
     /// Each node has its own network namespace, and links that can fail.
     pub(crate) network: bool,
-    /// The nodes know each other by host names, from a name server that can fail.
+    /// The nodes address each other by host name, through a DNS server that can fail.
     pub(crate) dns: bool,
     /// Each node's data is on its own file system of this size.
     pub(crate) image_mib: Option<u64>,

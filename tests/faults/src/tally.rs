@@ -2,7 +2,7 @@
 
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
-    /// Faults whose effect has not been looked for yet.
+    /// Faults whose effect has not been checked yet.
     open: u64,
     observed: u64,
 }
@@ -12,8 +12,8 @@ impl Tally {
         self.open += 1;
     }
 
-    /// An effect was looked for and seen `times`. Each time confirms at most one open fault; 0 shows that
-    /// one had no effect.
+    /// Records that an effect was observed `times` times. Each confirms at most one open fault; 0
+    /// means that one fault had no effect.
     pub(crate) fn record_effect(&mut self, times: u64) {
         let seen = times.min(self.open);
         self.observed += seen;

@@ -1,8 +1,8 @@
-//! Runs the table of terminal and signal cases with any command that runs other commands.
+//! Runs the terminal and signal test cases against any wrapper command.
 //!
-//! `terminal-table PREFIX [FILTER] [ROW=REASON…]`: the cluster and the API key come from
-//! `EVERMIND_BASE_URL` and `EVERMIND_API_KEY`. Prints the table. Exits with code 1 if a row without
-//! a reason differs from `env`, or if a row with a reason does not.
+//! Usage: `terminal-table PREFIX [FILTER] [ROW=REASON…]`. The cluster and the API key come from
+//! `EVERMIND_BASE_URL` and `EVERMIND_API_KEY`. Prints the results. Exits with code 1 if a row
+//! without a reason differs from `env`, or if a row with a reason does not.
 
 #![allow(clippy::print_stdout, reason = "the table is its output")]
 
@@ -12,7 +12,7 @@ use evermind_harness::terminal::{Runner, measure};
 
 fn main() -> ExitCode {
     let mut words = std::env::args().skip(1);
-    let prefix = words.next().expect("the first word is the prefix");
+    let prefix = words.next().expect("the first argument must be the prefix");
     let filter = words.next().unwrap_or_default();
     // The table keeps reasons for as long as the process lives.
     let excuses: Vec<(String, &'static str)> = words

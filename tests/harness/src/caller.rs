@@ -1,4 +1,4 @@
-//! A client that follows the contract: it continues at another node when its own fails.
+//! A client that follows the contract: it fails over to another node when its node fails.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -36,16 +36,16 @@ pub struct Caller<'a> {
     api_key: String,
     history: &'a History,
     number: u64,
-    /// The timeout of one HTTP request. By the contract a server answers within the wait and 10 s.
+    /// The timeout of one HTTP request. A server must answer within the waiting window plus 10 s.
     pub answer_within: Duration,
-    /// How often it continued at another node.
+    /// Number of failovers to another node.
     pub moves: u64,
-    /// The operations for which one retry was not enough.
+    /// Number of operations that needed more than one retry.
     pub retried_twice: u64,
 }
 
 impl<'a> Caller<'a> {
-    /// Creates a client that starts at this node.
+    /// Creates a client that first connects to `node`.
     pub fn new(cluster: &TestCluster, node: u64, history: &'a History) -> Self {
         let at = usize::try_from(node - 1).expect("small");
         Self {
@@ -61,7 +61,7 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// Sends the next request to this node.
+    /// Switches to `node` for the next request.
     pub fn go_to(&mut self, node: u64) {
         self.connection = None;
         self.at = usize::try_from(node - 1).expect("small");

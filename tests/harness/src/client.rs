@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 
 use super::http::{Answer, Connection, Request};
 
-/// Longer than any response takes. By the contract a server answers within the wait and 10 s.
+/// Longer than any response takes: a server must answer within the waiting window plus 10 s.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
-/// A client of one node. Every request has a new connection.
+/// A client of one node. Opens a new connection for every request.
 #[derive(Debug, Clone)]
 pub struct Client {
     pub address: SocketAddr,
@@ -38,7 +38,7 @@ impl Client {
         self.send(&self.request(path, body))
     }
 
-    /// The request that [`Client::post`] sends.
+    /// Builds the authenticated JSON request that [`Client::post`] sends.
     pub fn request(&self, path: &str, body: &Value) -> Request {
         Request::json(path, body).bearer(&self.api_key)
     }

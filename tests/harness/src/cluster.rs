@@ -21,7 +21,7 @@ use super::until::{until, until_or};
 
 /// The ids of the nodes.
 pub const NODES: [u64; 3] = [1, 2, 3];
-/// Two more nodes, which can join. Clients do not know them.
+/// The ids of two spare nodes that can join. Clients are not given their addresses.
 pub const SPARES: [u64; 2] = [4, 5];
 
 /// The machine may run other tests and compilers. Otherwise a node is ready in less than 1 s.
@@ -46,7 +46,7 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// Starts three nodes and waits until they are ready.
+    /// Starts a three-node cluster and waits until it is ready.
     pub fn start() -> Self {
         let cluster = Self::prepare();
         for id in NODES {
@@ -112,7 +112,7 @@ impl TestCluster {
             .expect("nodes are 1 to 5")
     }
 
-    /// The three nodes that clients know.
+    /// The three nodes whose addresses clients are given.
     fn known(&self) -> &[NodeProcess] {
         &self.nodes[..NODES.len()]
     }
@@ -127,7 +127,7 @@ impl TestCluster {
         self.ports.port(6 + which)
     }
 
-    /// The address of a node for the other nodes.
+    /// The peer address of node `id`.
     pub fn peer_address(&self, id: u64) -> SocketAddr {
         peer_address(&self.ports, id)
     }
@@ -155,7 +155,7 @@ impl TestCluster {
         }
     }
 
-    /// `kill -9`.
+    /// Kills a node with SIGKILL.
     pub fn kill(&self, id: u64) {
         self.node(id).kill();
     }
@@ -197,7 +197,7 @@ impl TestCluster {
         until(&format!("node {id} is ready"), READY_WITHIN, || {
             assert!(
                 self.node(id).is_running(),
-                "node {id} ended while it started"
+                "node {id} exited during startup"
             );
             self.look(id, "/readyz")
                 .filter(|answer| answer.status == 200)
@@ -214,14 +214,14 @@ impl TestCluster {
 
     /// Waits for a leader that a majority agrees on.
     pub fn leader(&self) -> u64 {
-        until("a majority names one leader", LEADER_WITHIN, || {
+        until("a majority agrees on a leader", LEADER_WITHIN, || {
             self.leader_now(&self.running())
         })
     }
 
-    /// The same, but queries only these nodes, because others may be suspended.
+    /// Waits for an agreed leader, querying only `ids`. Use it while other nodes are suspended.
     pub fn leader_among(&self, ids: &[u64]) -> u64 {
-        until("two nodes name one leader", LEADER_WITHIN, || {
+        until("two nodes agree on a leader", LEADER_WITHIN, || {
             self.leader_now(ids)
         })
     }
@@ -249,7 +249,7 @@ impl TestCluster {
             .collect()
     }
 
-    /// The cluster as a node sees it, or `None` if the node does not respond.
+    /// The body of `GET /v1/cluster` from a node, or `None` if the request fails.
     pub fn status(&self, id: u64) -> Option<Value> {
         self.look(id, "/v1/cluster")
             .filter(|answer| answer.status == 200)
@@ -266,7 +266,7 @@ impl TestCluster {
     /// Waits until the replicated state has the address of every member.
     pub fn await_members_recorded(&self) {
         until(
-            "each node knows the address of every member",
+            "each node has the address of every member",
             LEADER_WITHIN,
             || {
                 self.running()
@@ -286,7 +286,8 @@ impl TestCluster {
         );
     }
 
-    /// Waits until a node's log contains this text. Only for messages that an operator needs.
+    /// Waits until a node's log contains `what`; `false` on timeout. Only for operator-facing
+    /// messages.
     pub fn log_says(&self, id: u64, what: &str, within: Duration) -> bool {
         let found = || {
             self.node(id)
@@ -371,7 +372,7 @@ pub struct Serve<'a> {
     pub dir: &'a Path,
 }
 
-/// The arguments of `evermind` for this node.
+/// Builds the `evermind serve` arguments for a node.
 pub fn serve_arguments(serve: &Serve<'_>) -> Vec<OsString> {
     let path = |p: PathBuf| p.into_os_string();
     let mut arguments: Vec<OsString> = vec!["serve".into()];

@@ -29,13 +29,13 @@ pub struct Ended {
 }
 
 impl Ended {
-    /// Its standard output, parsed as JSON.
+    /// Parses the standard output as JSON, or panics.
     #[track_caller]
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|e| panic!("{e}: {self:?}"))
     }
 
-    /// Checks that it failed with this code, this message and a hint.
+    /// Asserts that the process exited with `code`, and printed `what` and a hint to stderr.
     #[track_caller]
     pub fn failed(&self, code: i32, what: &str) {
         assert_eq!(self.status.code(), Some(code), "{self:?}");
@@ -51,7 +51,7 @@ impl Running {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        let mut child = command.spawn().expect("the program starts");
+        let mut child = command.spawn().expect("the command starts");
         let stdout = child.stdout.take().expect("piped");
         let (sender, lines) = channel();
         thread::spawn(move || {
@@ -79,10 +79,10 @@ impl Running {
     }
 
     pub fn signal(&self, signal: Signal) {
-        kill(Pid::from_raw(self.pid().cast_signed()), signal).expect("the process is there");
+        kill(Pid::from_raw(self.pid().cast_signed()), signal).expect("the process exists");
     }
 
-    /// Waits for the next line of its standard output.
+    /// Waits for the next line of standard output. Returns `None` after the timeout.
     pub fn line(&self, within: Duration) -> Option<String> {
         self.lines.recv_timeout(within).ok()
     }
@@ -92,7 +92,7 @@ impl Running {
         until_or(within, || self.child.try_wait().expect("its own child"))
     }
 
-    /// Waits for the process to end. Panics with its messages after the timeout.
+    /// Waits for the process to exit. After the timeout, kills it and panics with its stderr.
     #[track_caller]
     pub fn end(mut self, within: Duration) -> Ended {
         let Some(status) = self.exit(within) else {
@@ -132,7 +132,7 @@ impl Drop for Running {
     }
 }
 
-/// Runs a command and waits for it to end.
+/// Runs a command to completion. Panics if it takes longer than `within`.
 #[track_caller]
 pub fn run(command: Command, within: Duration) -> Ended {
     Running::start(command).end(within)

@@ -19,7 +19,7 @@ impl Connection {
         drop(self);
     }
 
-    /// Closes the connection with a RST.
+    /// Closes the connection with a TCP RST.
     pub fn reset(self) {
         self.resets_when_dropped();
     }

@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// A response.
+/// An HTTP response, with its timing.
 #[derive(Debug, Clone)]
 pub struct Answer {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
-    /// Just before the first byte of the request was sent.
+    /// Time just before the first byte of the request was sent.
     pub invoked: Instant,
-    /// Just after the last byte of the response was read.
+    /// Time just after the last byte of the response was read.
     pub returned: Instant,
 }
 
@@ -39,7 +39,7 @@ impl Answer {
             .and_then(|v| v.parse().ok())
     }
 
-    /// A whole number in the body.
+    /// The integer `field` of the JSON body. Panics if it is missing.
     #[track_caller]
     pub fn number(&self, field: &str) -> u64 {
         self.json()[field]
@@ -47,16 +47,16 @@ impl Answer {
             .unwrap_or_else(|| panic!("no number `{field}` in {self}"))
     }
 
-    /// A text in the body.
+    /// The string `field` of the JSON body. Panics if it is missing.
     #[track_caller]
     pub fn text(&self, field: &str) -> String {
         let body = self.json();
         let text = body[field].as_str();
-        text.unwrap_or_else(|| panic!("no text `{field}` in {self}"))
+        text.unwrap_or_else(|| panic!("no string `{field}` in {self}"))
             .to_owned()
     }
 
-    /// The error code, or an empty text.
+    /// The error code, or an empty string.
     pub fn code(&self) -> String {
         self.json()["code"].as_str().unwrap_or_default().to_owned()
     }
@@ -114,7 +114,7 @@ impl Request {
         Self::post(path, body.to_string()).with("Content-Type", "application/json")
     }
 
-    /// A request with a JSON body and another method.
+    /// A request with a JSON body and the given method.
     pub fn json_by(method: &'static str, path: impl Into<String>, body: &Value) -> Self {
         Self {
             method,
@@ -177,7 +177,7 @@ impl Connection {
         })
     }
 
-    /// Sends any bytes.
+    /// Sends raw bytes.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.invoked = Instant::now();
         self.stream.write_all(bytes)
@@ -200,7 +200,7 @@ impl Connection {
         self.receive(deadline)
     }
 
-    /// Whether the server closes the connection by the deadline. Data before that is ignored.
+    /// Returns `true` if the server closes the connection by the deadline. Ignores any data.
     pub fn closes_by(&mut self, deadline: Instant) -> bool {
         loop {
             match self.fill(deadline) {
@@ -212,7 +212,7 @@ impl Connection {
         }
     }
 
-    /// Whether the server closes the connection by the deadline without sending more.
+    /// Returns `true` if the server closes the connection by the deadline without sending more.
     pub fn is_over_by(&mut self, deadline: Instant) -> bool {
         self.closes_by(deadline) && self.unread.is_empty()
     }
@@ -323,7 +323,7 @@ impl Connection {
     }
 }
 
-/// Whether the error is a timeout, and not a broken connection.
+/// Returns `true` if the error is a timeout rather than a broken connection.
 pub fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock)
 }

@@ -1,4 +1,4 @@
-//! Requests of an operator and of a team, about licences and API keys.
+//! Helpers that manage licences and API keys.
 
 use serde_json::{Value, json};
 
@@ -66,7 +66,7 @@ impl TestCluster {
         answer.number("used")
     }
 
-    /// A client of one node with another key.
+    /// A client of one node that uses `api_key`.
     pub fn client_with(&self, node: u64, api_key: &str) -> Client {
         Client {
             api_key: api_key.to_owned(),

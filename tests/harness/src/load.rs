@@ -16,22 +16,22 @@ const SHARED_KEYS: u64 = 4;
 /// Much longer than a failover. If the lease expired during one, a lost grant would go unnoticed.
 const LEASE_MS: u64 = 20_000;
 
-/// What the clients did.
+/// The results of a load run.
 #[derive(Debug)]
 pub struct Report {
     /// Completed cycles of acquire and release.
     pub cycles: u64,
-    /// How often a client continued at another node.
+    /// Number of failovers to another node.
     pub moves: u64,
     /// Operations that failed although the client followed the contract.
     pub failures: Vec<String>,
-    /// Operations for which one retry at another node was not enough.
+    /// Number of operations that needed more than one retry.
     pub retried_twice: u64,
     pub took: Duration,
 }
 
 impl Report {
-    /// After planned work, one retry at another node must have covered every operation.
+    /// Asserts that no operation failed or needed more than one retry.
     #[track_caller]
     pub fn assert_seamless(&self) {
         assert!(self.failures.is_empty(), "{:#?}", self.failures);
@@ -39,7 +39,7 @@ impl Report {
     }
 
     pub fn cycles_per_second(&self) -> f64 {
-        #[allow(clippy::cast_precision_loss, reason = "a figure to print")]
+        #[allow(clippy::cast_precision_loss, reason = "only printed")]
         let cycles = self.cycles as f64;
         cycles / self.took.as_secs_f64()
     }
@@ -52,13 +52,13 @@ pub struct Load {
     cycles: AtomicU64,
     moves: AtomicU64,
     retried_twice: AtomicU64,
-    /// How often the clients were asked to spread.
+    /// Number of calls to `spread`.
     spreads: AtomicU64,
     failures: Mutex<Vec<String>>,
 }
 
 impl Load {
-    /// Spreads the clients over the nodes that run, as at the start.
+    /// Redistributes the clients evenly over the running nodes.
     pub fn spread(&self) {
         self.spreads.fetch_add(1, Ordering::Relaxed);
     }
@@ -79,7 +79,7 @@ impl Drop for StopAtEnd<'_> {
     }
 }
 
-/// Runs `story` while clients, spread over the nodes, generate load.
+/// Runs `scenario` while clients, spread over the nodes, generate load.
 pub fn under_load<R>(
     cluster: &TestCluster,
     clients: u64,

@@ -15,13 +15,13 @@ use super::until::until;
 const SETTLED_WITHIN: Duration = Duration::from_mins(2);
 
 impl TestCluster {
-    /// Starts a stopped node on an empty data directory. It asks the node `through` to let it join.
+    /// Starts a stopped node on an empty data directory, and joins it via the member `through`.
     #[track_caller]
     pub fn join(&self, id: u64, through: u64) {
         self.join_as(evermind(), id, through);
     }
 
-    /// The same with another command, to which the arguments are added.
+    /// Like [`Self::join`], but appends the node's arguments to `command`.
     #[track_caller]
     pub fn join_as(&self, command: Command, id: u64, through: u64) {
         let data_dir = &self.node(id).data_dir;
@@ -35,7 +35,7 @@ impl TestCluster {
         self.node(id).start_joining_as(command, &address, &token);
     }
 
-    /// Asks for another role of a member. `node` is its id in the cluster.
+    /// Requests a new role for the member with id `node`, via the member `through`.
     #[track_caller]
     pub fn change_member(&self, through: u64, node: u64, role: &str) {
         let request = Request::json_by(
@@ -49,7 +49,7 @@ impl TestCluster {
         assert_eq!(answer.status, 204, "{answer}");
     }
 
-    /// Asks for the transfer of the leadership to a member.
+    /// Requests a leadership transfer to `member`, without waiting for it.
     #[track_caller]
     pub fn ask_to_lead(&self, through: u64, member: u64) {
         let body = json!({ "node": member });
@@ -57,14 +57,14 @@ impl TestCluster {
         assert_eq!(answer.status, 204, "{answer}");
     }
 
-    /// The same, and waits until it leads.
+    /// Transfers leadership to `to`, and asserts that it becomes the leader.
     #[track_caller]
     pub fn hand_over(&self, through: u64, to: u64) {
         self.ask_to_lead(through, to);
         assert_eq!(self.leader(), to);
     }
 
-    /// The ids of all members, as a node sees them, and whether each votes and is meant to.
+    /// The member ids that node `through` reports, each with `true` if it is and should be a voter.
     pub fn members(&self, through: u64) -> Vec<(u64, bool)> {
         let view = self.status(through);
         let members = view.as_ref().and_then(|view| view["members"].as_array());
@@ -85,7 +85,7 @@ impl TestCluster {
         })
     }
 
-    /// Waits until a node is no member any more.
+    /// Waits until `node` is no longer a member.
     #[track_caller]
     pub fn await_removed(&self, through: u64, node: u64) {
         until(&format!("node {node} is removed"), SETTLED_WITHIN, || {

@@ -13,15 +13,16 @@ use nix::unistd::Pid;
 
 use super::until::until_or;
 
-/// The program under test: the path in `EVERMIND_BIN`, or the one that cargo built next to this
-/// program.
+/// The binary under test: `EVERMIND_BIN`, or else the `evermind` that cargo built with this test.
 pub static EVERMIND: LazyLock<PathBuf> = LazyLock::new(|| {
     if let Some(path) = std::env::var_os("EVERMIND_BIN") {
         return path.into();
     }
-    let this = std::env::current_exe().expect("a running program has a path");
-    let dir = this.parent().expect("a program lies in a directory");
-    // Cargo puts tests one level below the programs.
+    let this = std::env::current_exe().expect("the current executable has a path");
+    let dir = this
+        .parent()
+        .expect("the executable has a parent directory");
+    // Cargo puts tests in `deps/`, one directory below the binaries.
     let dir = match dir.parent() {
         Some(above) if dir.ends_with("deps") => above,
         _ => dir,
@@ -63,7 +64,7 @@ impl NodeProcess {
         self.start_as(evermind());
     }
 
-    /// Starts the process with another value of a flag.
+    /// Starts the process with `flag` set to `value`.
     pub fn start_with(&self, flag: &str, value: &str) {
         let mut arguments = self.arguments.clone();
         let at = arguments.iter().position(|argument| argument == flag);
@@ -76,7 +77,7 @@ impl NodeProcess {
         self.start_joining_as(evermind(), member, token);
     }
 
-    /// The same with another command, to which the arguments are added.
+    /// Like [`Self::start_joining`], but appends the node's arguments to `command`.
     pub fn start_joining_as(&self, command: Command, member: &str, token: &str) {
         let mut arguments = self.arguments.clone();
         arguments.retain(|argument| argument != "--found");
@@ -102,12 +103,12 @@ impl NodeProcess {
         self.spawn(command, &arguments);
     }
 
-    /// Starts the process with another command, to which the arguments are added.
+    /// Starts the process by appending the node's arguments to `command`.
     pub fn start_as(&self, command: Command) {
         self.spawn(command, &self.arguments);
     }
 
-    /// The same without a flag and its value.
+    /// Like [`Self::start_as`], but omits `flag` and its value.
     pub fn start_without(&self, flag: &str, command: Command) {
         let mut arguments = self.arguments.clone();
         let at = arguments.iter().position(|argument| argument == flag);
@@ -120,7 +121,7 @@ impl NodeProcess {
         let mut child = self.child.lock().unwrap();
         assert!(child.is_none(), "node {} is already running", self.id);
         let log = open_log(&self.log);
-        // The kernel closes this pipe when the test process ends, and then the node exits. `Child`
+        // The kernel closes this pipe when the test process exits, and then the node exits. `Child`
         // holds the other end.
         command
             .args(arguments)
@@ -136,17 +137,16 @@ impl NodeProcess {
 
     /// Sends a signal to the running process.
     pub fn signal(&self, signal: Signal) {
-        kill(Pid::from_raw(self.pid().cast_signed()), signal).expect("the process is there");
+        kill(Pid::from_raw(self.pid().cast_signed()), signal).expect("the process exists");
     }
 
-    /// Kills the process with SIGKILL and waits until it has ended. Does nothing if it is not
-    /// running.
+    /// Kills the process with SIGKILL and waits for it to exit. Does nothing if it is not running.
     pub fn kill(&self) {
         if let Some(mut child) = self.child.lock().unwrap().take() {
             child
                 .kill()
                 .expect("SIGKILL can be sent to one's own child");
-            child.wait().expect("a killed child ends");
+            child.wait().expect("a killed child exits");
         }
     }
 
@@ -171,7 +171,7 @@ impl NodeProcess {
             .is_some_and(|child| child.try_wait().is_ok_and(|status| status.is_none()))
     }
 
-    /// Whether the process exists and all its threads are stopped.
+    /// Returns `true` if the process exists and all its threads are stopped.
     pub fn is_stopped(&self) -> bool {
         let pid = self.child.lock().unwrap().as_ref().map(Child::id);
         // Another thread may kill the process meanwhile.
@@ -203,7 +203,7 @@ impl Drop for NodeProcess {
     }
 }
 
-/// The program under test, without variables that would configure it.
+/// A command for the binary under test, with all `EVERMIND_*` variables removed.
 pub fn evermind() -> Command {
     stripped(Command::new(&*EVERMIND))
 }
@@ -218,7 +218,7 @@ pub fn stripped(mut command: Command) -> Command {
     command
 }
 
-/// Whether a process has ended. It need not be a child of this one. A zombie has ended.
+/// Returns `true` if the process has exited or is a zombie. It need not be a child process.
 pub fn has_ended(pid: u32) -> bool {
     match fs::read_to_string(format!("/proc/{pid}/stat")) {
         // The state follows the name, which is in parentheses and may contain any character.

@@ -1,5 +1,5 @@
-//! A TCP relay that can be interrupted, to simulate a node that the others cannot reach but that
-//! can reach them. It can also be slow, to simulate a long way.
+//! A TCP relay that can be cut, to simulate a one-way partition, or delayed, to simulate a WAN
+//! link.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A running relay. It keeps listening until the process ends, so that no other process can take
+/// A running relay. It keeps listening until the process exits, so that no other process can take
 /// the port.
 #[derive(Debug)]
 pub struct Relay(Arc<Mutex<State>>);
@@ -16,7 +16,7 @@ pub struct Relay(Arc<Mutex<State>>);
 struct State {
     cut: bool,
     streams: Vec<TcpStream>,
-    /// Everything that passed, in the order of arrival, if it is recorded.
+    /// All forwarded bytes in order of arrival, if recording is on.
     recorded: Option<Vec<u8>>,
 }
 
@@ -26,19 +26,19 @@ impl Relay {
         Self::slow(from, to, Duration::ZERO)
     }
 
-    /// The same, and records what passes.
+    /// Starts a relay that records all forwarded bytes.
     pub fn recording(from: SocketAddr, to: SocketAddr) -> Self {
         let relay = Self::start(from, to);
         relay.0.lock().unwrap().recorded = Some(Vec::new());
         relay
     }
 
-    /// What has passed so far.
+    /// The bytes forwarded so far; empty unless the relay is recording.
     pub fn recorded(&self) -> Vec<u8> {
         self.0.lock().unwrap().recorded.clone().unwrap_or_default()
     }
 
-    /// The same, with a delay in each direction.
+    /// Starts a relay that adds `delay` in each direction.
     pub fn slow(from: SocketAddr, to: SocketAddr, delay: Duration) -> Self {
         let listener = TcpListener::bind(from).expect("the port was reserved");
         let state = Arc::new(Mutex::new(State::default()));

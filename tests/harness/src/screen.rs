@@ -1,4 +1,4 @@
-//! A program that draws on a terminal, and what the terminal shows.
+//! Runs a full-screen command on a pseudo-terminal, and reads the screen.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -11,7 +11,7 @@ use nix::pty::{Winsize, openpty};
 
 use super::until::until_or;
 
-/// A program on a terminal of its own. Dropping it kills the program.
+/// A command that runs on its own pseudo-terminal. Dropping it kills the command.
 pub struct Screen {
     child: Child,
     terminal: File,
@@ -29,7 +29,7 @@ impl Screen {
         };
         let pty = openpty(Some(&size), None).expect("a pseudo-terminal");
         let (terminal, other_end) = (File::from(pty.master), File::from(pty.slave));
-        // Otherwise the program would ask the terminal of the tests for its size.
+        // Without a new session, the command would read the size of the test runner's terminal.
         let mut command = Command::new("setsid");
         command
             .args(["--wait", "--ctty"])
@@ -79,7 +79,7 @@ impl Screen {
         );
     }
 
-    /// Presses keys, and waits for the end of the program.
+    /// Types `keys`, and waits for the command to exit. Returns `None` after the timeout.
     pub fn end(mut self, keys: &str, within: Duration) -> Option<ExitStatus> {
         self.terminal
             .write_all(keys.as_bytes())

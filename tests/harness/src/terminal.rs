@@ -1,4 +1,4 @@
-//! Compares a command that runs other commands with `env`, at a terminal and under signals.
+//! Compares a wrapper command's terminal and signal behaviour with the behaviour of `env`.
 
 mod pty;
 mod script;
@@ -33,7 +33,7 @@ pub(crate) enum Step {
     Key(u8),
     /// Waits for a line that `say` printed.
     See(&'static str),
-    /// Waits until the process with the id in the file `pid` is in this state. `-`: it has ended.
+    /// Waits until the process with the id in the file `pid` is in this state. `-`: it has exited.
     State(char),
     /// Runs a shell command without the terminal.
     Elsewhere(&'static str),
@@ -43,18 +43,18 @@ pub(crate) enum Step {
     HangUp,
 }
 
-/// One row of the table.
+/// One test case: a row of the comparison table.
 #[derive(Debug, Clone, Copy)]
 pub struct Row {
     pub name: &'static str,
     pub(crate) play: Play,
 }
 
-/// A command that runs other commands. `{key}` is replaced by a different word in each row.
+/// A wrapper command under test. `{key}` in its prefix is replaced by a unique word in each row.
 #[derive(Debug, Clone)]
 pub struct Runner {
     pub prefix: String,
-    /// The variables that it needs.
+    /// The environment variables that the command needs.
     pub env: Vec<(String, String)>,
 }
 
@@ -88,7 +88,7 @@ pub struct Measured {
     pub name: &'static str,
     pub expected: String,
     pub observed: String,
-    /// Why this runner cannot behave like `env` in this row.
+    /// The reason why this runner is expected to differ from `env` in this row.
     pub excuse: Option<&'static str>,
 }
 
@@ -103,7 +103,7 @@ impl Measured {
 pub struct Table(pub Vec<Measured>);
 
 impl Table {
-    /// The rows that differ without an excuse, and those that have an excuse but do not differ.
+    /// The rows that differ from `env` unexpectedly, or were expected to differ but do not.
     pub fn surprises(&self) -> Vec<&Measured> {
         let rows = self.0.iter();
         rows.filter(|row| row.holds() == row.excuse.is_some())
@@ -148,7 +148,10 @@ const TRIES_MAX: u32 = 3;
 /// rows in which the runner cannot behave like `env`, with reasons.
 pub fn measure(runner: &Runner, filter: &str, excuses: &[(&str, &'static str)]) -> Table {
     for (name, _) in excuses {
-        assert!(names().contains(name), "an excuse for no row: {name}");
+        assert!(
+            names().contains(name),
+            "an expected difference names an unknown row: {name}"
+        );
     }
     let rows: Vec<(usize, &Row)> = all_rows()
         .enumerate()

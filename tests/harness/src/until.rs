@@ -9,7 +9,8 @@ const POLL_EVERY: Duration = Duration::from_millis(10);
 /// Polls until `probe` returns a value. Panics with `what` after the timeout.
 #[track_caller]
 pub fn until<T>(what: &str, within: Duration, probe: impl FnMut() -> Option<T>) -> T {
-    until_or(within, probe).unwrap_or_else(|| panic!("not within {within:?}: {what}"))
+    until_or(within, probe)
+        .unwrap_or_else(|| panic!("timed out after {within:?} waiting until: {what}"))
 }
 
 /// Polls until `probe` returns a value. Returns `None` after the timeout.

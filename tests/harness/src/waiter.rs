@@ -34,8 +34,8 @@ impl Waiter {
         }
     }
 
-    /// Sends an acquire that waits for up to a minute, and returns when it is in the queue at this
-    /// position.
+    /// Sends an acquire that waits up to a minute, and returns once it is at queue position
+    /// `place`.
     #[track_caller]
     pub fn join(client: &Client, key: &str, uuid: &str, place: u64) -> Self {
         Self::send(client, &minute_long(key, uuid)).standing(client, key, place)
@@ -52,14 +52,14 @@ impl Waiter {
     #[track_caller]
     fn standing(self, client: &Client, key: &str, place: u64) -> Self {
         until(
-            &format!("it is in the queue for {key}"),
+            &format!("the waiter is in the queue for {key}"),
             Duration::from_secs(10),
             || (client.waiting(key) == Some(place)).then_some(()),
         );
         self
     }
 
-    /// Disconnects.
+    /// Closes the waiter's connection.
     pub fn disconnect(self) {
         drop(self);
     }

@@ -16,11 +16,11 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use crate::context::Context;
 use crate::load::caller::Operation;
 
-/// How many clients keep open, each sending a byte of its request at a time.
+/// Number of connections kept open, each sending its request one byte at a time.
 const SLOW_CONNECTIONS: usize = 5_000;
-/// So many of these the nodes must have open at one moment: each is closed after its 5 s, and replaced.
+/// Minimum number that the nodes must have open at once. Each is closed after 5 s and replaced.
 const OPEN_AT_ONCE: usize = 3_000;
-/// The 99th percentile of honest clients may grow by this factor under abuse.
+/// The maximum factor by which the p99 latency of normal clients may grow under abuse.
 const P99_RATIO_MAX: f64 = 2.0;
 /// Below this the ratio means nothing: the clients and all connections share two cores with the nodes.
 const P99_FLOOR: Duration = Duration::from_millis(25);
@@ -40,7 +40,7 @@ const MALFORMED: &[&[u8]] = &[
     b"POST /lock/acquire HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n[[[[[[[[[",
 ];
 
-/// What no peer sends: a frame of 4 GiB, an HTTP request, a TLS hello, a short frame of garbage.
+/// Invalid peer traffic: a 4 GiB frame, an HTTP request, a TLS hello, a short frame of garbage.
 const FORGED: &[&[u8]] = &[
     b"\xff\xff\xff\xff\x00\x00\x00\x00",
     b"GET /v1/cluster HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer evk_0000\r\n\r\n",
@@ -48,21 +48,21 @@ const FORGED: &[&[u8]] = &[
     b"\x04\x00\x00\x00\xde\xad\xbe\xef",
 ];
 
-/// How long the clients are measured without abuse.
+/// Duration of the baseline measurement without abuse.
 const CALM: Duration = Duration::from_secs(3);
 
-/// Calm and abuse alternate this often, so that changes of the machine itself affect both.
+/// Baseline and abuse alternate this many times, so that machine noise affects both.
 const ROUNDS: usize = 3;
 
-/// Slow connections and malformed requests, at the ports for clients and for peers.
+/// Slow connections and malformed requests, at the client and peer ports.
 ///
-/// The 99th percentile of honest clients under abuse is compared with that of the calm right before
-/// and right after it, whichever is higher: the machine may have become busy with other work. The
-/// median of the rounds counts, because the effect of the abuse shows in every round.
+/// The p99 latency of normal clients under abuse is compared with the higher of the baselines just
+/// before and after it, because the machine may have become busy with other work. The median of the
+/// rounds is used, since a real effect shows in every round.
 pub(crate) fn abuse(context: &Context<'_>) {
     let cluster = context.cluster;
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("a limit");
-    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).expect("the hard limit may be taken");
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).expect("the soft limit can be raised");
     refuse_malformed(context);
     let rss_before = NODES.map(|id| rss_mib(cluster.node(id).pid()));
     let mut rounds = Vec::new();
@@ -81,7 +81,7 @@ pub(crate) fn abuse(context: &Context<'_>) {
     rounds.sort_by(|left, right| left.0.total_cmp(&right.0));
     let (ratio, calm, abused) = rounds[ROUNDS / 2];
     context.require(ratio <= P99_RATIO_MAX || abused <= P99_FLOOR, || {
-        format!("p99 of honest clients went from {calm:?} to {abused:?}, in the median of rounds")
+        format!("median p99 of normal clients rose from {calm:?} to {abused:?}")
     });
     for (id, before) in NODES.into_iter().zip(rss_before) {
         let grown = rss_mib(cluster.node(id).pid()).saturating_sub(before);
@@ -91,7 +91,7 @@ pub(crate) fn abuse(context: &Context<'_>) {
     }
 }
 
-/// The 99th percentile of honest clients during the abuse.
+/// The p99 latency of normal clients during the abuse.
 fn under_abuse(context: &Context<'_>) -> Duration {
     let cluster = context.cluster;
     let open = || {
@@ -115,11 +115,11 @@ fn under_abuse(context: &Context<'_>) -> Duration {
             Duration::from_secs(30),
             || (open() >= open_before + OPEN_AT_ONCE).then_some(()),
         );
-        // Honest clients get in at every node, on new connections.
+        // Normal clients can still connect to every node.
         for id in NODES {
             let serves = until_or(HONEST_WITHIN, || context.serves(id).then_some(()));
             context.require(serves.is_some(), || {
-                format!("node {id} serves no honest client under abuse")
+                format!("node {id} serves no normal client under abuse")
             });
         }
         let p99 = p99(context, Duration::from_secs(5));
@@ -196,7 +196,7 @@ fn send_slowly(context: &Context<'_>, part: usize, closed: &AtomicU64, stop: &At
     }
 }
 
-/// Whether the node answered (408, or 400) and closed, or reset the connection.
+/// Returns `true` if the node answered (408 or 400) and closed the connection, or reset it.
 fn is_closed(stream: &mut TcpStream) -> bool {
     let read = stream.read(&mut [0; 256]);
     !read.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
@@ -206,7 +206,7 @@ fn open_files(pid: u32) -> usize {
     fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count)
 }
 
-/// How long an honest client may need to get through on a new connection.
+/// Maximum time for a normal client to be served on a new connection.
 const HONEST_WITHIN: Duration = Duration::from_secs(10);
 
 /// Without other load, each node answers each malformed request with a 4xx, and a malformed body under
@@ -257,7 +257,7 @@ const MALFORMED_BODIES: &[&str] = &[
     r#"{"key":"k","lease":1e400}"#,
 ];
 
-/// The status that comes back; `None` where the connection is closed or stays silent.
+/// The response status; `None` if the connection is closed or times out.
 fn status_of(address: SocketAddr, bytes: &[u8]) -> Option<u16> {
     let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(2)).ok()?;
     stream
@@ -273,7 +273,7 @@ fn status_of(address: SocketAddr, bytes: &[u8]) -> Option<u16> {
         .then(|| status.parse().ok())?
 }
 
-/// Whether a node answers with a 4xx or 5xx, or closes the connection.
+/// Returns `true` if a node answers with a 4xx or 5xx, or closes the connection.
 fn is_refused(mut stream: TcpStream, bytes: &[u8]) -> bool {
     let _ = stream.set_read_timeout(Some(Duration::from_secs(15)));
     if stream.write_all(bytes).is_err() {
@@ -289,7 +289,7 @@ fn is_refused(mut stream: TcpStream, bytes: &[u8]) -> bool {
     }
 }
 
-/// Reads to the end: whether the other side closes.
+/// Reads until the peer closes the connection.
 fn drain(stream: &mut TcpStream) -> std::io::Result<()> {
     let mut bytes = [0; 4096];
     loop {
@@ -302,7 +302,7 @@ fn drain(stream: &mut TcpStream) -> std::io::Result<()> {
     }
 }
 
-/// The 99th percentile of an acquire by one honest client.
+/// The p99 acquire latency of one normal client.
 fn p99(context: &Context<'_>, lasts: Duration) -> Duration {
     const NUMBER: u64 = 1_400;
     let mut caller = context.caller(NUMBER, 1);
@@ -314,7 +314,7 @@ fn p99(context: &Context<'_>, lasts: Duration) -> Duration {
         let reply = caller.call_until_answered(&Operation::acquire(&key, &key, 2_000, 0));
         took.push(begins.elapsed());
         let granted = matches!(reply, Some(Reply::Granted { .. }));
-        context.require(granted, || format!("an honest client got {reply:?}"));
+        context.require(granted, || format!("a normal client got {reply:?}"));
         caller.call_until_answered(&Operation::of(&key, &key, Op::Release));
     }
     took.sort_unstable();

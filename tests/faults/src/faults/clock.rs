@@ -28,7 +28,7 @@ fn set(cluster: &Cluster, id: u64, time: &str) {
     fs::rename(&new, &path).expect("a file for a clock");
 }
 
-/// The wall clock of each node jumps forward and back by an hour, at last ten times a second.
+/// The wall clock of each node jumps forward and back by an hour, finally ten times a second.
 pub(crate) fn wall(context: &Context<'_>) {
     let cluster = context.cluster;
     while context.has_time() {
@@ -55,7 +55,7 @@ pub(crate) fn wall(context: &Context<'_>) {
                 u64::from((3_500..3_700).contains(&off_s)),
             );
         }
-        // Not counted: the effect of a single toggle is not looked for.
+        // Not counted as faults: the effect of a single toggle is not verified.
         let strobing = Instant::now() + Duration::from_secs(3);
         let mut ahead = true;
         while Instant::now() < strobing {

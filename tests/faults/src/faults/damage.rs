@@ -102,7 +102,7 @@ pub(crate) fn truncated(context: &Context<'_>) {
     }
 }
 
-/// A node restarts without its data: it must not vote, and must say why.
+/// A node restarts without its data: it must not vote, and must log the reason.
 pub(crate) fn wiped(context: &Context<'_>) {
     let cluster = context.cluster;
     context.sleep_ms(1_000);
@@ -122,7 +122,7 @@ pub(crate) fn wiped(context: &Context<'_>) {
         cluster.launch(victim);
         let refused = until_or(REFUSES_WITHIN, || (reports() > before).then_some(())).is_some();
         context.require(refused, || {
-            format!("node {victim} does not say that its data is missing")
+            format!("node {victim} does not log that its data is missing")
         });
         context.record_effect("starts refused", u64::from(refused));
         cluster.kill(victim);
@@ -178,7 +178,7 @@ fn refuses(context: &Context<'_>, id: u64, message: &str) {
     cluster.kill(id);
 }
 
-/// Starts a node that may either start or refuse. Returns whether it started.
+/// Starts a node that may either start or refuse. Returns `true` if it started.
 fn starts_or_refuses(context: &Context<'_>, id: u64) -> bool {
     let cluster = context.cluster;
     cluster.launch(id);

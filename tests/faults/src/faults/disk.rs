@@ -24,7 +24,7 @@ const MEETS_FULL_DISK_WITHIN: Duration = Duration::from_mins(1);
 
 /// First number of the clients that acquire locks and keep them.
 const HOLDERS: u64 = 1_300;
-/// For the length of the row. The nodes are idle only after the last lease has expired.
+/// Long enough for the whole row. The nodes are idle only after the last lease has expired.
 const HELD_MS: u64 = 60_000;
 /// Locks of each such client: they make a snapshot of megabytes, whose transfer takes long enough to be
 /// interrupted.
@@ -54,8 +54,8 @@ pub(crate) fn power_of_all(context: &Context<'_>) {
     }
 }
 
-/// The same with `fsync` switched off: only what the kernel wrote back in time survives, and acknowledged
-/// operations are lost.
+/// A power cut of all machines with `fsync` disabled: only data that the kernel wrote back in time
+/// survives, so acknowledged operations are lost.
 pub(crate) fn power_of_all_unsynced(context: &Context<'_>) {
     for id in NODES {
         images(context).sync(id);
@@ -133,8 +133,8 @@ pub(crate) fn slow_sync(context: &Context<'_>) {
     }
 }
 
-/// A disk that fills up under a running node: the node meets ENOSPC, reports it and stops by itself.
-/// It does not start while the disk is full, and serves again when there is room.
+/// A disk fills up under a running node, which must report ENOSPC and exit. It must not start while
+/// the disk is full, and must serve again once there is free space.
 pub(crate) fn full(context: &Context<'_>) {
     let cluster = context.cluster;
     while context.has_time() {
@@ -146,7 +146,7 @@ pub(crate) fn full(context: &Context<'_>) {
         fill(&filler);
         context.record_fault();
         let status = until_or(MEETS_FULL_DISK_WITHIN, || {
-            // Segments of the log that the node removes make room again.
+            // Refill the space that purged log segments free.
             fill(&filler);
             cluster.node(victim).exit(Duration::from_millis(200))
         });
@@ -177,7 +177,7 @@ pub(crate) fn full(context: &Context<'_>) {
     }
 }
 
-/// Takes every byte that the file system has left.
+/// Fills the file system completely.
 fn fill(path: &Path) {
     let file = File::options().create(true).append(true).open(path);
     let mut file = file.expect("a filler");
@@ -185,7 +185,7 @@ fn fill(path: &Path) {
         let bytes = vec![0x5a_u8; block];
         while file.write_all(&bytes).is_ok() {}
     }
-    // Delayed allocation promises blocks that are only now looked for.
+    // With delayed allocation, blocks are only allocated at the sync.
     let _ = file.sync_all();
 }
 
@@ -237,7 +237,7 @@ pub(crate) fn last_segment(log: &Path) -> PathBuf {
     last.expect("a log has a segment")
 }
 
-/// The offset behind the last byte that is not zero: segments are preallocated with zeros.
+/// The offset after the last non-zero byte. Segments are preallocated with zeros.
 pub(crate) fn written_bytes(segment: &Path) -> u64 {
     let bytes = fs::read(segment).expect("a segment");
     bytes
@@ -252,7 +252,7 @@ fn zero(path: &Path, from: u64, length: usize) {
     file.write_all_at(&vec![0; length], from).expect("a sector");
 }
 
-/// Entries that a node keeps behind a snapshot, plus the batch size of purging: see raft/src/node.
+/// Entries that a node retains before a snapshot, plus the purge batch size: see raft/src/node.
 const BEHIND: u64 = 20_000;
 
 /// A follower misses more entries than the log keeps, and is killed while it receives a snapshot.
@@ -351,7 +351,7 @@ fn receives_within(dir: &Path, within: Duration) -> bool {
     false
 }
 
-/// Whether a snapshot is being received. A snapshot that is being built has another name.
+/// Returns `true` if a snapshot is being received. One that is being built has another name.
 fn is_receiving(dir: &Path) -> bool {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());

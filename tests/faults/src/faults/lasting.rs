@@ -1,7 +1,7 @@
-//! Locks that clients hold while a fault happens again and again, and clients that watch them.
+//! Clients that hold and watch locks while a fault repeats.
 //!
-//! Each holder must keep its lock with the same fencing token, everybody else must be refused, and who watches must go
-//! on at its cursor. The checker compares the events with the log.
+//! Each holder must keep its lock with the same fencing token, all other clients must be refused,
+//! and watchers must resume at their cursor. The checker compares the events with the log.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -15,11 +15,11 @@ use serde_json::{Value, json};
 use crate::context::Context;
 use crate::load::StopAtEnd;
 
-/// Longer than any row: nothing expires, and whoever loses its lock has lost it to the fault.
+/// Longer than any row, so that a lost lock can only be caused by the fault.
 const HELD_MS: u64 = 900_000;
-/// The most that a client waits for one response. The long polls of this module end earlier.
+/// The timeout of one request. The long polls of this module return earlier.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(4);
-/// How long a client repeats a request until a node serves it.
+/// Maximum time for which a client retries a request.
 const SERVED_WITHIN: Duration = Duration::from_secs(30);
 const POLL_MS: u64 = 1_000;
 const PAUSE: Duration = Duration::from_millis(30);
@@ -30,16 +30,17 @@ const WATCHED: [&str; 2] = ["lasting-", "shared-"];
 /// A lock that is taken and released all the time, so that there are events during the faults.
 const BUSY: &str = "lasting-busy";
 
-/// What the fault leaves of the events that nodes have in memory.
+/// The effect of the fault on the events that nodes keep in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Events {
-    /// Some node always has those behind a client's cursor.
+    /// Some node always has the events after a client's cursor.
     Kept,
-    /// All nodes restart at once. Each then has those since its last checkpoint, and may refuse a cursor.
+    /// All nodes restart at once. Each has only the events since its checkpoint, and may refuse a
+    /// cursor.
     MayBeGone,
 }
 
-/// How each lock is taken: by these clients together, or by nobody else.
+/// The acquire requests of the clients that hold the locks.
 fn holders(session: &str) -> Vec<Value> {
     vec![
         json!({ "key": "lasting-shared", "uuid": "reader-1", "mode": "shared" }),
@@ -62,7 +63,7 @@ fn contenders() -> [Value; 5] {
     ]
 }
 
-/// A client that goes on at the next node when one does not serve it.
+/// A client that fails over to the next node when its node does not serve it.
 struct Client<'a> {
     context: &'a Context<'a>,
     node: u64,
@@ -74,7 +75,7 @@ impl<'a> Client<'a> {
         Self { context, node }
     }
 
-    /// Sends a request once. Returns an answer that does not ask for another attempt.
+    /// Sends a request once. Returns the answer unless it calls for a retry.
     fn ask(&mut self, request: Request) -> Option<Answer> {
         let cluster = self.context.cluster;
         let request = request.bearer(&cluster.api_key);
@@ -132,7 +133,7 @@ pub(crate) fn through(context: &Context<'_>, events: Events, faults: impl FnOnce
             scope.spawn(move || {
                 let lost = watch(context, number, prefix, is_over);
                 context.require(lost == 0 || events == Events::MayBeGone, || {
-                    format!("no node had the events behind a cursor of {prefix}, {lost} times")
+                    format!("no node had the events after a cursor of {prefix}, {lost} times")
                 });
             });
         }
@@ -142,7 +143,7 @@ pub(crate) fn through(context: &Context<'_>, events: Events, faults: impl FnOnce
             use_still(&mut client, holder, *token);
         }
         drop(stop);
-        contender.join().expect("the contender has ended");
+        contender.join().expect("the contender does not panic");
         for holder in &holders {
             let released = client.insist(&Request::json("/lock/release", &named(holder)));
             context.require(released.status == 200, || {
@@ -155,7 +156,7 @@ pub(crate) fn through(context: &Context<'_>, events: Events, faults: impl FnOnce
         &json!({ "session": session }),
     ));
     context.require(matches!(closed.status, 204 | 404), || {
-        format!("the end of the session was answered with {closed:?}")
+        format!("closing the session was answered with {closed:?}")
     });
     context.record_effect("contenders refused", refused.load(Ordering::Relaxed));
 }
@@ -171,7 +172,7 @@ fn named(holder: &Value) -> Value {
     named
 }
 
-/// The holder has the same grant, and can prolong it.
+/// Checks that the holder still has the same grant, and can extend it.
 fn use_still(client: &mut Client<'_>, holder: &Value, token: u64) {
     let context = client.context;
     let again = client.acquire(holder);
@@ -191,7 +192,7 @@ fn use_still(client: &mut Client<'_>, holder: &Value, token: u64) {
     });
 }
 
-/// Asks for each lock again and again, and uses a lock that is free.
+/// Repeatedly requests each held lock, and uses a lock that is free.
 fn contend(context: &Context<'_>, is_over: &AtomicBool, refused: &AtomicU64) {
     let mut client = Client::new(context);
     let mut rounds = 0;
@@ -204,7 +205,7 @@ fn contend(context: &Context<'_>, is_over: &AtomicBool, refused: &AtomicU64) {
                 continue;
             };
             context.require(answer.status == 423, || {
-                format!("{wanted} was answered with {answer:?}, and others hold it")
+                format!("{wanted} is held by others, but the request got {answer:?}")
             });
             refused.fetch_add(u64::from(answer.status == 423), Ordering::Relaxed);
         }
@@ -215,10 +216,10 @@ fn contend(context: &Context<'_>, is_over: &AtomicBool, refused: &AtomicU64) {
     }
 }
 
-/// Follows the events of some locks from node to node. Returns how often no node had those behind its cursor.
+/// Watches some locks across nodes. Returns the number of times that no node had its cursor.
 fn watch(context: &Context<'_>, number: u64, prefix: &str, is_over: &AtomicBool) -> u64 {
     let filter = WatchFilter {
-        // That of the configured API key.
+        // The identity of the configured API key.
         identity: Some("default".to_owned()),
         prefix: prefix.to_owned(),
         ..WatchFilter::default()
@@ -226,7 +227,7 @@ fn watch(context: &Context<'_>, number: u64, prefix: &str, is_over: &AtomicBool)
     let mut client = Client::new(context);
     let (mut cursor, mut gone, mut lost): (Option<String>, _, _) = (None, 0, 0);
     loop {
-        // The last response is to a request after the end.
+        // Send one last request after the faults have ended.
         let is_last = is_over.load(Ordering::Relaxed);
         let mut watched = Watched {
             client: number,

@@ -1,4 +1,4 @@
-//! Graceful stops, and machines that lack processor time or file descriptors.
+//! Graceful stops, and machines that lack CPU time or file descriptors.
 
 use std::fs;
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Texts of the server's log that rows look for.
+//! Fragments of server log messages that the rows match on.
 
 /// The node stopped by itself.
 pub(crate) const STOPPED: &str = "the node has stopped";
@@ -10,7 +10,7 @@ pub(crate) const SNAPSHOT_DAMAGED: &str = "a damaged snapshot is set aside";
 pub(crate) const LOG_DAMAGED: &str = "the log is damaged";
 /// A node with an empty data directory waits.
 pub(crate) const NO_CLUSTER: &str = "it belongs to no cluster";
-/// The same node was told to found one, and the others refuse.
+/// A node with an empty data directory tried to bootstrap a cluster, and its peers refused.
 pub(crate) const NOT_FOUNDED: &str = "the cluster was not founded";
 pub(crate) const DISK_STALLED: &str = "the disk is stalled: a write";
 /// A DNS look-up failed, or has no answer yet.
@@ -56,7 +56,7 @@ mod tests {
         ] {
             assert!(
                 source.iter().any(|text| text.contains(message)),
-                "the server no longer logs {message:?}: follow its new text"
+                "the server no longer logs {message:?}: update this constant"
             );
         }
     }

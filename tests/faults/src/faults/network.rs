@@ -15,10 +15,10 @@ const PARTITION_MS: u64 = 3_000;
 const HEALED_MS: u64 = 2_000;
 /// Number of the client that tries an isolated node.
 const PROBE: u64 = 1_500;
-/// How long it waits for an answer: less than the partition lasts.
+/// The probe's timeout, which is shorter than the partition.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
-/// How much a term may grow per fault: a few failed elections. Without pre-vote an isolated node would add
-/// three terms per second.
+/// Maximum term increase per fault: a few failed elections. Without pre-vote, an isolated node
+/// would add three terms per second.
 const TERMS_PER_FAULT: u64 = 5;
 
 fn lan<'a>(context: &'a Context<'_>) -> &'a Lan {
@@ -148,7 +148,7 @@ pub(crate) fn one_way_in(context: &Context<'_>) {
     });
 }
 
-/// The leader's messages are lost, but it receives those of its peers.
+/// The leader's messages are lost, but it receives its peers' messages.
 pub(crate) fn one_way_out(context: &Context<'_>) {
     cuts(context, |context, leader| {
         let term = context.cluster.term();

@@ -127,7 +127,7 @@ struct Holder {
 impl Holder {
     fn start(context: &Context<'_>, node: u64, key: &str) -> Self {
         let client = context.cluster.client(node);
-        let this = std::env::current_exe().expect("a running program has a path");
+        let this = std::env::current_exe().expect("the current executable has a path");
         let invoked = context.load.timeline.now();
         let mut child = Command::new(this)
             .args(["--hold", key, "--at", &client.address.to_string()])
@@ -135,7 +135,7 @@ impl Holder {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("this program can be started");
+            .expect("this binary can be started");
         let mut stdout = BufReader::new(child.stdout.take().expect("piped"));
         // Its first line is the record of its acquire. The times are replaced by bounds on this process's
         // clock: the start of the process, and the arrival of the line.

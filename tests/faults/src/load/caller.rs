@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::cluster::Cluster;
 use crate::load::Load;
 
-/// As the SDK does: network failure, 429, 503 and 504 are tried again for at most this long.
+/// Like the SDK, the client retries network errors, 429, 503 and 504 for at most this long.
 const GIVES_UP_AFTER: Duration = Duration::from_secs(30);
 /// Pause between two tries. Short, because a closed connection shows at once that a node is gone.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// the server's 10 s, so that the checker sees more unknown outcomes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// One operation: what a retry repeats unchanged.
+/// An operation, which a retry repeats unchanged.
 #[derive(Debug, Clone)]
 pub(crate) struct Operation {
     pub(crate) key: String,
@@ -111,7 +111,7 @@ pub(crate) struct Caller<'a> {
     addresses: Vec<SocketAddr>,
     api_key: String,
     at: usize,
-    /// With the time when it was opened.
+    /// The connection, and the time at which it was opened.
     connection: Option<(Connection, Instant)>,
 }
 
@@ -235,7 +235,7 @@ impl<'a> Caller<'a> {
         if reply != Reply::Unknown {
             self.load.count_answer();
         }
-        // Other replies may come before the cluster looks at the client.
+        // Other replies may be sent before the cluster has registered the client.
         if matches!(
             reply,
             Reply::Granted { .. } | Reply::Extended { .. } | Reply::Released
@@ -259,7 +259,7 @@ impl<'a> Caller<'a> {
         self.at as u64 + 1
     }
 
-    /// Continues at the next node.
+    /// Fails over to the next node.
     pub(crate) fn next_node(&mut self) {
         self.connection = None;
         self.at = (self.at + 1) % self.addresses.len();

@@ -13,10 +13,10 @@ use crate::load::time::Timeline;
 /// A period counts from this long after the last fault.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// How long a healed cluster is observed after that.
+/// The time for which a healed cluster is observed after `QUIET`.
 const OBSERVED: Duration = Duration::from_secs(3);
 
-/// Every client must be served this long after the faults end.
+/// After the last fault, every client must be served within this time.
 const SERVED_WITHIN_MS: u64 = 30_000;
 
 #[derive(Debug, Default)]
@@ -70,7 +70,6 @@ impl HealthyPeriods {
         self.state().periods.iter().map(length).sum::<u64>() / 1_000_000
     }
 
-    /// The periods, for the checker.
     pub(crate) fn health(&self) -> Health {
         Health::on_real_machines(self.state().periods.clone())
     }

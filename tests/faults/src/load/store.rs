@@ -12,7 +12,7 @@ use crate::load::time::Timeline;
 pub(crate) struct FencedStores(Mutex<HashMap<String, u64>>);
 
 impl FencedStores {
-    /// Accepts or rejects a write, and records it. Returns whether it was accepted.
+    /// Accepts or rejects a write, and records it. Returns `true` if it was accepted.
     pub(crate) fn write(
         &self,
         recorder: &Recorder,

@@ -14,14 +14,11 @@ use serde_json::Value;
 
 use crate::cluster::Cluster;
 
-/// Interval between reads.
 const INTERVAL: Duration = Duration::from_millis(700);
 /// A healthy node answers at once; another one is skipped.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
-/// Delay before the second look at the applied index: an installed snapshot is in use a moment before it is
-/// reported.
+/// Delay before rereading the applied index: a snapshot is in use just before it is reported.
 const SETTLES_WITHIN: Duration = Duration::from_millis(30);
-/// Locks per page.
 const PAGE: usize = 1_000;
 
 #[derive(Debug, Default)]

@@ -1,4 +1,4 @@
-//! The behaviour of one client: a random mix of operations that provokes faults of a lock server.
+//! A client's workload: a random mix of operations designed to expose bugs in a lock server.
 
 use std::thread;
 use std::time::Duration;

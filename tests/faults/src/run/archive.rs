@@ -40,7 +40,7 @@ impl Archive {
         }
     }
 
-    /// Links the present segments and stops.
+    /// Links the current segments and stops.
     pub(crate) fn finish(mut self) {
         self.join();
     }
@@ -60,7 +60,7 @@ impl Drop for Archive {
     }
 }
 
-/// The archive of a node: beside its data, on the same file system.
+/// A node's archive directory: next to its data directory, on the same file system.
 pub(crate) fn dir(data_dir: &Path) -> PathBuf {
     data_dir.with_file_name("archive")
 }

@@ -1,4 +1,4 @@
-//! The time of `--all`, shared among the rows.
+//! Divides the time budget of `--all` among the rows.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// Starts now. One minute in twelve is a reserve for a last row that takes longer than planned.
+    /// Starts the budget now, and reserves 5 s per minute for a last row that overruns.
     pub(crate) fn new(minutes: Option<u64>) -> Self {
         let seconds = minutes.unwrap_or(MINUTES) * 55;
         Self {
@@ -23,8 +23,8 @@ impl Budget {
         }
     }
 
-    /// The seconds for the faults of the next row, or `None` if too little time is left. `usual` is what
-    /// the row takes by default.
+    /// The fault duration for the next row in seconds, or `None` if too little time is left.
+    /// `usual` is the row's default.
     pub(crate) fn seconds(self, usual: u64, rows_left: usize) -> Option<u64> {
         let left = self.ends.saturating_duration_since(Instant::now());
         share(left.as_secs(), usual, rows_left)

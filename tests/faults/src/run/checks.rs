@@ -21,8 +21,8 @@ use crate::load::Load;
 use crate::run::archive;
 use crate::setup::{Expect, Setup};
 
-/// The general search covers only some windows of each lock's history: a row has tens of thousands of
-/// operations, and the search is a cross-check.
+/// The linearizability search is a cross-check, so it samples only some windows of each lock: a row
+/// has tens of thousands of operations.
 const WINDOWS: WindowOptions = WindowOptions {
     max_records: 32,
     windows_per_key: 25,
@@ -100,7 +100,6 @@ fn data_dir(cluster: &Cluster, id: u64) -> &Path {
     &cluster.node(id).data_dir
 }
 
-/// Reads the log of each node.
 fn logs(cluster: &Cluster) -> Result<Vec<NodeLog>, Violation> {
     let mut logs = Vec::new();
     for id in NODES {

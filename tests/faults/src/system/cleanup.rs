@@ -1,5 +1,5 @@
-//! Removes mounts, namespaces and tracers when a signal ends this program. Nodes stop by themselves when
-//! their stdin closes.
+//! Removes mounts, namespaces and tracers when a signal terminates this process. Nodes exit on
+//! their own when their stdin closes.
 
 use std::process::exit;
 use std::sync::{Mutex, PoisonError};
@@ -16,7 +16,7 @@ fn undo(program: &str, arguments: &[&str]) -> Undo {
     (program.to_owned(), arguments)
 }
 
-/// Runs `program` if a signal ends this one.
+/// Registers a command to run if a signal terminates this process.
 pub(crate) fn register(program: &str, arguments: &[&str]) {
     let mut list = LIST.lock().unwrap_or_else(PoisonError::into_inner);
     list.push(undo(program, arguments));
@@ -29,7 +29,7 @@ pub(crate) fn unregister(program: &str, arguments: &[&str]) {
     list.retain(|undo| *undo != gone);
 }
 
-/// Makes SIGINT and SIGTERM run the registered programs, newest first, and end this one.
+/// Makes SIGINT and SIGTERM run the registered commands, newest first, and then exit.
 pub(crate) fn on_signals() {
     std::thread::spawn(|| {
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -37,7 +37,7 @@ impl Images {
         for id in NODES {
             let image = text(&images.image(id));
             let file = fs::File::create(&image).expect("an image file");
-            file.set_len(mib << 20).expect("room for an image");
+            file.set_len(mib << 20).expect("disk space for an image");
             tool::run("mkfs.ext4", &["-q", "-F", "-m", "0", &image]);
             fs::create_dir_all(images.mount_point(id)).expect("a mount point");
             images.mount(id);
@@ -51,7 +51,6 @@ impl Images {
         self.dir.join(format!("disk-{id}.img"))
     }
 
-    /// The directory of a node's disk.
     pub(crate) fn mount_point(&self, id: u64) -> PathBuf {
         self.dir.join(format!("node-{id}"))
     }
@@ -83,7 +82,7 @@ impl Images {
         tool::run("perl", &["-e", SHUT_DOWN, &text(&point)]);
     }
 
-    /// Restores the power. Returns whether exactly the unsynced data is gone.
+    /// Restores the power. Returns `true` if exactly the unsynced data is gone.
     pub(crate) fn restore(&self, id: u64) -> bool {
         let point = self.mount_point(id);
         evermind_harness::until(

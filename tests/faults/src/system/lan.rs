@@ -130,7 +130,6 @@ impl Lan {
         device
     }
 
-    /// The link from one node to another.
     pub(crate) fn link(&self, from: u64, to: u64) -> &Link {
         let place = usize::from(low(from) - 1) * NODES.len() + usize::from(low(to) - 1);
         &self.links[place]

@@ -14,7 +14,6 @@ const HELD_MAX: usize = 4096;
 
 #[derive(Debug)]
 pub(crate) enum Delivery {
-    /// The packet is delivered.
     Pass,
     /// The sender receives this reset instead.
     Reset(Vec<u8>),
@@ -45,7 +44,6 @@ impl Default for Link {
 }
 
 impl Link {
-    /// Drops every packet.
     pub(crate) fn cut(&self) {
         self.cut.store(true, Ordering::Relaxed);
     }
@@ -55,7 +53,6 @@ impl Link {
         self.loss_percent.store(percent, Ordering::Relaxed);
     }
 
-    /// Delays every packet.
     pub(crate) fn delay(&self, delay: Duration) {
         let ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
         self.delay_ms.store(ms, Ordering::Relaxed);
@@ -88,7 +85,7 @@ impl Link {
         }
         let delay = self.delay_ms.load(Ordering::Relaxed);
         let mut held = guard(&self.held);
-        // Also delays a packet behind delayed ones: the order stays the same when the fault ends.
+        // Queue the packet after delayed ones, so that the order is kept when the fault ends.
         if delay > 0 || !held.is_empty() {
             if held.len() < HELD_MAX {
                 held.push_back((
@@ -101,7 +98,7 @@ impl Link {
         Some(Delivery::Pass)
     }
 
-    /// Removes and returns the packets whose delay is over.
+    /// Removes and returns the packets whose delay has elapsed.
     pub(crate) fn due(&self) -> Vec<Vec<u8>> {
         let now = Instant::now();
         let mut held = guard(&self.held);

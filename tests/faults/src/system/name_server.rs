@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The address of every node in stale answers. Nodes listen on 127.0.0.1.
 pub(crate) const STALE_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
-/// Longer than a node's time limit for a connection, and shorter than glibc's for an answer.
+/// Longer than a node's connect timeout, and shorter than glibc's DNS timeout.
 const SLOW_ANSWER: Duration = Duration::from_secs(4);
 /// RFC 1035, section 4.1.1.
 const HEADER_BYTES: usize = 12;

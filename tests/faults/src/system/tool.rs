@@ -1,12 +1,12 @@
-//! System programs that finish at once. If one fails, so does the row.
+//! Runs short system commands. If one fails, so does the row.
 
 use std::fmt;
 use std::process::{Command, Stdio};
 
-/// Why a program did not succeed.
+/// The reason why a command failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// It is not installed, for example.
+    /// The command could not be started, for example because it is not installed.
     NotStarted(String),
     /// Its exit status and standard error.
     Failed(String),

@@ -40,17 +40,21 @@ impl Trace {
             output,
             registered,
         };
-        until("strace has the node", Duration::from_secs(10), || {
-            let tasks = fs::read_dir(format!("/proc/{pid}/task")).ok()?;
-            let traced = tasks.flatten().all(|task| {
-                let status = fs::read_to_string(task.path().join("status")).unwrap_or_default();
-                let tracer = status
-                    .lines()
-                    .find_map(|line| line.strip_prefix("TracerPid:"));
-                tracer.is_none_or(|tracer| tracer.trim() != "0")
-            });
-            traced.then_some(())
-        });
+        until(
+            "strace has attached to the node",
+            Duration::from_secs(10),
+            || {
+                let tasks = fs::read_dir(format!("/proc/{pid}/task")).ok()?;
+                let traced = tasks.flatten().all(|task| {
+                    let status = fs::read_to_string(task.path().join("status")).unwrap_or_default();
+                    let tracer = status
+                        .lines()
+                        .find_map(|line| line.strip_prefix("TracerPid:"));
+                    tracer.is_none_or(|tracer| tracer.trim() != "0")
+                });
+                traced.then_some(())
+            },
+        );
         trace
     }
 

@@ -1,9 +1,11 @@
-//! Changes the members of a cluster under the load of 64 clients, and measures how long that stops the grants:
-//! 1 -> 3 -> 5 -> 3 nodes, each node replaced by one with a new disk, and 20 transfers of the leadership.
+//! Changes the members of a cluster under the load of 64 clients, and measures how long grants
+//! stall: 1 -> 3 -> 5 -> 3 nodes, each node replaced by one with a new disk, and 20 leadership
+//! transfers.
 //!
 //! `EVERMIND_BIN=target/release/evermind target/release/evermind-members`
 //!
-//! With the argument `replacements` it replaces 20 nodes in sequence instead, and checks that nothing of them is left.
+//! With the argument `replacements` it replaces 20 nodes in sequence instead, and checks that no
+//! member or socket leaks.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +16,7 @@ use evermind_harness::load::{Load, under_load};
 
 const CLIENTS: u64 = 64;
 const TRANSFERS: usize = 20;
-/// How long after a change a pause is looked for.
+/// The time after a change during which stalls are measured.
 const WATCHED: Duration = Duration::from_secs(1);
 
 const GAP_MAX: Duration = Duration::from_millis(150);
@@ -23,7 +25,9 @@ fn main() {
     match std::env::args().nth(1).as_deref() {
         None => change_under_load(),
         Some("replacements") => replace_in_sequence(),
-        Some(other) => panic!("unknown argument `{other}`; hint: the only one is `replacements`"),
+        Some(other) => {
+            panic!("unknown argument `{other}`; hint: the only argument is `replacements`")
+        }
     }
 }
 
@@ -60,7 +64,7 @@ fn change_under_load() {
     cluster.await_ready();
     let history = History::default();
     let ((), report) = under_load(&cluster, CLIENTS, &history, |load| {
-        // The number of each process in the cluster.
+        // The node id of each process.
         let mut ids = std::collections::BTreeMap::from([(1, 1)]);
         for (count, process) in NODES.into_iter().chain(SPARES).enumerate().skip(1) {
             let id = join(&cluster, process, 1, count + 1);
@@ -72,7 +76,7 @@ fn change_under_load() {
             let id = ids[&process];
             let pause = longest_pause(load, || cluster.change_member(1, id, "leaving"));
             cluster.await_removed(1, id);
-            println!("node {id} has left; no cycle ended for {pause:?}");
+            println!("node {id} has left; longest stall {pause:?}");
         }
         for process in [2, 3, 1] {
             let through = if process == 1 { 2 } else { 1 };
@@ -90,7 +94,7 @@ fn change_under_load() {
         }
         pauses.sort();
         println!(
-            "{TRANSFERS} transfers: no cycle ended for {:?} in the median, {:?} at most",
+            "{TRANSFERS} transfers: median stall {:?}, longest {:?}",
             pauses[TRANSFERS / 2],
             pauses[TRANSFERS - 1]
         );

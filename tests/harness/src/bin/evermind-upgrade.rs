@@ -1,6 +1,7 @@
-//! Upgrades a cluster under load from the previous release to this one, node by node, and takes one node back.
+//! Performs a rolling upgrade from the previous release under load, and rolls one node back.
 //!
-//! `cargo xtask test --only upgrade` builds both programs and runs this. `EVERMIND_CLIENTS` sets the load.
+//! `cargo xtask test --only upgrade` builds both binaries and runs this. `EVERMIND_CLIENTS` sets
+//! the number of clients.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -18,12 +19,12 @@ use serde_json::json;
 /// A node that is asked to stop exits within this time.
 const EXIT_WITHIN: Duration = Duration::from_secs(15);
 
-/// How many cycles the clients complete between two steps.
+/// Number of cycles that the clients complete between two steps.
 const CYCLES: u64 = 100;
 
 fn main() {
     let previous = std::env::var_os("EVERMIND_PREVIOUS").map(PathBuf::from);
-    let previous = previous.expect("EVERMIND_PREVIOUS is the program of the previous release");
+    let previous = previous.expect("EVERMIND_PREVIOUS is the binary of the previous release");
     let old = || stripped(Command::new(&previous));
     let cluster = TestCluster::prepare();
     for id in NODES {
@@ -43,7 +44,7 @@ fn main() {
         std::env::var("EVERMIND_CLIENTS").map_or(8, |count| count.parse().expect("a number"));
     let history = History::default();
     let ((), report) = under_load(&cluster, clients, &history, |load| {
-        // Each node gets the new program. Old and new nodes lead in between.
+        // Each node gets the new binary. Old and new nodes lead in between.
         for id in NODES {
             stop(&cluster, load, id);
             cluster.restart(id);
@@ -52,7 +53,7 @@ fn main() {
                 cluster.leader()
             );
         }
-        // Nothing has been written yet that the old program cannot read.
+        // Nothing has been written yet that the old binary cannot read.
         let refused = change(1);
         assert_eq!(refused.status, 409, "{refused}");
         assert!(
@@ -62,19 +63,19 @@ fn main() {
         stop(&cluster, load, 2);
         cluster.node(2).start_as(old());
         cluster.await_ready();
-        println!("node 2 went back to the old version");
+        println!("node 2 was rolled back to the old version");
         let early = cluster.admin(1, "POST", "/admin/cluster/level", &json!({}));
         assert_eq!(early.status, 409, "an old node would stop: {early}");
         stop(&cluster, load, 2);
         cluster.restart(2);
 
-        until("the level is raised", EXIT_WITHIN, || {
+        until("the cluster version is raised", EXIT_WITHIN, || {
             let raised = cluster.admin(1, "POST", "/admin/cluster/level", &json!({}));
             (raised.status == 204).then_some(())
         });
         let changed = change(3);
         assert_eq!(changed.status, 204, "{changed}");
-        println!("the cluster uses what only the new version knows");
+        println!("the cluster version was raised, and the new features are in use");
     });
     report.assert_seamless();
     history.assert_safe();
@@ -84,11 +85,11 @@ fn main() {
     let ended = cluster.node(3).exit(EXIT_WITHIN);
     assert!(
         ended.is_some_and(|status| !status.success()),
-        "an old program runs: {ended:?}"
+        "the old binary did not refuse to start: {ended:?}"
     );
     assert!(
         cluster.log_says(3, "newer version", Duration::ZERO),
-        "it does not say why"
+        "the old binary does not log the reason"
     );
     println!("{} cycles, 0 failures", report.cycles);
     drop(cluster);
@@ -117,8 +118,12 @@ fn without_an_operator(old: impl Fn() -> Command) {
         cluster.node(id).start_as(new);
         cluster.await_ready();
     }
-    until("the leader raises the level", EXIT_WITHIN, is_raised);
-    println!("a second cluster has raised its level without an operator");
+    until(
+        "the leader raises the cluster version",
+        EXIT_WITHIN,
+        is_raised,
+    );
+    println!("a second cluster has raised its version automatically");
 }
 
 /// Stops a node while clients work.

@@ -13,7 +13,7 @@ use nix::pty::openpty;
 use super::super::until::until_or;
 use super::{Runner, Step, said};
 
-/// The expected output and states appear soon, even on a busy machine, or never.
+/// Long enough for the expected output or state to appear, even on a busy machine.
 const SEEN_WITHIN: Duration = Duration::from_secs(20);
 
 struct Shell<'a> {
@@ -126,7 +126,7 @@ impl<'a> Shell<'a> {
         let _ = nix::sys::signal::kill(leader, nix::sys::signal::Signal::SIGHUP);
         let ended = until_or(SEEN_WITHIN, || self.child.try_wait().unwrap());
         if ended.is_none() {
-            self.missed.push("(the shell lives)".to_owned());
+            self.missed.push("(the shell is still running)".to_owned());
         }
     }
 

@@ -13,7 +13,7 @@ use super::{Runner, said};
 /// A row without a terminal takes 2 s, but up to eight starts of Node take far longer on a busy machine.
 const ENDS_WITHIN: Duration = Duration::from_mins(2);
 
-/// Functions for the shells of all rows. `say` prints what counts.
+/// Shell functions for all rows. `say` prints the output that is compared.
 pub(super) const LIBRARY: &str = r#"
 say() { echo "@@$*"; }
 # Waits until a file has something in it.
@@ -51,7 +51,7 @@ pub(super) fn play(text: &str, runner: &Runner, dir: &Path, key: &str) -> Vec<St
     if ended.is_none() {
         let _ = child.kill();
         let _ = child.wait();
-        seen.push("(the script does not end)".to_owned());
+        seen.push("(the script does not exit)".to_owned());
     }
     seen
 }
