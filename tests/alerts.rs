@@ -18,7 +18,7 @@ use evermind_harness::{TestCluster, until};
 
 const RULES: &str = include_str!("../deploy/observe/alerts.yaml");
 
-/// Dropping it ends Prometheus.
+/// A running Prometheus, which is killed on drop.
 struct Prometheus {
     child: Child,
     address: SocketAddr,
@@ -33,7 +33,7 @@ impl Drop for Prometheus {
 
 impl Prometheus {
     fn start(cluster: &TestCluster, dir: &Path) -> Self {
-        // `promtool` tests how long an alert waits: see `alerts.test.yaml`. Here it waits for 2 s.
+        // `promtool` tests the alerts' `for` durations: see `alerts.test.yaml`. Here they are 2 s.
         let rules = RULES.replace("for: 30s", "for: 2s");
         assert_ne!(rules, RULES);
         fs::write(dir.join("alerts.yaml"), rules).unwrap();
@@ -74,7 +74,7 @@ impl Prometheus {
         Some(answer.ok()?.json())
     }
 
-    /// How many nodes were scraped.
+    /// The number of nodes that have been scraped.
     fn scraped(&self) -> Option<usize> {
         let answer = self.ask("/api/v1/query?query=evermind_leader_changes_total")?;
         Some(answer["data"]["result"].as_array()?.len())
@@ -103,7 +103,7 @@ fn an_outage_and_many_elections_raise_an_alert() {
     let cluster = TestCluster::start();
     let dir = tempfile::tempdir().unwrap();
     let prometheus = Prometheus::start(&cluster, dir.path());
-    // Only what changes after the first scrape is an increase.
+    // Only changes after the first scrape count as an increase.
     until("every node is scraped", Duration::from_secs(30), || {
         (prometheus.scraped()? == NODES.len()).then_some(())
     });
@@ -127,7 +127,7 @@ fn an_outage_and_many_elections_raise_an_alert() {
     cluster.await_ready();
     prometheus.await_alert("EvermindNoLeader", false);
 
-    // 3. All are gone, and nothing is left that could say so.
+    // 3. All nodes are down, so none exports a metric.
     for id in NODES {
         cluster.kill(id);
     }

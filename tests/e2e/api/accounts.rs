@@ -282,7 +282,7 @@ fn no_key_is_written_to_disk_or_to_a_log() {
     assert!(has_any(&cluster.dir().join("api-key"), &secrets));
 }
 
-/// Searches a file for many texts at once. This program is built without optimisation, and would take minutes.
+/// Searches a file for many strings with `grep`. An unoptimised test binary would take minutes.
 fn has_any(file: &Path, texts: &Path) -> bool {
     let mut grep = Command::new("grep");
     grep.args(["--quiet", "--text", "--fixed-strings", "--file"]);

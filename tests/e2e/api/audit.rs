@@ -1,4 +1,4 @@
-//! The audit log: whose token changed what, also after the node that served it is lost.
+//! The audit log records which admin token made each change, and survives the loss of a node.
 
 use std::fs;
 use std::process::Command;
@@ -15,7 +15,7 @@ use crate::harness::until;
 const SOON: Duration = Duration::from_secs(20);
 const BOB: &str = "fedcba9876543210fedcba9876543210";
 
-/// A command of an operator, who has a file with one line.
+/// An operator's command, with `line` as the content of its admin token file.
 fn operator(cluster: &TestCluster, line: &str, words: &[&str]) -> Command {
     let file = cluster.dir().join("own-token");
     fs::write(&file, line).unwrap();
@@ -25,7 +25,7 @@ fn operator(cluster: &TestCluster, line: &str, words: &[&str]) -> Command {
     command
 }
 
-/// The events, without what differs between runs.
+/// The audit events, without the fields that differ between runs.
 fn events(cluster: &TestCluster) -> Vec<Value> {
     let listed = operator(cluster, &cluster.admin_token, &["audit", "--json"]);
     let listed = run(listed, SOON);
@@ -80,7 +80,7 @@ fn the_audit_log_names_the_operator_and_survives_the_node() {
 fn a_node_joins_under_the_id_that_its_token_has_kept_and_is_listed() {
     let cluster = TestCluster::start();
     let leader = cluster.leader();
-    // Kept for a node that never comes.
+    // Reserves an id for a node that never joins.
     let unused = cluster.admin(leader, "POST", "/admin/cluster/tokens", &json!({}));
     assert_eq!(unused.json()["node"], 4, "{unused}");
     cluster.join(4, leader);

@@ -145,7 +145,7 @@ fn silent_connections_do_not_block_other_clients() {
     }
 }
 
-/// Another node has to prove that it knows the cluster secret before anything else is read.
+/// A peer must prove that it has the cluster secret before anything else is read.
 #[test]
 fn the_peer_port_disconnects_strangers() {
     let cluster = TestCluster::start();

@@ -97,7 +97,7 @@ fn a_body_has_to_be_one_json_object() {
         ),
     ];
     check(&cluster.client(1), "/lock/acquire", &rows);
-    // No body stops a node.
+    // No request body crashes a node.
     assert_eq!(cluster.running(), [1, 2, 3]);
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::harness::http::{Answer, Request};
 use crate::harness::{TestCluster, until};
 
-/// Every error response has the fields of the operation and those of RFC 9457.
+/// Asserts that an error response has the operation's fields and the RFC 9457 fields.
 #[track_caller]
 fn assert_problem(answer: &Answer, status: u16, code: &str) {
     assert_eq!(answer.status, status, "{answer}");
@@ -199,7 +199,7 @@ fn a_lease_expires_and_never_early() {
     let lived = freed.duration_since(taken.invoked);
     assert!(
         lived >= Duration::from_millis(699),
-        "it ended after {lived:?}"
+        "the lease expired after {lived:?}"
     );
     assert_eq!(client.extend("k", "u-1", 1000).status, 404);
 }

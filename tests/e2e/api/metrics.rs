@@ -1,4 +1,4 @@
-//! What a node under load says at `/metrics`.
+//! The `/metrics` of a node under load.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,9 +8,9 @@ use serde_json::json;
 use crate::harness::cluster::NODES;
 use crate::harness::{TestCluster, until};
 
-/// The table of the metrics.
+/// The documentation of the metrics.
 const DOCUMENTED: &str = include_str!("../../../docs/metrics.md");
-/// What a cluster without certificates and backups does not have.
+/// Metrics that are absent from a cluster without certificates and backups.
 const NOT_HERE: [&str; 3] = [
     "evermind_tls_certificate_expiry_timestamp_seconds",
     "evermind_backup_last_success_timestamp_seconds",
@@ -31,7 +31,7 @@ fn scrape(cluster: &TestCluster, id: u64) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The sum of a whole number over all nodes.
+/// The sum of an integer metric over all nodes.
 fn sum(cluster: &TestCluster, name: &str) -> u64 {
     let values = cluster.running().into_iter().map(|id| {
         scrape(cluster, id)
@@ -51,8 +51,8 @@ fn every_documented_metric_is_there_and_plausible() {
             cluster.client(id).release(&key, &uuid);
         }
     }
-    // Only the leader counts what happens to locks, so nothing is counted three times. A new leader may miss what was
-    // decided just before.
+    // Only the leader counts lock events, so nothing is counted three times. A new leader may miss
+    // the most recent ones.
     let released = "evermind_leases_ended_total{how=\"released\"}";
     for name in ["evermind_grants_total", released] {
         let counted = sum(&cluster, name);

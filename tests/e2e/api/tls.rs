@@ -1,4 +1,4 @@
-//! TLS towards clients and between nodes, and its certificates, authority and secret, which change while clients work.
+//! TLS for clients and peers, and rotation of certificates, CA and cluster secret under load.
 
 use std::fs;
 use std::path::PathBuf;
@@ -21,7 +21,8 @@ const SOON: Duration = Duration::from_secs(20);
 /// The first bytes of each greeting between nodes. Part of their names in certificates too.
 const MAGIC: &[u8] = b"evermind";
 
-/// Runs `evermind tls` in a directory of the cluster: `init` for a new authority, `sign` for an existing one.
+/// Runs `evermind tls` in a directory of the cluster: `init` for a new CA, `sign` for an existing
+/// one.
 fn make_certificates(cluster: &TestCluster, word: &str, dir: &str, nodes: &[u64]) -> PathBuf {
     let dir = cluster.dir().join(dir);
     let mut command = evermind();
@@ -52,7 +53,7 @@ fn contains(bytes: &[u8], part: &[u8]) -> bool {
     bytes.windows(part.len()).any(|window| window == part)
 }
 
-/// What a listener on the network between the nodes hears while locks are used.
+/// Captures the traffic between the nodes while locks are used.
 fn overheard(is_secure: bool) -> (Vec<u8>, TestCluster) {
     let cluster = TestCluster::prepare();
     make_certificates(&cluster, "init", "live", &NODES);
@@ -213,7 +214,7 @@ fn a_running_cluster_changes_to_tls_then_its_authority_and_its_secret() {
             restart_each(&cluster, load, |id| with_tls(&cluster, id, allows_plain));
         }
 
-        // Both authorities, then the certificates of the new one, then the new one alone.
+        // Trust both CAs, then switch to the new CA's certificates, then trust only the new CA.
         let [first, second] = [&old, &new].map(|dir| fs::read(dir.join("ca.crt")).unwrap());
         fs::write(old.join("ca.crt"), [&first[..], &second].concat()).unwrap();
         reload(&cluster, 1);
@@ -226,7 +227,7 @@ fn a_running_cluster_changes_to_tls_then_its_authority_and_its_secret() {
         reload(&cluster, 2);
         fs::write(old.join("ca.crt"), &second).unwrap();
         reload(&cluster, 3);
-        // The connections were opened with the certificates of the first authority.
+        // The connections were opened with the old CA's certificates.
         for id in NODES {
             assert!(cluster.log_says(id, "closing a peer connection", SOON));
         }
@@ -242,7 +243,7 @@ fn a_running_cluster_changes_to_tls_then_its_authority_and_its_secret() {
             restart_each(&cluster, load, |id| with_tls(&cluster, id, false));
         }
     });
-    println!("{} cycles, {} moves", report.cycles, report.moves);
+    println!("{} cycles, {} failovers", report.cycles, report.moves);
     assert!(report.failures.is_empty(), "{:#?}", report.failures);
     history.assert_safe();
 }

@@ -1,4 +1,4 @@
-//! `evermind bench`: the figures of every workload, and errors with hints.
+//! `evermind bench`: the results of every workload, and errors with hints.
 
 use std::process::Command;
 use std::time::Duration;

@@ -95,7 +95,10 @@ impl Dev {
     fn stop(mut self) {
         let pids = self.pids();
         self.running.signal(Signal::SIGINT);
-        let status = self.running.exit(ENDS_WITHIN).expect("it ends in time");
+        let status = self
+            .running
+            .exit(ENDS_WITHIN)
+            .expect("the process exits in time");
         assert!(status.success(), "{status}");
         assert!(pids.into_iter().all(has_ended), "a node outlived dev");
     }
@@ -283,7 +286,7 @@ fn a_data_directory_can_be_reused() {
     assert_eq!(second.create_key(&first_licence), 200);
     second.stop();
 
-    // A new cluster in the same directory does not know the earlier credentials.
+    // A new cluster in the same directory rejects the earlier credentials.
     for id in 1..=3 {
         fs::remove_dir_all(data_dir.join(format!("node-{id}"))).unwrap();
     }

@@ -1,4 +1,4 @@
-//! `evermind doctor` names what is wrong, and the command that mends it.
+//! `evermind doctor` reports each problem, and the command that fixes it.
 
 use std::process::Command;
 use std::time::Duration;
@@ -22,7 +22,7 @@ fn doctor(urls: &str, key: &str, arguments: &[&str]) -> Ended {
     with(evermind(), urls, key, arguments)
 }
 
-/// Checks that it fails with this code, and that one of its findings has both texts.
+/// Asserts that `doctor` exited with `code`, and that one finding contains both texts.
 #[track_caller]
 fn names(ended: &Ended, code: i32, wrong: &str, mend: &str) {
     assert_eq!(ended.status.code(), Some(code), "{ended:?}");
@@ -147,6 +147,11 @@ fn it_finds_what_is_wrong_with_a_machine() {
     let ended = with(limited, &node.url, "k", &["--data-dir", dir]);
     names(&ended, 2, "is not initialised", "findmnt");
     let mistyped = doctor(&node.url, "k", &["--data-dir", "/no/such/place"]);
-    names(&mistyped, 2, "/no/such/place is not a directory", "--data-dir");
+    names(
+        &mistyped,
+        2,
+        "/no/such/place is not a directory",
+        "--data-dir",
+    );
     names(&ended, 2, "the open file limit is 256", "ulimit -n");
 }

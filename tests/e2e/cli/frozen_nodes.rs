@@ -245,6 +245,6 @@ fn a_renewed_wait_keeps_its_position() {
     let (renewed, first) = (renewed.answer(), first.answer());
     assert_eq!((first.status, renewed.status), (200, 200), "{renewed}");
     assert_eq!(first.token(), renewed.token());
-    assert_eq!(client.waiting("k"), Some(1), "the one behind still waits");
+    assert_eq!(client.waiting("k"), Some(1), "the next waiter still waits");
     behind.disconnect();
 }

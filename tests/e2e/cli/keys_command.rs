@@ -197,7 +197,7 @@ fn a_licence_is_updated_and_its_keys_stay() {
     let warning = format!("warning: {id} is also named \"crew\"");
     assert!(second.stderr.contains(&warning), "{second:?}");
 
-    // What is done twice says so.
+    // Repeating a delete or a revoke reports that it was already done.
     let delete = [
         "licences",
         "delete-key",

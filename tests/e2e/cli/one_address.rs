@@ -1,4 +1,4 @@
-//! An operator who reaches the cluster through one address gets evidence, or a failure.
+//! Commands that reach the cluster through a load balancer report verified results, or fail.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};

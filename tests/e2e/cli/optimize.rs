@@ -15,11 +15,11 @@ use crate::harness::process::evermind;
 /// The size of the pool.
 struct Pool {
     locks: u64,
-    /// For each lock.
+    /// Jobs per lock.
     jobs: u64,
-    /// The mean of an exponential distribution.
+    /// The mean job duration, which is exponentially distributed.
     job_ms: f64,
-    /// Before the advice.
+    /// The retry delay before the advice.
     retry_delay_ms: u64,
 }
 
@@ -30,17 +30,17 @@ const REAL: Pool = Pool {
     job_ms: 2_000.0,
     retry_delay_ms: 500,
 };
-/// The same at 25 times the speed.
+/// The default settings at 25 times the speed.
 const FAST: Pool = Pool {
     locks: 8,
     jobs: 100,
     job_ms: 80.0,
     retry_delay_ms: 20,
 };
-/// How much of the time a lock is held.
+/// The fraction of the time for which a lock is held.
 const LOAD: f64 = 0.6;
 
-/// Numbers from an exponential distribution, the same for each seed: `SplitMix64` (Steele et al., 2014).
+/// A seeded exponential distribution, based on `SplitMix64` (Steele et al., 2014).
 struct Exponential(u64);
 
 impl Exponential {

@@ -20,7 +20,7 @@ use crate::harness::until::until_or;
 const SOON: Duration = Duration::from_secs(20);
 const NOBODY: u32 = 65_534;
 
-/// A directory with programs that every user can run: `evermind`, and a setuid program that runs as
+/// A directory with binaries that every user can run: `evermind`, and a setuid helper that runs as
 /// root and prints its process id.
 struct Bin {
     dir: tempfile::TempDir,
@@ -57,8 +57,8 @@ impl Bin {
         self.dir.path().join("as-root")
     }
 
-    /// Runs the setuid program under `lock run`, as the user `nobody`. The messages go to a file,
-    /// because the program keeps every pipe open.
+    /// Runs the setuid helper under `lock run`, as the user `nobody`. The messages go to a file,
+    /// because the helper keeps every pipe open.
     fn run(&self, node: &Node) -> Guard {
         let mut command = Command::new(self.dir.path().join("evermind"));
         command
@@ -113,11 +113,11 @@ fn mode(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
 }
 
-/// Whether the tests run as root, which is required to create a setuid program.
+/// Returns `true` if the tests run as root, which is required to create a setuid binary.
 fn is_root() -> bool {
     let is_root = fs::metadata("/proc/self").unwrap().uid() == 0;
     if !is_root {
-        eprintln!("NOT SHOWN: only root can create a setuid program");
+        eprintln!("NOT SHOWN: only root can create a setuid binary");
     }
     is_root
 }

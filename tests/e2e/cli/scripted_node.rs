@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
-/// Its clock is wrong.
+/// A deliberately wrong `Date` header.
 const DATE: &str = "Thu, 01 Jan 2026 00:00:00 GMT";
 
 /// Returns the status and body for a request, or `None` for no response.
@@ -17,7 +17,7 @@ pub(crate) type Answers = fn(path: &str, body: &Value) -> Option<(u16, Value)>;
 pub(crate) struct Node {
     pub(crate) url: String,
     pub(crate) seen: Arc<Mutex<Vec<(String, Value)>>>,
-    /// When the first connection was made, in ms since 1970.
+    /// The time of the first connection, in ms since the Unix epoch.
     pub(crate) first_ms: Arc<Mutex<Option<u128>>>,
 }
 

@@ -4,7 +4,7 @@ use crate::harness::TestCluster;
 use crate::harness::process::EVERMIND;
 use crate::harness::terminal::{Runner, measure};
 
-/// Cases in which it cannot behave the same, with the reason.
+/// Cases in which `lock run` is expected to differ from `env`, with the reason.
 const EXCUSES: &[(&str, &str)] = &[];
 
 /// `EVERMIND_ROWS=Ctrl-Z` runs only the cases with this text in their names.

@@ -6,7 +6,7 @@ use crate::harness::TestCluster;
 use crate::harness::process::evermind;
 use crate::harness::screen::Screen;
 
-/// The screen is drawn every second, and a node that is gone is noticed at once.
+/// The screen is redrawn every second, and a dead node is noticed at once.
 const SOON: Duration = Duration::from_secs(10);
 
 fn shows_the_loss_of_nodes(width: u16, height: u16) {
@@ -27,7 +27,7 @@ fn shows_the_loss_of_nodes(width: u16, height: u16) {
     top.see("taken-later", SOON);
     cluster.kill(cluster.leader());
     top.see("No locks can be granted", SOON);
-    let status = top.end("q", SOON).expect("q ends it");
+    let status = top.end("q", SOON).expect("q quits");
     assert!(status.success(), "{status}");
 }
 

@@ -1,5 +1,5 @@
-//! A cluster that lost its disks continues from a backup. No fencing token is granted twice, and nothing new is
-//! granted while clients may still use locks that the backup does not know.
+//! Restoring from a backup after all disks are lost. No fencing token is granted twice, and nothing
+//! new is granted while clients may still hold locks that are missing from the backup.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,17 +21,17 @@ use crate::harness::process::{NodeProcess, evermind};
 use crate::harness::{TestCluster, until};
 
 const ENDS_WITHIN: Duration = Duration::from_mins(1);
-/// No cluster grants more in a second.
+/// An upper bound on the grants per second of any cluster.
 const TOKENS_PER_SECOND: u64 = 1 << 20;
 
-/// `evermind` with these words, then the paths.
+/// An `evermind` command with these space-separated arguments.
 fn command(words: &str) -> Command {
     let mut command = evermind();
     command.args(words.split_whitespace());
     command
 }
 
-/// A command of the operator.
+/// An `evermind` command with the admin token.
 fn admin(cluster: &TestCluster, words: &str, urls: &str) -> Command {
     let mut command = command(words);
     command.args(["--url", urls, "--admin-token-file"]);
@@ -54,7 +54,7 @@ fn save(cluster: &TestCluster) -> PathBuf {
     file
 }
 
-/// Makes a new cluster. Returns the report of the command.
+/// Restores a backup into `data_dir`. Returns the command's report.
 #[track_caller]
 fn restore(file: &Path, data_dir: &Path, more: &str) -> Value {
     let mut restore = command("restore --json --from");
@@ -63,7 +63,7 @@ fn restore(file: &Path, data_dir: &Path, more: &str) -> Value {
     succeeds(restore).json()
 }
 
-/// A node that is no member of the first cluster. `which`: 0 to 2.
+/// A node that is not a member of the first cluster. `which` selects its ports: 0 to 2.
 fn node(cluster: &TestCluster, id: u64, data_dir: &Path, which: u16) -> NodeProcess {
     let address = |port| {
         format!("127.0.0.1:{}", cluster.spare_port(port))
@@ -100,7 +100,7 @@ fn start(cluster: &TestCluster, node: &NodeProcess) -> Client {
         "the restored node is ready",
         Duration::from_secs(30),
         || {
-            assert!(node.is_running(), "it ended: {}", node.log_text());
+            assert!(node.is_running(), "the node exited: {}", node.log_text());
             let ready = client.try_send(&Request::get("/readyz")).ok()?;
             (ready.status == 200).then_some(())
         },
@@ -121,7 +121,7 @@ fn tree(path: &Path) -> BTreeMap<PathBuf, (u64, u32, SystemTime)> {
     below.chain([(path.to_owned(), itself)]).collect()
 }
 
-/// Gives a directory to another user if the tests run as root. Returns its owner.
+/// Changes a directory's owner if the tests run as root. Returns its owner.
 fn give_away(dir: &Path) -> u32 {
     for path in tree(dir).keys() {
         let _ = lchown(path, Some(65_534), None);
@@ -147,7 +147,7 @@ fn last_event(cluster: &TestCluster, client: &Client) -> Value {
 #[test]
 fn a_backup_goes_through_pipes_and_its_restore_is_reported() {
     let cluster = TestCluster::start();
-    // It is in the audit log, so the cluster has one.
+    // Creating a licence adds an audit event.
     cluster.licence("team", &json!({}));
     let link = cluster.dir().join("stdout");
     symlink("/dev/stdout", &link).unwrap();
@@ -231,7 +231,7 @@ fn a_cluster_that_lost_all_disks_continues_from_a_backup() {
         (file, kept)
     });
     assert!(report.failures.is_empty(), "{:#?}", report.failures);
-    // The backup does not know this one.
+    // This grant is not in the backup.
     let late = cluster.client(2).take("late", "latecomer", 3_000);
     history.acquired(&late);
     for id in NODES {
@@ -247,7 +247,7 @@ fn a_cluster_that_lost_all_disks_continues_from_a_backup() {
     let new = node(&cluster, 4, &data_dir, 0);
     let client = start(&cluster, &new);
 
-    // Nothing new is granted, whether or not the backup knows the lock.
+    // Nothing new is granted, whether or not the lock is in the backup.
     for key in ["late", "new"] {
         let refused = try_once(&client, key, "other");
         assert_eq!(refused.status, 503, "{refused}");
@@ -255,7 +255,7 @@ fn a_cluster_that_lost_all_disks_continues_from_a_backup() {
         let after: u64 = refused.header("retry-after").unwrap().parse().unwrap();
         assert!((1..=4).contains(&after), "{refused}");
     }
-    // The holder that the backup knows has its lock, and can extend it.
+    // A holder in the backup keeps its lock, and can extend it.
     let again = client.take("kept", "keeper", 120_000);
     assert_eq!(again.token(), kept.token());
     assert_eq!(client.extend("kept", "keeper", 1_000).status, 200);
@@ -264,13 +264,13 @@ fn a_cluster_that_lost_all_disks_continues_from_a_backup() {
         let answer = try_once(&client, "late", "other");
         (answer.status == 200).then_some(answer)
     });
-    // The numbers of the log's entries begin again after the backup.
+    // Log indexes restart after a restore.
     granted
         .headers
         .retain(|(name, _)| !name.eq_ignore_ascii_case("evermind-log-index"));
     history.acquired(&granted);
     assert!(granted.token() >= floor, "{granted}");
-    // Over both lives: no two clients had a lock at once, and the tokens of each lock rise.
+    // Across the restore, no two clients held a lock at once, and tokens only increased.
     history.assert_safe();
 }
 
@@ -285,7 +285,7 @@ fn two_restores_of_one_backup_share_no_fencing_token() {
         (floor(&next) >= floor(&first) + TOKENS_PER_SECOND).then_some(next)
     });
     assert_ne!(first["cluster"], second["cluster"]);
-    assert_eq!(first["holdOff"], 30_000, "the least that is a default");
+    assert_eq!(first["holdOff"], 30_000, "the minimum default");
 
     // A restore never writes into a directory with data.
     let mut again = command("restore --from");
@@ -396,7 +396,7 @@ fn disks_that_were_put_back_grant_no_token_twice() {
         cluster.node(id).start();
     }
     cluster.await_ready();
-    // The copy does not know this token.
+    // This token is not in the copy.
     let last = cluster.client(2).take("later", "second", 1_000);
     kill_all();
 
@@ -474,7 +474,7 @@ fn the_leader_saves_backups_by_itself_and_a_start_does_not_count_as_one() {
         cluster.node(id).start();
     }
     cluster.await_ready();
-    // The name of one is from a clock that was ahead.
+    // One file name comes from a clock that was ahead.
     let old = ["19700101T001640Z", "20990101T000000Z"].map(named);
     let manual = named("before-the-upgrade");
     let (own, saved) = (

@@ -186,7 +186,7 @@ fn repeated_crashes_of_single_nodes_fail_no_operation() {
             cluster.restart(id);
         }
     });
-    println!("{} cycles, {} moves", report.cycles, report.moves);
+    println!("{} cycles, {} failovers", report.cycles, report.moves);
     assert!(report.failures.is_empty(), "{:#?}", report.failures);
     history.assert_safe();
 }

@@ -70,7 +70,7 @@ fn a_killed_leader_is_replaced_within_a_second_and_a_half() {
     });
     println!("first new grant after kill -9 of the leader: {took:?}");
     println!(
-        "{} cycles, {} moves, {} kept grants",
+        "{} cycles, {} failovers, {} kept grants",
         report.cycles,
         report.moves,
         kept.len()
@@ -125,8 +125,8 @@ fn kill_the_leader(
     })
 }
 
-/// A suspended leader does not know that time has passed. When it resumes, the others have elected
-/// a new leader, and the old one must not answer from its outdated state.
+/// A suspended leader does not notice that time has passed. When it resumes, the others have
+/// elected a new leader, and it must not answer from its stale state.
 #[test]
 fn a_suspended_leader_grants_nothing_when_it_resumes() {
     let cluster = TestCluster::start();

@@ -55,8 +55,8 @@ fn a_stale_read_eventually_sees_a_write() {
     }
 }
 
-/// A node without the others cannot know whether its state is current. It refuses linearizable
-/// reads and grants, but still answers stale reads.
+/// An isolated node cannot tell whether its state is current. It refuses linearizable reads and
+/// grants, but still answers stale reads.
 #[test]
 fn a_node_without_a_majority_answers_only_stale_reads() {
     let cluster = TestCluster::start();

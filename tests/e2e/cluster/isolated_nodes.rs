@@ -55,7 +55,7 @@ fn a_cluster_is_founded_when_every_node_has_agreed() {
     cluster.node(1).start();
     cluster.node(3).start();
     assert!(cluster.log_says(1, "waiting for a founding node node=2", SOON));
-    // Nodes may know each other under different names.
+    // Nodes may address each other by different names.
     let spelled = list.join(",").replacen("127.0.0.1", "localhost", 1);
     cluster.node(2).start_with("--initial-cluster", &spelled);
     cluster.await_ready();

@@ -23,13 +23,13 @@ fn a_node_that_lost_its_disk_is_replaced_under_load() {
         let (leader, wiped) = (cluster.leader(), cluster.followers()[0]);
         cluster.kill(wiped);
         std::fs::remove_dir_all(&cluster.node(wiped).data_dir).unwrap();
-        // It may have forgotten a vote. So it waits, even if it is told to found the cluster.
+        // It may have lost a vote, so it waits even if it is told to bootstrap the cluster.
         cluster.node(wiped).start();
         assert!(cluster.log_says(wiped, "--join-token-file", SOON));
         cluster.kill(wiped);
 
         cluster.join(wiped, leader);
-        // Its old id never returns.
+        // Its old id is never reused.
         cluster.await_removed(leader, wiped);
         cluster.await_voters(leader, 3);
         wiped
@@ -54,7 +54,7 @@ fn a_single_node_grows_to_three_and_hands_over() {
     }
     assert_eq!(cluster.await_voters(1, 3), NODES.into());
 
-    // If it lost its disk, it would found a second cluster.
+    // If it lost its disk, it would bootstrap a second cluster.
     assert!(cluster.terminate(1, SOON).is_some());
     cluster.node(1).start_with("--initial-cluster", &alone);
     let ended = cluster.node(1).exit(SOON);
@@ -63,7 +63,7 @@ fn a_single_node_grows_to_three_and_hands_over() {
     cluster.restart(1);
     cluster.hand_over(cluster.leader(), 1);
 
-    // The founder leads, and leaves.
+    // The initial member is the leader, and leaves.
     cluster.change_member(2, 1, "leaving");
     let ended = cluster.node(1).exit(SOON);
     assert!(ended.is_some_and(|status| !status.success()), "{ended:?}");
@@ -91,7 +91,7 @@ fn a_learner_takes_the_place_of_a_node_that_stays_away() {
     });
     cluster.client(leader).take("k", "u", 600_000);
     cluster.kill(dead);
-    // A majority of the voters is up, so the others could do without it: but the next failure would be an outage.
+    // A majority of the voters is up, but the next failure would be an outage.
     cluster.await_removed(leader, dead);
     assert!(cluster.await_voters(leader, 3).contains(&4));
     assert_eq!(cluster.client(4).waiting("k"), Some(0));
@@ -101,7 +101,7 @@ fn a_learner_takes_the_place_of_a_node_that_stays_away() {
     assert!(ended.is_some_and(|status| !status.success()), "{ended:?}");
 }
 
-/// It has nobody to ask, and would grant every lock a second time.
+/// A sole initial member has no peer to check with, and would grant every lock a second time.
 #[test]
 fn a_founder_that_lost_its_disk_does_not_found_again() {
     let cluster = TestCluster::prepare();
@@ -123,7 +123,7 @@ fn a_founder_that_lost_its_disk_does_not_found_again() {
     assert_eq!(cluster.client(3).waiting("k"), Some(0));
 }
 
-/// The node that returns has never heard of the one that leads, and is needed for a majority.
+/// The returning node has never heard of the new leader, and is needed for a majority.
 #[test]
 fn a_node_follows_a_leader_that_joined_while_it_was_away() {
     let cluster = TestCluster::start();
@@ -174,7 +174,7 @@ fn two_lost_disks_do_not_found_a_second_cluster_while_the_third_node_is_down() {
         (is_ready(1) || is_ready(2)).then_some(())
     });
     assert_eq!(founded, None);
-    // The control: with a third empty disk, the same two processes do found it.
+    // The control: with a third empty disk, the same two processes do bootstrap a cluster.
     start_empty(3);
     cluster.await_ready();
     assert_eq!(cluster.client(1).take("k", "second", 1_000).token(), token);
@@ -207,7 +207,7 @@ fn one_of_two_nodes_with_the_same_token_joins_after_the_log_was_purged() {
             .node(id)
             .start_joining(&cluster.peer_address(leader).to_string(), &token);
     }
-    let (refused, joined) = until("one of them ends", SOON, || {
+    let (refused, joined) = until("one of the two nodes exits", SOON, || {
         [(4, 5), (5, 4)]
             .into_iter()
             .find(|(id, _)| !cluster.node(*id).is_running())

@@ -38,7 +38,7 @@ fn put_back(cluster: &TestCluster, id: u64, aside: &Path) {
     std::fs::rename(aside, data_dir).unwrap();
 }
 
-/// The node stops, and says why and what to do.
+/// Asserts that the node exits, and logs the reason and the fix.
 #[track_caller]
 fn is_refused(cluster: &TestCluster, id: u64) {
     let ended = cluster.node(id).exit(SOON);
@@ -47,7 +47,7 @@ fn is_refused(cluster: &TestCluster, id: u64) {
     assert!(cluster.log_says(id, "hint: ", SOON));
 }
 
-/// The only node with the newest entries is down. So only the third node can know better.
+/// The only node with the newest entries is down, so only the third node can detect the rollback.
 #[test]
 fn a_node_does_not_run_on_an_older_copy() {
     let cluster = TestCluster::start();
@@ -64,7 +64,7 @@ fn a_node_does_not_run_on_an_older_copy() {
     cluster.node(other).start();
     cluster.node(restored).start();
     is_refused(&cluster, restored);
-    // A supervisor restarts it, until its count of starts has passed the one that the peer knows.
+    // A supervisor restarts it until its incarnation exceeds the one that the peer recorded.
     for _ in 0..3 {
         cluster.node(restored).start();
         is_refused(&cluster, restored);
@@ -114,7 +114,7 @@ fn two_nodes_do_not_return_on_older_copies_while_the_third_runs() {
     for id in &followers {
         is_refused(&cluster, *id);
     }
-    until("the third node serves no longer", SOON, || {
+    until("the third node stops serving", SOON, || {
         (cluster.client(leader).get("/readyz").status != 200).then_some(())
     });
 }
@@ -151,7 +151,8 @@ fn copies_of_different_moments_do_not_form_a_cluster() {
     assert_ne!(cluster.client(NODES[2]).get("/readyz").status, 200);
 }
 
-/// The copy has everything that the original has, so only the running original shows that it is no restart.
+/// The clone has all the original's data, so only the running original shows that it is not a
+/// restart.
 #[test]
 fn a_clone_stops_and_its_original_runs_on() {
     let cluster = TestCluster::start();
@@ -185,7 +186,7 @@ fn a_clone_stops_and_its_original_runs_on() {
     cluster.restart(original);
 }
 
-/// Nobody can notice this one: see docs/durability.md.
+/// A rollback of all nodes cannot be detected: see docs/durability.md.
 #[test]
 fn copies_of_a_stopped_cluster_start() {
     let cluster = TestCluster::start();

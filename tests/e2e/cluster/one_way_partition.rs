@@ -19,7 +19,7 @@ fn start() -> (TestCluster, Relay) {
     cluster.node(2).start();
     cluster.node(BEHIND).start_with("--peer-listen", &inner);
     cluster.await_ready();
-    // The node that founds the cluster leads it first.
+    // The node that bootstraps the cluster is its first leader.
     assert_ne!(cluster.leader(), BEHIND);
     (cluster, relay)
 }

@@ -1,4 +1,4 @@
-//! Nodes in several regions: far apart, and some are to lead more than others.
+//! Multi-region clusters: high latency, and leader priorities.
 
 use std::time::{Duration, Instant};
 
@@ -54,7 +54,7 @@ fn nodes_with_a_round_trip_of_150_ms_keep_a_leader_and_replace_a_lost_one() {
     let status = cluster.status(leader).unwrap();
     assert_eq!(status["timing"], "wan");
 
-    // Many heartbeats and grants later, nobody has stood for election.
+    // Many heartbeats and grants later, no election has started.
     for round in 0..20 {
         let client = cluster.client(NODES[round % 3]);
         let key = format!("k{round}");

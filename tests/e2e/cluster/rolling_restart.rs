@@ -36,7 +36,7 @@ fn a_rolling_restart_under_load_fails_no_operation() {
             let asked = Instant::now();
             let status = cluster.terminate(id, EXIT_WITHIN);
             let status = status.unwrap_or_else(|| panic!("node {id} runs 10 s after SIGTERM"));
-            assert!(status.success(), "node {id} ended with {status}");
+            assert!(status.success(), "node {id} exited with {status}");
             exits.push((id, asked.elapsed()));
             cluster.restart(id);
         }
@@ -44,7 +44,7 @@ fn a_rolling_restart_under_load_fails_no_operation() {
     });
     println!("SIGTERM to exit: {exits:?}");
     println!(
-        "{} cycles at {:.0}/s, {} moves",
+        "{} cycles at {:.0}/s, {} failovers",
         report.cycles,
         report.cycles_per_second(),
         report.moves
@@ -53,7 +53,7 @@ fn a_rolling_restart_under_load_fails_no_operation() {
     history.assert_safe();
 }
 
-/// What the clients of the next story have done.
+/// The counters of the clients in the next test.
 #[derive(Default)]
 struct Seen {
     stop: AtomicBool,
@@ -67,7 +67,7 @@ impl Seen {
     }
 }
 
-/// A program that uses the Rust client. Two of them share each lock.
+/// An application that uses the Rust client. Two of them share each lock.
 fn library_client(cluster: &TestCluster, number: u64, seen: &Seen) -> Result<(), String> {
     let urls = cluster.urls();
     let client = Client::new(urls.split(','), &cluster.api_key).unwrap();
@@ -92,8 +92,8 @@ fn library_client(cluster: &TestCluster, number: u64, seen: &Seen) -> Result<(),
     })
 }
 
-/// A program with a plain HTTP client and a persistent connection to one node. It can repeat a
-/// request only if nothing was sent, or if the response says that nothing was done.
+/// An application with a plain HTTP client and a persistent connection to one node. It can retry
+/// only if nothing was sent, or if the response reports that nothing was done.
 fn plain_client(cluster: &TestCluster, number: u64, seen: &Seen) -> Result<(), String> {
     let node = number % 3 + 1;
     let uuid = format!("plain-{number}");
@@ -173,7 +173,7 @@ fn a_leader_transfers_leadership_before_it_stops() {
         .expect("a term");
     let status = cluster
         .terminate(leader, EXIT_WITHIN)
-        .expect("it ends in time");
+        .expect("the process exits in time");
     assert!(status.success(), "{status}");
     let new = cluster.leader();
     assert_ne!(new, leader);
@@ -184,7 +184,7 @@ fn a_leader_transfers_leadership_before_it_stops() {
     assert_eq!(cluster.client(new).take("k", "u", 1000).status, 200);
 }
 
-/// A node that stops does not claim an outcome for its waiters. They continue at another node.
+/// A stopping node reports no outcome for its waiters. They fail over to another node.
 #[test]
 fn a_waiter_of_a_stopping_node_continues_elsewhere() {
     let cluster = TestCluster::start();
@@ -203,7 +203,7 @@ fn a_waiter_of_a_stopping_node_continues_elsewhere() {
     let status = cluster
         .node(stopping)
         .exit(EXIT_WITHIN)
-        .expect("it ends in time");
+        .expect("the process exits in time");
     assert!(status.success(), "{status}");
     cluster.client(stays).settle();
     assert_eq!(cluster.client(stays).release("k", "holder").status, 200);

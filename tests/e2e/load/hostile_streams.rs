@@ -1,8 +1,9 @@
-//! The most hostile event streams that the limits allow must not hold up other tenants.
+//! The most expensive event streams that the limits allow must not delay other tenants.
 //!
 //! A debug build has few streams and a generous bound. The full size has 4 identities with 256
 //! streams each on every node, and a bound of 100 ms. It needs a release build:
-//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo nextest run -p evermind hostile_streams:: --no-capture`.
+//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo nextest run -p evermind
+//! hostile_streams:: --no-capture`.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! An idle cluster hardly uses the CPU or the memory.
+//! An idle cluster uses little CPU and memory.
 
 use std::fs;
 use std::thread;
@@ -15,7 +15,7 @@ const TRIES: usize = 3;
 /// of the storage engine. It was 72 when openraft's tick always ran.
 const WAKE_UPS_A_SECOND_MAX: u64 = 50;
 
-/// How often the threads of a process have gone to sleep so far.
+/// The number of times that a process's threads have gone to sleep.
 fn sleeps(pid: u32) -> u64 {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
     threads

@@ -21,7 +21,8 @@ const SECONDS_DEFAULT: u64 = 20;
 const SECONDS_FULL: u64 = 1200;
 /// The allowed growth of RSS over the second half of a full run, in percent.
 const GROWTH_PERCENT_MAX: u64 = 5;
-/// The same for a short run, in which caches still fill. It detects only a leak per request.
+/// The allowed growth in a short run, in which caches still fill. It detects only per-request
+/// leaks.
 const GROWTH_PERCENT_MAX_SHORT: u64 = 60;
 /// The data of one node: 64 MiB of log before a snapshot, more log while the snapshot is written,
 /// preallocated segments, and the checkpoint.

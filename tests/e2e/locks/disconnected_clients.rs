@@ -56,7 +56,7 @@ impl Random {
     }
 }
 
-/// When a lock becomes free.
+/// The phase in which a lock becomes free.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Free {
     /// It is free from the start, so the first client is granted it immediately.
@@ -284,7 +284,7 @@ fn no_lock_stays_with_a_disconnected_client() {
             storm.run();
             let counts = storm.counts;
             let check = scope.spawn(move || {
-                // The test claims a time. There is no other sign that the server has detected the
+                // Sleep for the documented time: the server does not report that it detected the
                 // client.
                 thread::sleep(DETECTED_AFTER);
                 storm.leaked()

@@ -21,7 +21,7 @@ struct Served {
     answer: Answer,
 }
 
-/// Waits at one node, and continues at the next one with the same uuid if that node dies.
+/// Waits at one node, and fails over to the next with the same uuid if that node dies.
 fn wait_in_queue(
     cluster: &TestCluster,
     place: u64,
@@ -65,7 +65,7 @@ fn uuid_of(place: u64) -> String {
     format!("waiter-{place:02}")
 }
 
-/// Waits for the next grant, which has to be for `place`.
+/// Waits for the next grant, which must go to the waiter at position `place`.
 fn expect_served(served: &Receiver<Served>, place: u64) -> Answer {
     let next = served.recv_timeout(Duration::from_secs(30));
     let next = next.unwrap_or_else(|_| panic!("no grant, but waiter {place} is next"));

@@ -1,4 +1,4 @@
-//! Who holds a lock, who waits for it, and how others end that.
+//! Listing holders and waiters, force-releasing locks, and evicting waiters.
 
 use std::fs;
 use std::process::Command;
@@ -61,7 +61,7 @@ fn a_lock_is_taken_from_a_holder_that_hangs() {
         (page["waiters"][0]["owner"] == "bob").then_some(())
     });
 
-    // The new leader knows all of it.
+    // The new leader has the same state.
     cluster.kill(cluster.leader());
     let shown = json_of(&run(lock(&cluster, &["show", "deploy", "--json"]), SOON));
     assert_eq!(shown["owner"], "ann");
@@ -102,7 +102,7 @@ fn a_semaphore_gets_another_limit_while_it_is_in_use() {
     let expected = json!({ "key": "pool", "limit": 3, "permitsInUse": 2 });
     assert_eq!(raised, expected);
 
-    // The new leader knows it. Clients still send the old limit.
+    // The new leader has the new limit. Clients still send the old one.
     cluster.kill(leader);
     let second = until("the second gets a permit", SOON, || {
         let reply = acquire("second", 1);

@@ -1,4 +1,4 @@
-//! Sessions, and the locks that last as long as they do, through the failure of nodes.
+//! Sessions and their locks, across node failures.
 
 use std::time::Duration;
 
@@ -83,7 +83,7 @@ fn a_shell_keeps_many_locks_with_one_command() {
     assert_eq!(evermind(&["lock", "list"]).stdout.matches("ann").count(), 2);
     assert!(evermind(&["session", "close", id]).status.success());
     assert!(!evermind(&["lock", "list"]).stdout.contains("ann"));
-    // It is over: the command ends by itself, and says so.
+    // The session has ended: the command reports that and exits.
     let late = evermind(&["session", "keep", id]);
     assert_eq!(late.status.code(), Some(3), "{late:?}");
     assert!(late.stderr.contains("session open"), "{late:?}");
@@ -101,7 +101,7 @@ fn keep_alives_share_entries_and_each_gets_its_own_answer() {
             .get("/v1/cluster")
             .number("appliedIndex")
     };
-    // Returns whether the node asked the client to move on.
+    // Returns whether the node told the client to switch to another node.
     let keep = |node, number: u64| {
         let (client, ttl) = (cluster.client(node), 60_000 + number);
         let id = client

@@ -23,7 +23,7 @@ fn waiting(mut body: Value) -> Value {
     body
 }
 
-/// How many hold a lock, and how many wait for it.
+/// The number of holders and of waiters of a lock.
 fn seen(cluster: &TestCluster, id: u64, key: &str) -> (u64, u64) {
     let lock = cluster.client(id).get(&format!("/v1/locks/{key}"));
     (lock.number("holderCount"), lock.number("waiting"))
@@ -62,7 +62,7 @@ fn holders_stay_beside_each_other_whatever_happens_to_nodes() {
     writer.disconnect();
     let both = json!({ "keys": ["right", "left"], "uuid": "b", "lease": 600_000 });
     let both = cluster.client(1).acquire(&both).token();
-    // Each of them is held, with the token of both.
+    // Both keys are held, with the same token.
     let holds_both = |id| {
         let client = cluster.client(id);
         let tokens = ["left", "right"].map(|key| client.get(&format!("/v1/locks/{key}")).token());

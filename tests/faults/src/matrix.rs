@@ -16,7 +16,7 @@ pub(crate) struct Row {
     pub(crate) inject: fn(&Context<'_>),
 }
 
-/// A row that another program runs, because it needs more nodes, an older version or certificates.
+/// A row that another command runs, because it needs more nodes, an older version or certificates.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Elsewhere {
     pub(crate) number: u32,

@@ -1,16 +1,13 @@
 //! A table of malformed requests with the expected results.
 
-/// A valid body.
 pub(super) const BODY: &str = r#"{"key":"k","uuid":"u","retryAttempts":0}"#;
 
-/// The expected result.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Expect {
-    /// This status.
     Status(u16),
-    /// One of these.
+    /// One of these statuses.
     AnyOf(&'static [u16]),
-    /// One of these, or a closed connection without a response.
+    /// One of these statuses, or a closed connection without a response.
     StatusOrClose(&'static [u16]),
     /// This status or 400, and then a closed connection. The following bytes may be a second
     /// request that a proxy took for the body of this one (request smuggling).
@@ -31,7 +28,7 @@ impl Expect {
     }
 }
 
-/// There was no response. Says whether the connection was closed.
+/// No response was received. The variant tells whether the connection was closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Closed {
     Yes,
@@ -54,7 +51,6 @@ const REFUSED: Expect = Expect::StatusOrClose(&[400]);
 const TOO_LARGE: Expect = Expect::StatusOrClose(&[400, 414, 431]);
 const VERSION: Expect = Expect::StatusOrClose(&[400, 505]);
 
-/// The whole table.
 pub(super) fn rows(api_key: &str) -> Vec<Row> {
     let mut rows = framing(api_key);
     rows.extend(heads());
@@ -119,7 +115,6 @@ fn framing(api_key: &str) -> Vec<Row> {
     ]
 }
 
-/// Headers.
 fn heads() -> Vec<Row> {
     let get = |rest: &str| format!("GET /livez HTTP/1.1\r\nHost: a\r\n{rest}\r\n").into_bytes();
     let many: String = (0..101).fold(String::new(), |all, n| format!("{all}X-{n}: 1\r\n"));
@@ -137,7 +132,6 @@ fn heads() -> Vec<Row> {
     ]
 }
 
-/// Request lines.
 fn lines() -> Vec<Row> {
     let line = |text: &str| format!("{text} HTTP/1.1\r\nHost: a\r\n\r\n").into_bytes();
     let long = line(&format!("GET /{}", "p".repeat(100_000)));
