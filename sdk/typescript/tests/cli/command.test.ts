@@ -91,7 +91,7 @@ describe.concurrent('lock acquire, extend, release', () => {
         3,
         /hint: use the uuid that `evermind lock acquire` printed/,
       ],
-      [['lock', 'release', 'command/free', '--uuid', 'you'], 3, /hint: nobody holds it/],
+      [['lock', 'release', 'command/free', '--uuid', 'you'], 3, /hint: the lock is not held/],
       [['lock', 'acquire', key, '--lease', '25h'], 2, /error: .*lease.*\nhint: see --help/s],
       [
         ['lock', 'acquire', key],

@@ -381,7 +381,7 @@ describe.concurrent('lock run', () => {
     onTestFinished(() => void process.kill(Number(daemon), 'SIGKILL'));
     expect(said.code).toBe(0);
     expect(said.stderr).toMatch(/terminated processes that the command left running: sleep \(\d+\)/);
-    expect(said.stderr).toMatch(/daemons started by the command continue without the lock: \w+ \(\d+\)/);
+    expect(said.stderr).toMatch(/daemons started by the command keep running without the lock: \w+ \(\d+\)/);
     expect(await isRunning(daemon)).toBe(true);
   });
 

@@ -79,24 +79,30 @@ function holderOf({ body }: EvermindError): string {
   const holder = typeof body === 'object' ? body.holder : undefined;
   if (holder === undefined) return '';
   const delayed = typeof body === 'object' && body.delay !== undefined;
-  const nameless = delayed ? 'the lock delay of an expired lease' : 'a client without a name';
+  const nameless = delayed ? 'the lock delay of an expired lease' : 'an unnamed client';
   const { owner = nameless, expiresIn, fencingToken } = holder;
-  return `: ${owner} has it for another ${show(expiresIn)}, with the fencing token ${fencingToken}`;
+  return `: ${owner} holds it for another ${show(expiresIn)}, with fencing token ${fencingToken}`;
 }
 
 const ALLOWED = 'see --help for the allowed values';
 const OPERATOR = "ask the cluster's operator for an active licence";
 const LATER = 'try again later';
-const OTHERWISE: [number, string] = [EXIT.other, "the nodes' logs may say more"];
+const OTHERWISE: [number, string] = [EXIT.other, "see the nodes' logs for details"];
 
 /** Exit codes and hints by the code of the API, the same as in the server's own command. */
 const BY_CODE: Record<string, [number, string]> = {
   lock_held: [EXIT.notAcquired, 'wait longer, for example with --wait 30s'],
-  evicted: [EXIT.notAcquired, 'ask who looks after the lock before you try again'],
-  force_released: [EXIT.notHeld, 'another client may hold the lock now: check what this one has changed'],
+  evicted: [EXIT.notAcquired, "check with the lock's administrator before you retry"],
+  force_released: [
+    EXIT.notHeld,
+    'another client may hold the lock now: review your changes to the protected resource',
+  ],
   not_owner: [EXIT.notHeld, 'use the uuid that `evermind lock acquire` printed'],
-  lock_not_found: [EXIT.notHeld, 'nobody holds it: acquire it before you use what it protects'],
-  grant_ended: [EXIT.notHeld, 'the lock was granted, but that grant has ended since: acquire it again'],
+  lock_not_found: [EXIT.notHeld, 'the lock is not held: acquire it before you use the protected resource'],
+  grant_ended: [
+    EXIT.notHeld,
+    'the lock was granted, but has since expired or been released: acquire it again',
+  ],
   invalid_request: [EXIT.usage, ALLOWED],
   body_too_large: [EXIT.usage, ALLOWED],
   unauthorized: [
@@ -104,11 +110,14 @@ const BY_CODE: Record<string, [number, string]> = {
     'set --api-key or EVERMIND_API_KEY to a valid key; `evermind keys create` creates one',
   ],
   licence_inactive: [EXIT.refused, OPERATOR],
-  forbidden: [EXIT.refused, 'use an API key that may do this; `evermind keys list` shows what each may do'],
+  forbidden: [
+    EXIT.refused,
+    'use an API key with this permission; `evermind keys list` shows the permissions of each',
+  ],
   quota_exceeded: [EXIT.refused, "the licence's quota is used up: ask the cluster's operator for more"],
   api_key_not_found: [
     EXIT.notHeld,
-    'use the licence key that it was created with: a licence can delete only its own API keys',
+    'use the licence key that created the API key: a licence can delete only its own API keys',
   ],
   rate_limited: [EXIT.notAcquired, LATER],
   limit_reached: [EXIT.notAcquired, LATER],
@@ -116,7 +125,7 @@ const BY_CODE: Record<string, [number, string]> = {
   not_ready: [EXIT.unavailable, LATER],
   restoring: [
     EXIT.unavailable,
-    'the cluster was restored from a backup and grants no new locks until its hold-off ends: try again then',
+    'the cluster was restored from a backup: retry after its hold-off period, during which it grants no new locks',
   ],
   stopping: [EXIT.unavailable, LATER],
   outcome_unknown: [EXIT.unavailable, 'retry with the same --uuid'],

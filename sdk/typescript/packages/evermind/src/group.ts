@@ -238,7 +238,7 @@ function cannotRun(program: string, error: NodeJS.ErrnoException): Failure {
   const message = `cannot run ${program}: ${error.message}`;
   return error.code === 'ENOENT'
     ? new Failure(message, EXIT.notFound, 'check that it is installed and in PATH', { cause: error })
-    : new Failure(message, EXIT.notStarted, 'check that it is a file that this user may execute', {
+    : new Failure(message, EXIT.notStarted, 'check that the file is executable by this user', {
         cause: error,
       });
 }

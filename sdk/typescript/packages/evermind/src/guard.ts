@@ -59,7 +59,7 @@ export class Guard {
     this.#killGrace = killGrace(lease);
     watch.send({ command: group.pid });
     watch.onLost = () => {
-      this.#trouble = 'the process that supervises the command has died';
+      this.#trouble = 'the watchdog process has died';
       this.#lose(0);
     };
     this.#remaining();
@@ -115,7 +115,7 @@ export class Guard {
 
   /** Handles SIGCONT, from a shell or another process. */
   readonly #onContinue = (): void => {
-    this.#trouble = 'it was stopped, or had no response, for too long';
+    this.#trouble = 'the process was stopped, or got no response, for too long';
     this.#resumesUntil = performance.now() + STOP_MAX;
     // The command resumes only if the lock is still held.
     this.#check();
@@ -233,12 +233,12 @@ export class Guard {
     }
     if (escaped.length > 0) {
       this.#messages.push(
-        `warning: daemons started by the command continue without the lock: ${list(escaped)}`,
+        `warning: daemons started by the command keep running without the lock: ${list(escaped)}`,
       );
     }
     if (denied.length > 0) {
       this.#messages.push(
-        `warning: cannot terminate processes, they continue without the lock: ${list(denied)}`,
+        `warning: cannot terminate processes; they keep running without the lock: ${list(denied)}`,
       );
       this.#messages.push(
         'hint: only root can terminate a process that `sudo` started: use `sudo evermind lock run` instead',

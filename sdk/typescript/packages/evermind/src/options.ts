@@ -50,24 +50,24 @@ const ACQUIRE = {
   fifo: { type: 'boolean', help: 'Grant the lock in order of arrival' },
   shared: {
     type: 'boolean',
-    help: 'Take a shared (read) lock, which other shared holders can hold at the same time',
+    help: 'Acquire in shared (read) mode, alongside other shared holders',
   },
   limit: { type: 'string', value: 'N', help: 'Use a semaphore with this many permits instead of a lock' },
   permits: { type: 'string', value: 'N', help: 'Number of semaphore permits to take [default: 1]' },
   'max-hold': {
     type: 'string',
     value: 'TIME',
-    help: 'Maximum time to hold the lock, however often its lease is extended',
+    help: 'Maximum total time to hold the lock, including extensions',
   },
   'lock-delay': {
     type: 'string',
     value: 'TIME',
-    help: 'Time for which the lock is not granted again after its lease expires, up to 1m',
+    help: 'Time for which nobody can acquire the lock after its lease expires, up to 1m',
   },
   uuid: {
     type: 'string',
     value: 'UUID',
-    help: 'Identifies the holder: 1 to 128 visible ASCII characters [default: random]',
+    help: 'Holder id: 1 to 128 visible ASCII characters [default: random]',
   },
   owner: {
     type: 'string',
@@ -114,7 +114,7 @@ export const OPTIONS = {
     ...ACQUIRE,
     adopt: {
       type: 'boolean',
-      help: 'Use --uuid unchanged, to take over a lock that is held under it; without this flag a unique\nsuffix is added, so that two commands with the same --uuid never run at once',
+      help: 'Use --uuid as given, to take over a lock already held under that uuid. By default a unique\nsuffix is added, so that two commands with the same --uuid never run at once',
     },
     'pass-api-key': {
       type: 'boolean',

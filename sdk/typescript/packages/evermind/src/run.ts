@@ -27,7 +27,7 @@ export async function run(words: readonly string[]): Promise<void> {
   const request = { ...acquireOptions(key, args), adopt: args.flag('adopt') };
   if (request.lease < LEASE_MIN) {
     throw Failure.usage(
-      'run needs a --lease of at least 1s',
+      '--lease must be at least 1s for this command',
       'the lease is extended while the command runs, so a short one has no benefit',
     );
   }

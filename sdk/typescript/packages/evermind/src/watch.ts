@@ -84,7 +84,7 @@ export class Watch {
     child.stdin.on('error', () => undefined);
     const started = new Promise<void>((resolve, reject) => {
       const fail = (): void => {
-        reject(new Failure('the process that supervises the command did not start', EXIT.other));
+        reject(new Failure('the watchdog process did not start', EXIT.other));
       };
       setTimeout(fail, START_MAX).unref();
       child.once('error', fail);
@@ -248,7 +248,7 @@ export async function watch(mark: string): Promise<void> {
   if (remaining.length > 0) {
     process.stderr.on('error', () => undefined);
     process.stderr.write(
-      `warning: cannot terminate processes, they continue without the lock: ${list(remaining)}\n`,
+      `warning: cannot terminate processes; they keep running without the lock: ${list(remaining)}\n`,
     );
   }
   process.exit(0);
