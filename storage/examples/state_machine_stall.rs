@@ -1,6 +1,5 @@
-//! Measures how long applies stall while a snapshot or a checkpoint of a large table is written,
-//! and how long the writing takes: `cargo run --release -p evermind-storage --example
-//! state_machine_stall -- 1000000`
+//! Measures how long applies stall while a large table is snapshotted or checkpointed: `cargo run
+//! --release -p evermind-storage --example state_machine_stall -- 1000000`
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -87,7 +86,7 @@ async fn apply(machine: &mut StateMachine, entries: Vec<Entry>) -> Result<Durati
     Ok(started.elapsed())
 }
 
-/// Extends leases all over the table, in batches, until `done`. Prints how long the batches took.
+/// Extends random leases in batches until `done`, and prints the batch latencies.
 async fn extend_until(
     what: &str,
     machine: &mut StateMachine,
@@ -168,7 +167,7 @@ async fn main() -> Result<()> {
     println!("freezing for a snapshot: {:?}", started.elapsed());
     let building = tokio::spawn(async move { builder.build_snapshot().await });
     let done = |_| building.is_finished();
-    extend_until("beside a snapshot", &mut machine, &mut log, leases, done).await?;
+    extend_until("during a snapshot", &mut machine, &mut log, leases, done).await?;
     let built = building.await??.snapshot;
     println!(
         "snapshot: {} bytes, built in {:?} at most",
@@ -176,13 +175,13 @@ async fn main() -> Result<()> {
         started.elapsed()
     );
 
-    for what in ["a whole checkpoint", "a checkpoint of what changed"] {
+    for what in ["a full checkpoint", "an incremental checkpoint"] {
         let started = Instant::now();
         let step = std::thread::spawn(move || {
             let step = checkpointer.step();
             (checkpointer, step, started.elapsed())
         });
-        let what = format!("beside {what}");
+        let what = format!("during {what}");
         let done = |_| step.is_finished();
         extend_until(&what, &mut machine, &mut log, leases, done).await?;
         let (back, step, took) = step.join().map_err(|_| "the checkpointer panicked")?;

@@ -1,7 +1,7 @@
 //! Runs work that may block: disk access and long computations.
 //!
-//! Nothing that a simulation reaches starts a thread by itself. It asks a [`BlockingExecutor`],
-//! which uses threads in production and the simulation's only thread otherwise.
+//! Code under simulation never starts a thread itself. It uses a [`BlockingExecutor`], which runs
+//! jobs on threads in production, and on the single simulation thread in tests.
 
 use std::future::Future;
 use std::ops::ControlFlow;
@@ -12,8 +12,8 @@ use parking_lot::{Condvar, Mutex};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::{Notify, oneshot};
 
-/// Wakes a worker that waits for work, be it a thread or a task. Notifications before the wait are
-/// not lost, and several of them count as one.
+/// Wakes a waiting worker, which can be a thread or a task. A notification sent before the wait is
+/// not lost, and multiple notifications coalesce into one.
 #[derive(Default)]
 pub struct Signal {
     pending: Mutex<bool>,
@@ -24,7 +24,7 @@ pub struct Signal {
 impl Signal {
     /// Wakes the worker, now or at its next wait.
     pub fn notify(&self) {
-        // The lock is released before the wake-up: the woken thread takes it first.
+        // Release the mutex before the wake-up, because the woken thread locks it first.
         let was_pending = std::mem::replace(&mut *self.pending.lock(), true);
         if !was_pending {
             self.thread.notify_one();
@@ -53,7 +53,7 @@ impl Signal {
     }
 }
 
-/// Runs blocking work apart from the async tasks.
+/// Runs blocking work off the async runtime.
 pub trait BlockingExecutor: Send + Sync + 'static {
     /// Calls `step` once after each notification, until it returns [`ControlFlow::Break`]. A step does
     /// all the work that is pending.
@@ -73,8 +73,9 @@ pub trait BlockingExecutor: Send + Sync + 'static {
         job();
     }
 
-    /// Returns a throttle for a long background job to call between units of work. It sleeps, so that
-    /// foreground work gets the processors and the disk: on an idle machine the job takes `slowdown` times as long.
+    /// Returns a throttle for a long background job to call between units of work. It sleeps to
+    /// leave CPU and disk to foreground work: on an idle machine the job takes `slowdown` times as
+    /// long.
     fn throttle(&self, _slowdown: u32) -> Box<dyn FnMut() + Send> {
         Box::new(|| {})
     }
@@ -100,25 +101,22 @@ pub fn offload<T: Send + 'static>(
     async move { receiver.await.expect("the job runs to its end") }
 }
 
-/// The jobs that run in the background: no request for a lock waits for them.
+/// Names of the low-priority jobs. No lock request waits for them.
 const BACKGROUND: [&str; 4] = ["checkpoint", "snapshot-build", "backup", "listing"];
 
-/// The niceness of background threads. On a saturated machine they still get about a tenth of a
-/// processor.
+/// Nice value of background threads. On a saturated machine they still get about 10 % of a core.
 const BACKGROUND_NICE: i32 = 10;
 
-/// The longest sleep of a throttle, even if its last call was long ago.
+/// Maximum duration of one throttle sleep.
 const SLEEP_MAX: Duration = Duration::from_millis(30);
 
-/// Returns the processor time of the calling thread. Time spent waiting for a processor or for the
-/// disk does not count: others could work meanwhile.
+/// Returns the CPU time of the calling thread, which excludes waiting for a core or the disk.
 fn processor_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::try_from(time).unwrap_or_default()
 }
 
-/// Lowers the priority of the calling thread. Only on Linux: elsewhere the call would change the
-/// whole process.
+/// Lowers the calling thread's priority. Linux only: elsewhere this would affect the whole process.
 fn lower_priority(name: &str) {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::setpriority_process(None, BACKGROUND_NICE) {
@@ -132,7 +130,7 @@ fn lower_priority(name: &str) {
     );
 }
 
-/// Runs each job on a thread of its own.
+/// An executor that runs each job on its own thread.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ThreadExecutor;
 
@@ -157,7 +155,7 @@ impl BlockingExecutor for ThreadExecutor {
     }
 
     fn spawn(&self, name: &'static str, job: Box<dyn FnOnce() + Send>) {
-        // Without threads the node can keep none of its promises, so there is no fallback.
+        // A node cannot work without threads, so there is no fallback.
         std::thread::Builder::new()
             .name(name.into())
             .spawn(move || {

@@ -1,26 +1,28 @@
-//! The encoding of everything that is stored or sent: bincode after one byte, with a size limit.
+//! The encoding of all stored and replicated values: a version byte, then size-limited bincode.
 //!
-//! The byte is the lowest level of a cluster at which the value may exist: see [`evermind_lock::level`]. So
-//! a program that is too old for a value says so, and never takes it for damaged.
+//! The byte is the lowest cluster version in which the value may exist: see
+//! [`evermind_lock::level`]. So an older binary reports a value as too new instead of as damaged.
 
 use evermind_lock::level::{LEVEL_MAX, LEVEL_MIN};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Maximum bytes of an encoded value. A decoded one may take twice as many. Protects against huge allocations for
-/// malformed input from a peer or a disk.
+/// Maximum size of an encoded value, in bytes; a decoded value may take twice as much. Prevents
+/// huge allocations for malformed input from a peer or a disk.
 ///
-/// The largest is that of a lock with a full queue: see `a_full_queue_can_be_stored` in the lock crate.
+/// The largest value is a lock with a full queue: see the test `a_full_queue_can_be_stored`.
 pub const VALUE_BYTES_MAX: usize = 128 << 20;
 
-/// Why a value cannot be decoded.
+/// An error from decoding a value.
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
     /// The input is empty.
     #[error("empty value")]
     Empty,
-    /// The value is of a higher level than this program knows.
-    #[error("written at level {0}, and this program knows levels up to {LEVEL_MAX}")]
+    /// The value needs a newer cluster version than this binary supports.
+    #[error(
+        "written by cluster version {0}, but this binary supports only versions up to {LEVEL_MAX}"
+    )]
     Level(u8),
     /// The input is damaged or of another type.
     #[error("malformed value: {0}")]
@@ -38,7 +40,7 @@ fn config<const BYTES_MAX: usize>() -> bincode::config::Configuration<
     bincode::config::standard().with_limit::<BYTES_MAX>()
 }
 
-/// Appends the encoding of `value`, which exists at every level, to `out`.
+/// Appends the encoding of `value`, which must be valid in every cluster version, to `out`.
 ///
 /// # Panics
 /// If the value cannot be encoded. All our types can, and are bounded far below the limit.
@@ -46,7 +48,7 @@ pub fn encode_into<T: Serialize>(value: &T, out: &mut Vec<u8>) {
     encode_at(LEVEL_MIN, value, out);
 }
 
-/// The same for a value that exists from `level` on.
+/// Appends the encoding of `value`, which requires cluster version `level` or later, to `out`.
 pub fn encode_at<T: Serialize>(level: u8, value: &T, out: &mut Vec<u8>) {
     out.push(level);
     bincode::serde::encode_into_std_write(value, out, config::<VALUE_BYTES_MAX>())
@@ -62,12 +64,13 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 
 /// Decodes a value that takes up all of `bytes`.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    // The decoder also counts what the parts of a list take in memory.
+    // The decoder's limit also counts the in-memory size of list elements.
     decode_within::<T, { 2 * VALUE_BYTES_MAX }>(bytes)
 }
 
-/// Like [`decode`], but the value may take at most `BYTES_MAX` bytes of memory. The decoder allocates
-/// what a length prefix announces before it reads the contents, so untrusted input needs a low limit.
+/// Like [`decode`], but the value may take at most `BYTES_MAX` bytes of memory. The decoder
+/// allocates by the length prefix before it reads the contents, so untrusted input needs a low
+/// limit.
 pub fn decode_within<T: DeserializeOwned, const BYTES_MAX: usize>(
     bytes: &[u8],
 ) -> Result<T, CodecError> {

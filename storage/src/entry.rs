@@ -1,5 +1,5 @@
-//! Our own encodings of openraft's types. The formats on disk and between peers do not depend on
-//! how openraft defines its types.
+//! Stable encodings of openraft's types, so that the disk and peer formats do not depend on
+//! openraft's definitions.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::types::{Entry, LogId, Proposal, StoredMembership, Vote};
 /// Rejects `u64::MAX`: the log computes the next index by adding one.
 fn index<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     match u64::deserialize(deserializer)? {
-        u64::MAX => Err(D::Error::custom("an index after which none can come")),
+        u64::MAX => Err(D::Error::custom("log index out of range")),
         index => Ok(index),
     }
 }
@@ -179,7 +179,7 @@ impl From<&Entry> for EntryRecord {
     }
 }
 
-/// A borrowed [`EntryRecord`] with the same encoding: appending does not copy the proposal.
+/// A borrowed [`EntryRecord`] with the same encoding, so that appending copies no proposal.
 #[derive(Serialize)]
 struct EntryRef<'a> {
     term: u64,
@@ -292,7 +292,7 @@ mod tests {
         assert_eq!(StoredMembership::from(record), empty);
     }
 
-    /// The index from a peer or a disk must leave room for the next one.
+    /// An index from a peer or a disk must have a successor.
     #[test]
     fn the_highest_index_is_refused() {
         for (index, is_read) in [(u64::MAX - 1, true), (u64::MAX, false)] {

@@ -1,9 +1,9 @@
-//! Durations that a node measures of itself, counted without a lock.
+//! A lock-free latency histogram.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The upper bounds of the buckets, in µs: from the sync of a fast disk to the longest wait for a lock.
+/// Inclusive upper bounds of the histogram buckets, in µs: from a fast fsync to a long lock wait.
 pub const BOUNDS_US: [u64; 18] = [
     100,
     250,
@@ -25,27 +25,27 @@ pub const BOUNDS_US: [u64; 18] = [
     600_000_000,
 ];
 
-/// The last one is for what is above every bound.
+/// The last bucket counts the durations above the highest bound.
 const BUCKETS: usize = BOUNDS_US.len() + 1;
 
-/// How often a duration was in each bucket.
+/// A latency histogram with the fixed buckets of [`BOUNDS_US`].
 #[derive(Debug)]
 pub struct Histogram {
     counts: [AtomicU64; BUCKETS],
     sum_us: AtomicU64,
 }
 
-/// What a [`Histogram`] has counted so far.
+/// A snapshot of a [`Histogram`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Distribution {
-    /// For each of [`BOUNDS_US`], and for what is above.
+    /// The non-cumulative count for each bucket of [`BOUNDS_US`], then the overflow count.
     pub counts: [u64; BUCKETS],
-    /// All durations together.
+    /// The sum of all recorded durations.
     pub sum: Duration,
 }
 
 impl Histogram {
-    /// Creates an empty one.
+    /// Creates an empty histogram.
     pub const fn new() -> Self {
         Self {
             counts: [const { AtomicU64::new(0) }; BUCKETS],
@@ -53,16 +53,16 @@ impl Histogram {
         }
     }
 
-    /// Counts one duration.
+    /// Records one duration.
     pub fn observe(&self, duration: Duration) {
         let us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let bucket = BOUNDS_US.partition_point(|bound| *bound < us);
-        // Nothing depends on the order of these.
+        // The two counters need not be consistent with each other.
         self.counts[bucket].fetch_add(1, Ordering::Relaxed);
         self.sum_us.fetch_add(us, Ordering::Relaxed);
     }
 
-    /// Returns what was counted so far.
+    /// Returns the current counts and sum.
     pub fn read(&self) -> Distribution {
         Distribution {
             counts: (self.counts.each_ref()).map(|count| count.load(Ordering::Relaxed)),

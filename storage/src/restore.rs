@@ -1,7 +1,7 @@
-//! Makes a new cluster from the state of another one: offline, in the data directory of its only node.
+//! Creates a new single-node cluster, offline, from the state of another cluster.
 //!
-//! The other nodes join it. Were each restored on its own, they would disagree on the cluster's id and on the
-//! next fencing token.
+//! The other nodes then join it. Restoring each node separately would give them different cluster
+//! ids and fencing tokens.
 
 use std::fs;
 use std::io;
@@ -27,7 +27,7 @@ use crate::state_machine::{
 };
 use crate::types::Vote;
 
-/// Why a cluster cannot be restored.
+/// An error from reading the old state or writing the restored data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// The data directory cannot be used.
@@ -39,49 +39,49 @@ pub enum RestoreError {
     /// The state on disk cannot be opened.
     #[error(transparent)]
     State(#[from] StateOpenError),
-    /// The directory was never the data directory of a member.
-    #[error("{path} has no data of a cluster")]
+    /// The directory has never belonged to a cluster member.
+    #[error("{path} contains no cluster data")]
     NoData {
         /// The directory.
         path: PathBuf,
     },
-    /// The file system refused an operation, or the log cannot be read back.
+    /// A file system operation failed, or the log cannot be read back.
     #[error("{path}")]
     Io {
         /// The directory.
         path: PathBuf,
-        /// The error.
+        /// The I/O error.
         source: io::Error,
     },
 }
 
-/// The state of a cluster that another one is made from.
+/// The state from which a new cluster is restored.
 #[derive(Debug)]
 pub struct OldState {
-    /// The cluster that it comes from.
+    /// The id of the old cluster.
     pub cluster: ClusterId,
-    /// The newest entry that it covers.
+    /// The newest log entry that the state covers.
     pub last: LogIdRecord,
-    /// The table.
+    /// The lock table.
     pub table: Frozen,
 }
 
-/// What is new in a restored cluster. The random numbers must never have been used before.
+/// The parameters of a restored cluster. Its random ids must never have been used before.
 #[derive(Debug, Clone, Copy)]
 pub struct NewCluster {
-    /// Its random number.
+    /// The random id of the new cluster.
     pub id: ClusterId,
-    /// The random number of the data directory.
+    /// The random id of the new data directory.
     pub disk: u128,
     /// The token floor and the hold-off.
     pub restoration: Restoration,
 }
 
-/// Reads the newest state from the data directory of a stopped node, with every entry of its log: also those
-/// of which nobody can know whether they were committed. The caller holds its [`DirLock`](crate::data_dir::DirLock).
+/// Reads the state of a stopped node by applying its whole log, including entries that may not have
+/// been committed. The caller must hold the [`DirLock`](crate::data_dir::DirLock).
 ///
-/// Changes nothing in the directory. sled cannot open a checkpoint without writing to it, so it gets
-/// a copy in the empty directory `scratch`.
+/// Does not modify the directory. sled writes to a checkpoint when opening it, so the checkpoint is
+/// first copied to the empty directory `scratch`.
 ///
 /// # Errors
 /// If the directory cannot be opened as a node would open it.
@@ -137,8 +137,8 @@ pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError>
     })
 }
 
-/// Returns the directory of the copy. It does not exist if the checkpoint cannot be copied, or if
-/// opening it has crashed the node: the snapshot and the log have the same state.
+/// Copies the checkpoint and returns the copy's path. The path does not exist if copying fails or
+/// the checkpoint crashed the node; the state is then rebuilt from the snapshot and the log.
 fn copy_checkpoint(table: &Path, scratch: &Path) -> PathBuf {
     fn copy(from: &Path, to: &Path) -> io::Result<()> {
         fs::create_dir(to)?;
@@ -161,7 +161,7 @@ fn copy_checkpoint(table: &Path, scratch: &Path) -> PathBuf {
     to
 }
 
-/// Returns the records of the new cluster. The audit log ends with `event`, if the level has one.
+/// Returns the new cluster's records. Appends `event` if the cluster version has an audit log.
 fn records(
     old: Frozen,
     restoration: Restoration,
@@ -197,10 +197,10 @@ pub async fn write(
         path: path.into(),
         source,
     };
-    // 1. From here on the directory is refused, until the last step.
+    // 1. Mark the directory as unfinished, so that no node starts in it.
     DataDir::begin_restore(&*disk, path)?;
 
-    // 2. The state, as a snapshot.
+    // 2. Write the state as a snapshot.
     let meta = StateMeta {
         last_applied: Some(old.last),
         membership: StoredMembershipRecord {
@@ -216,7 +216,7 @@ pub async fn write(
     let snapshots = DataDir::snapshot_dir(path);
     write_restored(Arc::clone(&disk), &snapshots, meta, records).map_err(io)?;
 
-    // 3. A vote in a higher term than any entry has. Otherwise the node would be elected in a term of the past.
+    // 3. Save a vote with a higher term than any entry, so that the node never reuses a past term.
     let executor = Arc::new(ThreadExecutor);
     let options = LogOptions::default();
     let mut log = LogStore::open(
@@ -229,7 +229,7 @@ pub async fn write(
     log.save_vote(&vote).await.map_err(io)?;
     log.shutdown().await;
 
-    // 4. The directory becomes a member's.
+    // 4. Commit the restore by writing the node file.
     DataDir::finish_restore(&*disk, path, node, new.id, new.disk)?;
     Ok(node)
 }

@@ -22,7 +22,7 @@ fn shared<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Arc<Command>, D::
     Command::deserialize(from).map(Arc::new)
 }
 
-/// Omits the fields of the command, which can be secrets: openraft writes `Debug` output to the log.
+/// Omits the command's fields, which can be secrets, because openraft logs `Debug` output.
 impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -37,15 +37,14 @@ impl fmt::Display for Proposal {
 
 /// openraft's configuration.
 ///
-/// There is at most one leader per term (`leader_id_std`). Members are known by id only: their
+/// There is at most one leader per term (`leader_id_std`). Members are identified only by id: their
 /// addresses are part of the replicated state. Outcomes are not returned through openraft: each
-/// node answers its own callers from its own apply. A proposer only learns whether its proposal was
-/// accepted and applied ([`ProposalResponder`]).
+/// node responds to its own clients when it applies the entry. A proposer learns only whether its
+/// proposal was accepted and applied ([`ProposalResponder`]).
 #[derive(Debug, Clone, Copy, Default, Eq, PartialEq, Ord, PartialOrd)]
 pub struct TypeConfig;
 
-// Written out because openraft's macro does not support a custom responder. The other types are its
-// defaults.
+// openraft's macro does not support a custom responder. The other types are its defaults.
 impl openraft::RaftTypeConfig for TypeConfig {
     type D = Proposal;
     type R = ();
@@ -84,7 +83,7 @@ pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub struct ProposalResponder<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> ProposalResponder<T> {
-    /// `respond` is called once, on openraft's main task: it must not block.
+    /// Creates a responder. `respond` is called once, on openraft's main task, and must not block.
     pub fn new(respond: impl FnOnce(T) + Send + 'static) -> Self {
         Self(Box::new(respond))
     }

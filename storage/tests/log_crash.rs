@@ -63,10 +63,10 @@ fn a_disk_that_ignores_syncs_is_detected() {
         .iter()
         .filter(|seed| run(crashes(**seed, true)).is_err());
     let found = found.count();
-    println!("found out in {found} of {} histories", all.len());
+    println!("detected in {found} of {} histories", all.len());
     assert!(
         found * 2 > all.len(),
-        "found out in {found} of {}",
+        "detected in {found} of {}",
         all.len()
     );
 }

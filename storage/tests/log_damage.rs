@@ -210,7 +210,10 @@ fn a_log_whose_oldest_segment_is_missing_is_refused_before_anything_is_written()
         bytes[end..end + SECTOR].fill(0);
         disk.set_contents(last, bytes);
         let torn = open(&disk.fork()).unwrap();
-        assert!(torn.recovered().torn, "else the last segment is as it was");
+        assert!(
+            torn.recovered().torn,
+            "the test must have torn the last segment"
+        );
 
         evermind_storage::disk::Disk::remove(&disk, &all[0]).unwrap();
         let left_over = dir().join("rewritten.tmp");

@@ -19,7 +19,7 @@ const SECTOR: usize = 512;
 /// The selected bug is global to the process, so these tests run one at a time.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// Returns the result of `story` without any bug and with this one.
+/// Runs a scenario without any seeded bug and with `mutant`, and returns both results.
 fn with_and_without<T, F: Future<Output = T>>(mutant: Mutant, story: impl Fn() -> F) -> (T, T) {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     mutant::pick(None);

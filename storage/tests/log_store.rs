@@ -300,7 +300,7 @@ fn a_stalled_sync_delays_the_callback_and_not_the_append() {
         let segment = call.path.extension().is_some_and(|suffix| suffix == "log");
         if segment && call.op == Op::SyncData {
             stalled.send(()).unwrap();
-            // An error means that the test has ended: the disk works again.
+            // An error means that the test has finished, which lifts the stall.
             let _ = goes_on.lock().unwrap().recv();
         }
     });

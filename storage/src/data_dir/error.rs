@@ -1,4 +1,4 @@
-//! Why a data directory cannot be used.
+//! Errors from opening a data directory.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use evermind_lock::command::NodeId;
 use evermind_lock::level::LEVEL_MAX;
 
-/// What to do with a data directory that lost data: the text of a hint.
-pub const REPLACE_OR_RESTORE: &str = "replace the node: get a token with `evermind cluster token`, then \
-    start it with an empty --data-dir, --join and --join-token-file; or put the data directory back as of its \
-    last shutdown, never an older copy";
+/// The hint for a data directory that has lost data.
+pub const REPLACE_OR_RESTORE: &str = "replace the node: create a token with `evermind cluster token`, then start the node with an \
+    empty --data-dir, --join and --join-token-file; or restore the data directory exactly as it \
+    was at its last shutdown, never from an older copy";
 
-/// Why a data directory cannot be used.
+/// An error from opening or creating a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     /// Another process uses the directory.
@@ -21,11 +21,11 @@ pub enum DataDirError {
         path: PathBuf,
     },
     /// The directory belongs to another node.
-    #[error("{path} belongs to node {found}, and this is node {wanted}")]
+    #[error("{path} belongs to node {found}, but this is node {wanted}")]
     OtherNode {
         /// The directory.
         path: PathBuf,
-        /// The owner of the directory.
+        /// The node id stored in the directory.
         found: NodeId,
         /// The node that tried to open it.
         wanted: NodeId,
@@ -38,12 +38,14 @@ pub enum DataDirError {
         /// The kind of damage.
         why: String,
     },
-    /// A newer version of this program wrote the directory.
-    #[error("{path} was written at level {level}, and this program knows levels up to {LEVEL_MAX}")]
+    /// A newer binary wrote the directory.
+    #[error(
+        "{path} was written by cluster version {level}, but this binary supports only versions up to {LEVEL_MAX}"
+    )]
     TooNew {
         /// The file.
         path: PathBuf,
-        /// Its level.
+        /// The cluster version that the file requires.
         level: u8,
     },
     /// A build before version 0.1.0 wrote the directory.
@@ -53,19 +55,19 @@ pub enum DataDirError {
         path: PathBuf,
     },
     /// The directory has data but no node file.
-    #[error("{path} holds data but no node file")]
+    #[error("{path} contains data but no node file")]
     Orphaned {
         /// The directory.
         path: PathBuf,
     },
     /// A restore into the directory was interrupted.
-    #[error("{path} holds an unfinished restore")]
+    #[error("{path} contains an unfinished restore")]
     UnfinishedRestore {
         /// The directory.
         path: PathBuf,
     },
-    /// A recovery or a restore in place was interrupted while it exchanged the files.
-    #[error("{path} holds an interrupted recovery")]
+    /// A recovery or an in-place restore was interrupted while it swapped the files.
+    #[error("{path} contains an interrupted recovery")]
     InterruptedInPlace {
         /// The directory.
         path: PathBuf,
@@ -90,7 +92,7 @@ pub enum DataDirError {
         /// The error of the file system.
         source: io::Error,
     },
-    /// The file system refused an operation.
+    /// A file system operation failed.
     #[error("{path}")]
     Io {
         /// The file or directory.
@@ -101,7 +103,7 @@ pub enum DataDirError {
 }
 
 impl DataDirError {
-    /// Returns what the operator can do about the error.
+    /// Returns a suggested fix for the operator, if there is one.
     pub fn hint(&self) -> Option<String> {
         let hint = match self {
             Self::InUse { .. } => {
@@ -129,7 +131,7 @@ impl DataDirError {
             }
             Self::Orphaned { .. } | Self::Incomplete { .. } => {
                 return Some(format!(
-                    "part of this node's data is missing, perhaps its votes: \
+                    "part of this node's data is missing, possibly including its Raft votes: \
                      {REPLACE_OR_RESTORE}"
                 ));
             }
@@ -141,7 +143,7 @@ impl DataDirError {
                  --in-place` again"
             }
             Self::NotEmpty { .. } => {
-                "nothing was changed: choose another --data-dir, or move its contents away first"
+                "nothing was changed: choose another --data-dir, or empty the directory first"
             }
             Self::Unwritable { .. } => {
                 "the directory and everything in it must belong to the user that runs the node"

@@ -13,7 +13,7 @@ use crate::disk::{Disk as _, RealDisk};
 /// Locked while a process uses the directory. Empty.
 const LOCK_FILE: &str = "lock";
 
-/// An advisory lock on a data directory. Released when this is dropped or the process ends.
+/// An advisory lock on a data directory. Released on drop, or when the process exits.
 #[derive(Debug)]
 pub struct DirLock {
     _file: File,
@@ -47,8 +47,8 @@ impl DirLock {
         }
     }
 
-    /// Keeps a node out of the directory without writing to it. Returns `None` if the directory has
-    /// no lock file, so that no process uses it.
+    /// Takes a shared lock, which keeps nodes out without writing to the directory. Returns `None`
+    /// if there is no lock file, in which case no process uses the directory.
     ///
     /// # Errors
     /// If a node holds the lock.

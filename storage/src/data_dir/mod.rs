@@ -25,28 +25,28 @@ pub use witness::{Contradiction, DiskHistory, Witness};
 const LOG_DIR: &str = "log";
 const SNAPSHOT_DIR: &str = "snapshot";
 const TABLE_DIR: &str = "table";
-/// The subdirectories that a node cannot lose. The table is not one of them: it can be rebuilt.
+/// The subdirectories that must exist. The table is not among them, because it can be rebuilt.
 const REQUIRED_DIRS: [&str; 2] = [LOG_DIR, SNAPSHOT_DIR];
 
-/// The random number of a cluster, drawn when it is founded.
+/// The random id of a cluster, generated at bootstrap.
 pub type ClusterId = [u8; 16];
 
-/// The cluster that a directory belongs to.
+/// The state of a data directory's cluster membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Enrolment {
-    /// None. The node has no data, and may join or be asked to found a cluster.
+    /// The node has no data, and may join or bootstrap a cluster.
     #[default]
     None,
-    /// A founder has proposed this cluster, and may still give up.
+    /// The bootstrapping node has proposed this cluster, and may still abort.
     Proposed(ClusterId),
-    /// This node founds the cluster, and finishes that even after a restart.
+    /// This node is bootstrapping the cluster, and resumes the bootstrap after a restart.
     Founder(ClusterId),
-    /// It is a member.
+    /// The node is a member of this cluster.
     Member(ClusterId),
 }
 
 impl Enrolment {
-    /// The cluster, if it is settled.
+    /// Returns the cluster id, or `None` if no cluster is confirmed yet.
     pub fn settled(self) -> Option<ClusterId> {
         match self {
             Self::None | Self::Proposed(_) => None,
@@ -59,15 +59,15 @@ impl Enrolment {
 ///
 /// | name | contents |
 /// | --- | --- |
-/// | `node` | the owner of the directory |
-/// | `peers` | what the owner knows about its peers' directories |
+/// | `node` | the node's id, cluster and start count |
+/// | `peers` | the disk history of the node's peers |
 /// | `lock` | empty; locked while the directory is in use |
 /// | `log/` | the Raft log |
 /// | `table/` | the checkpoint of the lock table |
 /// | `snapshot/` | the newest snapshot |
 ///
-/// The node file is created last, after all directories are on disk. So a directory without it was
-/// never used. It is never created a second time.
+/// The node file is created last, after all directories are on disk, so a directory without it was
+/// never used. A lost node file is never recreated.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
@@ -76,9 +76,9 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Opens the directory, or creates it at the first start. Increments the incarnation counter
-    /// durably. `node` is the id that the operator gave, if any. `new_disk` is the random id for a new
-    /// directory, `start` the random number of this start. Blocks.
+    /// Opens the directory, or creates it on the first start, and durably increments the
+    /// incarnation. `node` is the configured node id, if any. `new_disk` is a random id for a new
+    /// directory, and `start` a random id for this start. Blocks.
     pub fn open(
         disk: &dyn Disk,
         path: &Path,
@@ -132,7 +132,7 @@ impl DataDir {
         })
     }
 
-    /// Returns the cluster of a directory, without opening it; `None` if it was never used. Blocks.
+    /// Reads a directory's cluster id without opening it; `None` if it has no cluster. Blocks.
     pub fn cluster_of(disk: &dyn Disk, path: &Path) -> Result<Option<ClusterId>, DataDirError> {
         let node_file = NodeFile::read(disk, path)?;
         if node_file.is_none() {
@@ -153,7 +153,7 @@ impl DataDir {
         )
     }
 
-    /// Records durably to which cluster the directory belongs, and under which id. Blocks.
+    /// Durably records the directory's cluster and node id. Blocks.
     ///
     /// # Panics
     /// If it would leave a cluster: its votes count there.
@@ -187,12 +187,12 @@ impl DataDir {
         Ok(())
     }
 
-    /// Returns whether [`DataDir::mark_initialized`] was never called: the node has no votes to lose.
+    /// Returns `true` until [`DataDir::mark_initialized`] is called: the node has no votes to lose.
     pub fn is_fresh(&self) -> bool {
         !self.node_file.initialized
     }
 
-    /// Returns how often the directory has been opened, including this time.
+    /// Returns the number of times the directory has been opened, including this time.
     pub fn incarnation(&self) -> u64 {
         self.node_file.incarnation
     }
@@ -212,8 +212,8 @@ impl DataDir {
         self.node_file.disk
     }
 
-    /// Returns what the peers compare with what they know. `last` is the newest entry that was in the log or
-    /// in a snapshot when the directory was opened.
+    /// Returns the disk history that this node reports to its peers. `last` is the newest entry in
+    /// the log or a snapshot when the directory was opened.
     pub fn history(&self, last: Option<LogIdRecord>) -> DiskHistory {
         DiskHistory {
             disk: self.node_file.disk,
@@ -234,7 +234,7 @@ impl DataDir {
         Self::log_dir(&self.path)
     }
 
-    /// The same of a directory that is not open.
+    /// Returns the log directory inside the data directory `path`.
     pub(crate) fn log_dir(path: &Path) -> PathBuf {
         path.join(LOG_DIR)
     }
@@ -249,7 +249,7 @@ impl DataDir {
         Self::snapshot_dir(&self.path)
     }
 
-    /// The same of a directory that is not open.
+    /// Returns the snapshot directory inside the data directory `path`.
     pub(crate) fn snapshot_dir(path: &Path) -> PathBuf {
         path.join(SNAPSHOT_DIR)
     }
@@ -258,8 +258,7 @@ impl DataDir {
 /// Creates the subdirectories durably.
 fn create(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
     for dir in REQUIRED_DIRS.map(|name| path.join(name)) {
-        // Data without a node file: the file was lost. Creating a new one would forget the node's
-        // votes.
+        // Data without a node file means that the file was lost. A new one would forget the votes.
         if disk.exists(&dir).map_err(io_error(&dir))?
             && !disk.list(&dir).map_err(io_error(&dir))?.is_empty()
         {
@@ -268,9 +267,9 @@ fn create(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
         disk.create_dir_all(&dir).map_err(io_error(&dir))?;
     }
     disk.sync_dir(path).map_err(io_error(path))?;
-    // Sync all parents: [`DirLock::take`] may have created any of them. Stop at the first one that
-    // this process may not open, or that is on another file system: it did not create that one, nor
-    // anything above it. A read-only file system may refuse the sync, and a remote one may hang.
+    // Sync all parents, because `DirLock::take` may have created them. Stop at the first that
+    // cannot be opened or is on another file system: this process did not create it, and the sync
+    // could fail on a read-only file system or hang on a remote one.
     let device = disk.device(path).map_err(io_error(path))?;
     for child in path.ancestors().take_while(|path| path.parent().is_some()) {
         let parent = parent_dir(child);

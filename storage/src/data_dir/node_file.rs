@@ -16,20 +16,19 @@ const FILE: SmallFile = SmallFile {
     magic_unreleased: Some(b"EVMNODE\x01"),
 };
 
-/// The contents of the node file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NodeFile {
     pub(super) enrolment: Enrolment,
-    /// 0 until the cluster has given it one.
+    /// The node id; 0 until the cluster has assigned one.
     pub(super) node: NodeId,
     /// The random id of the directory.
     pub(super) disk: u128,
     pub(super) incarnation: u64,
-    /// The random number of this start.
+    /// The random id of this start.
     pub(super) start: u128,
-    /// The random number of the start before; 0 at the first.
+    /// The random id of the previous start; 0 on the first start.
     pub(super) previous_start: u128,
-    /// Whether the log was created.
+    /// True once the log has been created.
     pub(super) initialized: bool,
 }
 

@@ -1,4 +1,4 @@
-//! A data directory that a restore fills.
+//! The data directory during a restore.
 
 use std::path::Path;
 
@@ -11,12 +11,12 @@ use crate::disk::Disk;
 
 /// Exists until the restore is complete.
 const MARKER: &str = "restore-unfinished";
-/// What an empty directory may have: the lock of the process that fills it, and what `mkfs` leaves.
+/// Entries that an empty data directory may contain: the lock file, and `lost+found` from `mkfs`.
 pub const NO_DATA: [&str; 2] = ["lock", "lost+found"];
-/// The subdirectory that holds the old and the new files while a restore in place exchanges them.
+/// The subdirectory that holds the old and new files while an in-place restore swaps them.
 pub const IN_PLACE_DIR: &str = "restore-in-place";
 
-/// Fails if a restore in place has moved the node file away. The directory may look empty then.
+/// Fails if an in-place restore has moved the node file away, leaving a seemingly empty directory.
 pub(super) fn check_not_in_place(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
     let work = path.join(IN_PLACE_DIR);
     if disk.exists(&work).map_err(io_error(&work))? {
@@ -52,8 +52,8 @@ impl DataDir {
         create(disk, path)
     }
 
-    /// Makes a restored directory that of a member. This is the only step that counts: before it, the directory is
-    /// refused, and after it, it is complete. Blocks.
+    /// Commits a restore by writing the node file. No node can start in the directory before this
+    /// call, and the directory is complete after it. Blocks.
     pub fn finish_restore(
         disk: &dyn Disk,
         path: &Path,

@@ -10,15 +10,15 @@ use super::error::DataDirError;
 use crate::codec::{self, CodecError};
 use crate::disk::{Disk, read_exact_at, write_all_at};
 
-/// Limits how much is read. The files are far smaller.
+/// Maximum file size. The real files are far smaller.
 const BYTES_MAX: u64 = 64 << 10;
 
-/// A kind of file.
+/// The name and format of a small file.
 pub(super) struct SmallFile {
     pub(super) name: &'static str,
     /// Distinguishes a damaged file from an unrelated one.
     pub(super) magic: &'static [u8; 8],
-    /// The same in directories of builds before 0.1.0.
+    /// The magic number that builds before 0.1.0 used.
     pub(super) magic_unreleased: Option<&'static [u8; 8]>,
 }
 
@@ -45,7 +45,7 @@ impl SmallFile {
         let len = file.len().map_err(io)?;
         let short = (self.magic.len() + 4) as u64;
         if !(short..=BYTES_MAX).contains(&len) {
-            return Err(damaged(format!("it cannot have {len} bytes")));
+            return Err(damaged(format!("invalid length of {len} bytes")));
         }
         let mut bytes = vec![0; usize::try_from(len).expect("bounded above")];
         read_exact_at(&*file, &mut bytes, 0).map_err(io)?;
@@ -85,7 +85,7 @@ impl SmallFile {
     }
 
     fn replace(&self, disk: &dyn Disk, dir: &Path, body: &[u8]) -> io::Result<()> {
-        // Write a new file, sync it and rename it: a crash leaves either version, never a mixture.
+        // Write, sync and rename a new file, so that a crash leaves one complete version.
         let new: PathBuf = dir.join(format!("{}.new", self.name));
         if disk.exists(&new)? {
             disk.remove(&new)?;

@@ -1,9 +1,9 @@
-//! What a node remembers of its peers' data directories, so that an older copy of one is noticed.
+//! The disk history of a node's peers, used to detect a rolled-back data directory.
 //!
-//! A data directory can go back in time: a volume is restored, a virtual machine is reset. Its node has then
-//! forgotten votes and entries on which the cluster relies. It cannot notice that itself. But each start of a node
-//! has a number and a random number, and a peer that has met a start knows that a copy from before it is one.
-//! Within one start the peer compares the entries that were on disk.
+//! Restoring a volume or resetting a virtual machine can roll a data directory back. Its node has
+//! then lost votes and entries that the cluster relies on, and cannot detect that itself. But each
+//! start has a sequence number and a random id, so a peer that has seen a start recognises a copy
+//! made before it. For a copy made during that start, the peer compares the last synced entry.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,27 +22,27 @@ const FILE: SmallFile = SmallFile {
     magic_unreleased: None,
 };
 
-/// What a node says about its data directory.
+/// The identity and start history of a data directory, which a node reports to its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DiskHistory {
     /// The random id of the directory.
     pub disk: u128,
-    /// How often the directory has been started, including this time.
+    /// The number of times the directory has been started, including this time.
     pub incarnation: u64,
-    /// The random number of this start.
+    /// The random id of this start.
     pub start: u128,
-    /// The random number of the start before; 0 at the first.
+    /// The random id of the previous start; 0 on the first start.
     pub previous_start: u128,
     /// The newest entry that was in the log or a snapshot at this start.
     pub last: Option<LogIdRecord>,
 }
 
-/// A data directory is not the one that a peer knows.
+/// A mismatch between a peer's data directory and its recorded history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Contradiction {
-    /// It is another directory.
+    /// The peer has a different data directory.
     OtherDisk,
-    /// It is an older copy.
+    /// The peer runs on an older copy of its data directory.
     OlderCopy,
 }
 
@@ -56,22 +56,23 @@ struct Known {
     synced: Option<LogIdRecord>,
 }
 
-/// What a node knows about the data directories of its peers. One record for each member.
+/// The last recorded disk history of each peer.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Witness(BTreeMap<NodeId, Known>);
 
 impl Witness {
-    /// Reads what was saved in the data directory `dir`. Blocks.
+    /// Loads the peers' disk histories from the data directory `dir`. Blocks.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, DataDirError> {
         Ok(FILE.read(disk, dir)?.unwrap_or_default())
     }
 
-    /// Saves it durably. Blocks.
+    /// Durably saves the peers' disk histories in the data directory `dir`. Blocks.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {
         FILE.write(disk, dir, self)
     }
 
-    /// Compares what a peer says with what is known, and records it. Returns whether it is new.
+    /// Checks a peer's reported history against the record, and stores it. Returns `true` if the
+    /// record changed.
     ///
     /// # Errors
     /// If the directory cannot be the one that was met before.
@@ -103,14 +104,14 @@ impl Witness {
         Ok(true)
     }
 
-    /// Returns the random number of a peer's last known start, if `now` is another start of the same
-    /// data directory.
+    /// Returns the random id of a peer's last recorded start, if `now` is a different start of the
+    /// same data directory.
     pub fn earlier_start(&self, node: NodeId, now: &DiskHistory) -> Option<u128> {
         let known = self.0.get(&node)?;
         (known.disk == now.disk && known.start != now.start).then_some(known.start)
     }
 
-    /// Records that a committed entry is on a peer's disk. Returns whether that is new.
+    /// Records that a committed entry is on a peer's disk. Returns `true` if the record changed.
     pub fn synced(&mut self, node: NodeId, entry: LogIdRecord) -> bool {
         let Some(known) = self.0.get_mut(&node) else {
             return false;
@@ -122,12 +123,12 @@ impl Witness {
         is_new
     }
 
-    /// The number of peers that it remembers.
+    /// Returns the number of peers with a recorded history.
     pub fn peers(&self) -> usize {
         self.0.len()
     }
 
-    /// Forgets a node that was removed. Returns whether it was known.
+    /// Deletes the history of a removed node. Returns `true` if there was one.
     pub fn forget(&mut self, node: NodeId) -> bool {
         self.0.remove(&node).is_some()
     }
@@ -141,7 +142,7 @@ mod tests {
         LogIdRecord { term: 1, index }
     }
 
-    /// A directory after some starts. The random number of start `n` is `salt + n`.
+    /// The history after `incarnation` starts. The random id of start `n` is `salt + n`.
     fn history(incarnation: u64, salt: u128, last: u64) -> DiskHistory {
         let start = salt + u128::from(incarnation);
         DiskHistory {
@@ -171,7 +172,7 @@ mod tests {
         assert_eq!(witness.meet(2, &history(5, 0, 20)), Ok(true));
         assert!(witness.synced(2, entry(30)));
 
-        // It was made before start 4, 5, or at the same time as this node met start 5.
+        // Copies made before start 4, before start 5, and during start 5.
         let from = |copied: u64, last| DiskHistory {
             previous_start: u128::from(copied),
             ..history(copied + 1, 100, last)

@@ -1,4 +1,4 @@
-//! The file system of a command that must not change it.
+//! A read-only view of the file system, for dry runs.
 
 use std::io;
 use std::path::Path;
@@ -47,7 +47,6 @@ impl Disk for DryRunDisk {
     }
 }
 
-/// A file in memory.
 pub(crate) struct MemoryFile(Mutex<Vec<u8>>);
 
 impl MemoryFile {

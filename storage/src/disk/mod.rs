@@ -1,5 +1,5 @@
-//! The file system, behind a trait small enough to simulate: with torn writes, lost unsynced data,
-//! a full disk, I/O errors and stalls.
+//! The file system, behind a trait that is small enough to simulate with torn writes, lost unsynced
+//! data, a full disk, I/O errors and stalls.
 
 mod dry_run;
 mod real;

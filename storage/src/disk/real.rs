@@ -10,10 +10,10 @@ use std::time::Instant;
 use super::{Disk, DiskFile};
 use crate::histogram::Histogram;
 
-/// A process has one node.
+/// Global, because a process runs only one node.
 static SYNC_TIMES: Histogram = Histogram::new();
 
-/// How long each [`DiskFile::sync_data`] of this process took.
+/// Returns the latency histogram of this process's [`DiskFile::sync_data`] calls.
 pub fn sync_times() -> &'static Histogram {
     &SYNC_TIMES
 }
@@ -23,14 +23,14 @@ pub fn sync_times() -> &'static Histogram {
 pub struct RealDisk;
 
 impl RealDisk {
-    /// Opens a file that this process may not be allowed to change. Writes to it fail.
+    /// Opens a file read-only. Writes to it fail.
     pub fn open_for_reading(path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         Ok(Arc::new(RealFile(File::open(path)?)))
     }
 }
 
 impl Disk for RealDisk {
-    /// Only this user can open the new directories, whatever the umask.
+    /// Creates the directories with mode 0700.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(dir)
     }

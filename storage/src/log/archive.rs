@@ -1,4 +1,4 @@
-//! Reads segments without opening their log: nothing is locked, written or dropped.
+//! Reads segments without opening the log: nothing is locked, written or truncated.
 //!
 //! The checkers use this to read the complete log of a cluster: copies of purged segments together
 //! with the current ones, even while the log is in use.
@@ -39,8 +39,7 @@ pub struct LogRange {
     pub purged: Option<LogIdRecord>,
     /// The newest entry at the end, or the newest purged one.
     pub last: Option<LogIdRecord>,
-    /// Why reading stopped before the end of the last segment: a frame that is being written, or a
-    /// damaged one.
+    /// The reason, if reading stopped early in the last segment at an incomplete or damaged frame.
     pub stopped: Option<&'static str>,
 }
 
@@ -56,9 +55,8 @@ pub fn segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, LogOpenErro
         .collect())
 }
 
-/// Reads segments in the order of their numbers and calls `observe` for each event. If there are
-/// several copies of a segment, the one with the most intact frames counts: opening a log rewrites
-/// its last segment.
+/// Reads segments in numeric order and calls `observe` for each event. Of several copies of a
+/// segment, uses the copy with the most intact frames: opening a log rewrites its last segment.
 ///
 /// # Errors
 /// If a segment is missing between two others, does not follow from the one before it, or cannot be

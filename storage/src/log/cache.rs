@@ -1,5 +1,4 @@
-//! The newest entries of the log, decoded. Replication and apply read every entry shortly after it
-//! was appended.
+//! A cache of the newest log entries, which replication and apply read soon after the append.
 
 use std::collections::VecDeque;
 
@@ -53,8 +52,7 @@ impl Cache {
         }
     }
 
-    /// Returns the cached entries of `[start, end)`, up to `bytes_max` encoded bytes, but at least
-    /// one if there is one.
+    /// Returns the cached entries of `[start, end)`: up to `bytes_max` bytes, but at least one.
     pub(super) fn read(&self, start: u64, end: u64, bytes_max: usize) -> Vec<Entry> {
         let Some(first) = self.first_index() else {
             return Vec::new();

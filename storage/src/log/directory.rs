@@ -27,7 +27,7 @@ pub(super) fn create(disk: &dyn Disk, dir: &Path) -> Result<(), LogOpenError> {
     }
     disk.create_dir_all(dir)
         .map_err(DiskError::at("create", dir))?;
-    // From the top down: a directory is only durable if its parent has its name.
+    // Top down: a directory is durable only once its entry in its parent is.
     for path in created.into_iter().rev() {
         let parent = parent_dir(path);
         disk.sync_dir(parent)
@@ -36,11 +36,10 @@ pub(super) fn create(disk: &dyn Disk, dir: &Path) -> Result<(), LogOpenError> {
     Ok(())
 }
 
-/// The files in the directory of a log.
 pub(super) struct Files {
     /// The numbers of the segments, sorted.
     pub(super) segments: Vec<u64>,
-    /// Unfinished files that a crash left.
+    /// Temporary files left by a crash.
     leftovers: Vec<PathBuf>,
 }
 

@@ -1,4 +1,4 @@
-//! Why a log cannot be opened, and why a running log stopped.
+//! Errors from opening and running the log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -34,14 +34,14 @@ impl DiskError {
     }
 }
 
-/// Why a log could not be opened. No acknowledged data was changed.
+/// An error from opening the log. No acknowledged data was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum LogOpenError {
-    /// The file system refused an operation.
+    /// A file system operation failed.
     #[error(transparent)]
     Io(#[from] DiskError),
-    /// The contents are neither what this node acknowledged nor a write torn by a crash. Dropping
-    /// them could lose entries that other nodes rely on.
+    /// The log is corrupt in a way that a torn write cannot explain. Truncating it could lose
+    /// entries that other nodes rely on.
     #[error("the log is damaged: {} at byte {offset}: {what}", path.display())]
     Damaged {
         /// The damaged file.
@@ -51,24 +51,24 @@ pub enum LogOpenError {
         /// The kind of damage.
         what: String,
     },
-    /// A newer version of this program wrote an entry.
-    #[error("{} was written at level {level}, and this program knows levels up to {LEVEL_MAX}", path.display())]
+    /// A newer binary wrote an entry.
+    #[error("{} was written by cluster version {level}, but this binary supports only versions up to {LEVEL_MAX}", path.display())]
     TooNew {
         /// The file with the entry.
         path: PathBuf,
-        /// The level of the entry.
+        /// The cluster version that the entry requires.
         level: u8,
     },
 }
 
 impl LogOpenError {
-    /// Returns what the operator can do about the error.
+    /// Returns a suggested fix for the operator, if there is one.
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::Io(_) => None,
             Self::Damaged { .. } => Some(format!(
-                "no crash leaves a log like this, so acknowledged entries may be lost; nothing was \
-                 changed. Keep a copy of the directory. If the disk is sound, {REPLACE_OR_RESTORE}"
+                "a crash cannot cause this damage, so acknowledged entries may be lost; nothing was changed. \
+                 Keep a copy of the directory. If the disk is healthy, {REPLACE_OR_RESTORE}"
             )),
             Self::TooNew { .. } => Some(
                 "nothing is damaged and nothing was changed: start the node with a newer version"
@@ -77,7 +77,7 @@ impl LogOpenError {
         }
     }
 
-    /// The error for a record whose frame is intact.
+    /// Returns the error for an undecodable record in an intact frame.
     pub(super) fn unreadable(path: &Path, offset: usize, error: &RecordError) -> Self {
         match error {
             RecordError::Body(CodecError::Level(level)) => Self::TooNew {

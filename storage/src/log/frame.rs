@@ -83,7 +83,7 @@ pub(super) enum HeaderSector {
     Zero,
     /// The header's checksum matches.
     Intact(Header),
-    /// Neither of these, with the reason.
+    /// The sector is damaged, for the given reason.
     Bad(&'static str),
 }
 
@@ -109,7 +109,7 @@ pub(super) fn read_header(sector: &[u8]) -> HeaderSector {
         return HeaderSector::Bad("no frame starts here");
     }
     if sector[1] != FORMAT {
-        return HeaderSector::Bad("this build does not know the frame's format");
+        return HeaderSector::Bad("unsupported frame format");
     }
     HeaderSector::Intact(Header {
         payload_bytes: u32_at(sector, 4) as usize,
@@ -123,8 +123,7 @@ impl Header {
         frame_bytes(self.payload_bytes)
     }
 
-    /// Decodes the payload from the bytes of the whole frame. Returns `None` if the checksum does
-    /// not match.
+    /// Decodes the payload of a whole frame. Returns `None` if the checksum does not match.
     pub(super) fn read_payload(&self, frame: &[u8]) -> Option<Vec<u8>> {
         if crc32fast::hash(&frame[HEADER_BYTES..]) != self.checksum {
             return None;

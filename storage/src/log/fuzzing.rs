@@ -3,8 +3,7 @@
 use super::frame;
 use super::record::{self, Record};
 
-/// Reads the records of a payload and returns how many precede the first unreadable one. Panics if
-/// a record does not encode to what was read.
+/// Returns the number of readable records in a payload. Panics if one does not round-trip.
 pub fn records(payload: &[u8]) -> usize {
     let mut used = 0;
     let mut count = 0;

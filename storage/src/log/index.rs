@@ -14,7 +14,7 @@ pub(super) struct FrameRef {
     pub(super) offset: u64,
     /// The length on disk.
     pub(super) bytes: usize,
-    /// The frame's sequence number. Reads check it, to be sure that they found this frame.
+    /// The frame's sequence number, which reads verify.
     pub(super) sequence: u64,
     /// Total bytes of all frames written before this one.
     pub(super) position: u64,
@@ -100,9 +100,8 @@ impl FrameIndex {
         self.frames.front().map(|frame| frame.segment)
     }
 
-    /// Returns the frames that hold entries of `[start, end)`, up to `bytes_max` bytes of frames,
-    /// but at least one if there is one. The entry range of each frame is narrowed to the requested
-    /// range.
+    /// Returns the frames with entries in `[start, end)`, up to `bytes_max` bytes but at least one
+    /// frame. Narrows each frame's entry range to the request.
     pub(super) fn find(&self, start: u64, end: u64, bytes_max: usize) -> Vec<FrameRef> {
         let from = self.frames.partition_point(|frame| frame.last < start);
         let mut found = Vec::new();

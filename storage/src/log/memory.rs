@@ -74,7 +74,7 @@ pub(super) struct Memory {
     pub(super) failure: Option<LogFailure>,
     /// Set by [`super::shared::SharedLog::close`]: no more records are accepted.
     pub(super) closing: bool,
-    /// The write step has ended.
+    /// True once the writer has exited.
     pub(super) ended: bool,
     pub(super) payload_bytes_max: usize,
     pub(super) cache_bytes_max: usize,
@@ -83,8 +83,7 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    /// Returns the batch for a record of `bytes`: the newest batch if it has room, otherwise a new
-    /// one.
+    /// Returns the newest batch if a record of `bytes` fits into it, or else a new batch.
     fn batch(&mut self, bytes: usize) -> &mut Batch {
         let room = self.payload_bytes_max - record::SMALL_RECORD_BYTES_MAX;
         let full = |batch: &Batch| batch.payload.len() + bytes > room;
@@ -107,8 +106,7 @@ impl Memory {
         self.payload_bytes_max - record::SMALL_RECORD_BYTES_MAX
     }
 
-    /// Queues an entry with its encoded record. The caller has checked that the entry is the next
-    /// one.
+    /// Queues an entry and its encoded record. The caller has checked that its index is next.
     pub(super) fn append(&mut self, entry: Entry, bytes: &[u8]) {
         let id = LogIdRecord::from(entry.log_id);
         self.state.last = Some(id);
@@ -159,7 +157,7 @@ impl Memory {
             .cut(end);
     }
 
-    /// Returns whether anything was removed.
+    /// Purges the entries up to `upto`. Returns `true` if the state changed.
     pub(super) fn purge(&mut self, upto: LogIdRecord) -> bool {
         if !self.state.purge(upto) {
             return false;
@@ -172,9 +170,8 @@ impl Memory {
         true
     }
 
-    /// Takes the next batch to write. Adds the newest commit point if the committed entry is in
-    /// this batch or already on disk: a commit point must never refer to an entry that the disk
-    /// does not have.
+    /// Takes the next batch to write. Adds the newest commit point if that entry is in this batch
+    /// or already on disk: a commit point must never refer to an entry that is not on disk.
     pub(super) fn take(&mut self) -> Option<Batch> {
         let mut batch = self.queue.pop_front()?;
         // The commit point was not known when the batch was created.
@@ -230,8 +227,7 @@ impl Memory {
                 found.on_disk.push((segment, frame));
             }
         }
-        // A limited read returns either part, to stay within its limit. The caller continues from
-        // there.
+        // A size-limited read returns only one of the parts; the caller asks again for the rest.
         if found.on_disk.is_empty() || bytes_max == usize::MAX {
             found.decoded = self.cache.read(start.max(cached), end, bytes_max);
         }

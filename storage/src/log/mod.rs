@@ -1,4 +1,4 @@
-//! The Raft log: our own segmented write-ahead log.
+//! The Raft log: a segmented write-ahead log.
 //!
 //! A log is a directory of segments: files of equal length, zero-filled before their first use. A
 //! segment holds frames ([`frame`]). A frame holds one batch of records ([`record`]): entries,
@@ -18,9 +18,9 @@
 //! # Guarantees
 //! - A vote or a truncation is on disk when its call returns; an entry is on disk when its callback
 //!   runs.
-//! - The first disk error stops the log for good ([`LogStore::failed`]): nothing is retried and
-//!   nothing more is acknowledged. A full disk is such an error, and so is an entry that no longer
-//!   reads back as written.
+//! - The first disk error stops the log permanently ([`LogStore::failed`]): nothing is retried and
+//!   nothing more is acknowledged. This includes a full disk, and an entry that no longer reads
+//!   back as written.
 //! - Opening drops an unreadable frame only if it is provably torn: it is in the last segment; its
 //!   header is intact or the header's sector is all zero; at least one of its sectors is all zero;
 //!   and everything after it is zero. Anything else, including a segment of the wrong length, is
@@ -28,8 +28,8 @@
 //! - The last segment is rewritten before [`LogStore::open`] returns: after a failed fsync the page
 //!   cache may hold data that never reached the disk.
 //!
-//! Only one step writes ([`writer`]); callers encode their own records. Recent entries stay decoded
-//! in memory. Older ones are read from disk by jobs of the
+//! There is a single writer ([`writer`]); callers encode their own records. Recent entries stay
+//! decoded in memory. Older entries are read from disk by jobs of the
 //! [`BlockingExecutor`](crate::blocking::BlockingExecutor).
 
 pub mod archive;
@@ -54,14 +54,13 @@ pub use error::{DiskError, LogFailure, LogOpenError};
 pub use reader::LogReader;
 pub use store::{LogRecovery, LogStore};
 
-/// Sizes of a log. Nodes run with the [`Default`]; tests use smaller ones.
+/// Size limits of a log. Nodes use the [`Default`]; tests use smaller limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogOptions {
     /// Bytes of each new segment: a multiple of 512, from 1024 to
     /// [`LogOptions::SEGMENT_BYTES_MAX`].
     pub segment_bytes: u64,
-    /// Maximum bytes of one frame: at least 512. Limited further so that a frame always fits a
-    /// segment.
+    /// Maximum bytes of one frame: at least 512. A frame is also limited to fit a segment.
     pub frame_bytes_max: usize,
     /// Maximum encoded bytes of the entries that stay decoded in memory. Entries that are not yet
     /// on disk count, but are always kept.
@@ -98,7 +97,7 @@ impl LogOptions {
         );
     }
 
-    /// Returns how many bytes of records fit a frame in any segment, next to the segment's head.
+    /// Returns the maximum payload of a frame, such that it fits a segment after the head.
     fn payload_bytes_max(&self) -> usize {
         let room = usize::try_from(self.segment_bytes).expect("checked") - frame::SECTOR_BYTES;
         frame::payload_bytes_max(room.min(self.frame_bytes_max))

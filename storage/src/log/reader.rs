@@ -32,8 +32,7 @@ pub struct LogReader {
 }
 
 impl LogReader {
-    /// Returns the entries of `[start, end)` from the first one on, up to `bytes_max` bytes, but at
-    /// least one if there is one.
+    /// Reads a prefix of `[start, end)`: up to `bytes_max` bytes, but at least one entry.
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let EntryLocations { on_disk, decoded } = self.shared.live()?.find(start, end, bytes_max);
         if on_disk.is_empty() {
@@ -42,8 +41,7 @@ impl LogReader {
         let (sender, receiver) = oneshot::channel();
         let shared = Arc::clone(&self.shared);
         let job = move || {
-            // An entry that was acknowledged but cannot be read back stops the log: the disk cannot
-            // be trusted.
+            // If an acknowledged entry is unreadable, the disk cannot be trusted: stop the log.
             let read = read_frames(&on_disk);
             if let Err(failure) = &read {
                 shared.fail(failure.clone());
@@ -54,7 +52,7 @@ impl LogReader {
         self.shared.executor.spawn("log-read", Box::new(job));
         let mut entries = receiver
             .await
-            .map_err(|_| io::Error::other("the read job ended without a result"))??;
+            .map_err(|_| io::Error::other("the log read job exited without a result"))??;
         entries.extend(decoded);
         Ok(entries)
     }
@@ -157,7 +155,6 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 }
 
-/// Converts a range to `[start, end)`.
 fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
@@ -193,7 +190,7 @@ fn damaged(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
 }
 
-/// Reads the entries of one frame that are still part of the log: those in the range of `at`.
+/// Reads the entries of one frame that are still part of the log, as given by `at`.
 fn read_frame(segment: &Segment, at: &FrameRef, entries: &mut Vec<Entry>) -> io::Result<()> {
     let mut bytes = vec![0; at.bytes];
     disk::read_exact_at(&*segment.file, &mut bytes, at.offset)?;

@@ -50,8 +50,7 @@ impl State {
         self.next_index().unwrap_or(0)
     }
 
-    /// Removes the entries after `after`, or all entries if it is `None`. Does nothing if `after`
-    /// is beyond the end.
+    /// Removes the entries after `after`, or all if it is `None`. Ignores an index beyond the end.
     pub(super) fn truncate_after(&mut self, after: Option<LogIdRecord>) {
         if after.is_some_and(|after| after.index >= self.end_index()) {
             return;
@@ -128,7 +127,7 @@ pub(super) fn put_head(head: &Head, out: &mut Vec<u8>) {
     put(HEAD, out, |out| codec::encode_into(head, out));
 }
 
-/// Why a record cannot be read although the checksum of its frame matches.
+/// An error from decoding a record in a frame with a valid checksum.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RecordError {
     #[error("truncated record")]
@@ -139,8 +138,7 @@ pub(super) enum RecordError {
     Body(#[from] CodecError),
 }
 
-/// Returns the records of a payload in order, each with its encoded length. Stops after the first
-/// error.
+/// Iterates over a payload's records and their encoded lengths. Stops after the first error.
 pub(super) fn records(
     mut payload: &[u8],
 ) -> impl Iterator<Item = Result<(Record, usize), RecordError>> {

@@ -1,4 +1,4 @@
-//! Reads a log back after a stop of any kind.
+//! Recovers the log after a shutdown or a crash.
 //!
 //! Recovery has two phases. [`read`] checks every segment and changes nothing, so a refused log
 //! stays as it was found. [`SoundLog::rewrite`] then replaces the last segment.
@@ -39,7 +39,7 @@ pub(super) struct Recovered {
     pub(super) sequence: u64,
     /// The [`FrameRef::position`] of the next frame.
     pub(super) position: u64,
-    /// Whether a torn batch was dropped. It was never acknowledged.
+    /// True if a torn, unacknowledged batch was dropped.
     pub(super) torn: bool,
 }
 
@@ -50,8 +50,7 @@ pub(super) struct SoundLog {
     bytes: Vec<u8>,
 }
 
-/// Reads and checks all segments. `numbers` are the sorted numbers of the segments found, at least
-/// one.
+/// Reads and checks all segments. `numbers` lists their numbers, sorted and not empty.
 pub(super) fn read(
     disk: &dyn Disk,
     dir: &Path,
@@ -105,9 +104,8 @@ pub(super) fn read(
             bytes: length as u64,
         });
     }
-    // 3. The head of the first segment tells which entries the deleted segments had. They were only
-    //    deleted because all of those entries were purged or truncated, so the records found here
-    //    must say so too.
+    // 3. The first segment's head shows which entries the deleted segments held. A segment is
+    //    deleted only after its entries were purged or truncated, so the records must confirm that.
     let log = scan.log;
     if scan.missing_end > log.state.first_index() {
         let what = format!(
@@ -181,7 +179,7 @@ impl Scan {
                 Err(bad) if last && (bad.torn || evermind_lock::mutant!(DamagedTailCut)) => {
                     tracing::warn!(
                         file = %path.display(), offset, reason = bad.what,
-                        "cut a batch that a crash tore before it was acknowledged"
+                        "truncated a torn, unacknowledged write"
                     );
                     self.log.torn = true;
                     return Ok(offset);
@@ -192,8 +190,7 @@ impl Scan {
         Ok(offset)
     }
 
-    /// Reads the head of a segment. It is never torn: it was synced before the segment got its
-    /// name.
+    /// Reads a segment's head. It is never torn, because it is synced before the file is renamed.
     fn head(
         &mut self,
         path: &Path,
@@ -225,7 +222,7 @@ impl Scan {
         }
         if head.segment_bytes != bytes.len() as u64 {
             return damaged(&format!(
-                "the segment is {} bytes long and should be {}",
+                "the segment is {} bytes long, expected {}",
                 bytes.len(),
                 head.segment_bytes
             ));

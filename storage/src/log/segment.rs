@@ -112,10 +112,10 @@ pub(super) fn install(
     })
 }
 
-/// Why a frame cannot be read.
+/// A frame that cannot be read, and the reason.
 pub(super) struct UnreadableFrame {
     pub(super) what: &'static str,
-    /// Whether the frame is provably torn by a crash. Only possible in the last segment.
+    /// True if the frame was provably torn by a crash. Only possible in the last segment.
     pub(super) torn: bool,
 }
 
@@ -155,8 +155,7 @@ pub(super) fn frame_at(
 }
 
 /// Handles an all-zero header sector: either the end of the log, or a frame whose header did not
-/// reach the disk. In the second case only later sectors of the same frame can follow, which their
-/// marker shows.
+/// reach the disk. In the second case, only sectors with that frame's marker may follow.
 fn headless(
     bytes: &[u8],
     offset: usize,

@@ -103,14 +103,14 @@ impl SharedLog {
         self.signal.notify();
     }
 
-    /// Stops the log for good. Queued batches are never acknowledged. Only the first failure
-    /// counts.
+    /// Stops the log permanently. Queued batches are never acknowledged. Keeps only the first
+    /// error.
     pub(super) fn fail(&self, failure: LogFailure) {
         let mut memory = self.lock();
         if memory.failure.is_some() {
             return;
         }
-        tracing::error!(%failure, "the log stopped: nothing more is written or acknowledged");
+        tracing::error!(%failure, "the log stopped: no further writes are accepted or acknowledged");
         memory.failure = Some(failure.clone());
         // Release the lock before the callbacks: they may use the log.
         let queue = std::mem::take(&mut memory.queue);

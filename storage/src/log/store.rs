@@ -1,4 +1,4 @@
-//! openraft's log storage over the write-ahead log.
+//! openraft's log storage, implemented on the write-ahead log.
 
 use std::collections::VecDeque;
 use std::io;
@@ -30,10 +30,9 @@ pub struct LogRecovery {
     pub last: Option<LogId>,
     /// The newest purged entry.
     pub purged: Option<LogId>,
-    /// Whether a torn batch was dropped. It was never acknowledged.
+    /// True if a torn, unacknowledged batch was dropped.
     pub torn: bool,
-    /// Whether the log holds a vote. Without a vote and without an entry, the node never took part
-    /// in a cluster.
+    /// True if the log holds a vote. A node with no vote and no entry has never been in a cluster.
     pub voted: bool,
 }
 
@@ -184,8 +183,8 @@ impl LogStore {
         segments.map(|segment| segment.bytes).sum::<u64>() + spare
     }
 
-    /// Identifies the oldest write that is not on disk yet; `None` if there is none. The value changes
-    /// whenever a write completes, so a value that stays means that the disk is stalled.
+    /// Identifies the oldest write that is not yet on disk, or returns `None` if there is none. The
+    /// value changes whenever a write completes, so an unchanged value indicates a stalled disk.
     pub fn pending_write(&self) -> Option<u64> {
         let memory = self.shared().lock();
         (memory.queued_bytes > 0 || !memory.queue.is_empty()).then_some(memory.position)
@@ -205,7 +204,7 @@ impl LogStore {
         failure.expect("the wait above ends with a failure")
     }
 
-    /// Writes all queued records and waits for the background jobs to end. Later writes fail.
+    /// Writes all queued records and waits for the background jobs to finish. Later writes fail.
     pub async fn shutdown(&self) {
         self.shared().close();
         self.shared()
@@ -224,7 +223,7 @@ impl LogStore {
         self.shared().start_write();
         match receiver.await {
             Ok(result) => Ok(result?),
-            Err(_) => Err(io::Error::other("the write step ended without a result")),
+            Err(_) => Err(io::Error::other("the log writer exited without a result")),
         }
     }
 }

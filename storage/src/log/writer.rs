@@ -1,5 +1,4 @@
-//! The only step that writes to the log. It drains the queue with one write and one fdatasync per
-//! batch.
+//! The log's single writer. It drains the queue with one write and one fdatasync per batch.
 
 use std::mem;
 use std::ops::ControlFlow;
@@ -129,7 +128,7 @@ impl LogWriter {
                 }
             }
         };
-        // Filling a segment with zeros takes long. Without a spare, all callers wait for it.
+        // Zero-filling a segment is slow. Without a spare, all callers wait for it.
         let took_spare = spare.is_some();
         let blank = if let Some(blank) = spare {
             blank
@@ -179,7 +178,7 @@ impl LogWriter {
             done.complete(Ok(()));
         }
         self.shared.drained.notify_waiters();
-        // Deleting comes last: no caller waits for it.
+        // Delete segments last, so that no caller waits for it.
         for segment in emptied {
             if let Err(error) = self.remove(&segment) {
                 return self.shared.fail(error.into());

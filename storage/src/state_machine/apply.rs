@@ -1,4 +1,4 @@
-//! openraft's state machine over the lock table.
+//! openraft's state machine, implemented on the lock table.
 
 use std::io;
 use std::sync::Arc;
@@ -17,9 +17,8 @@ use crate::blocking::{BlockingExecutor, offload};
 use crate::entry::LogIdRecord;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// Maximum entries applied under one lock of the table: few enough that no reader waits a
-/// millisecond. The work on mass expiries comes on top, and has its own bound: see
-/// `evermind_lock::table::ApplyBudget`.
+/// Maximum entries applied per acquisition of the table's lock, so that readers wait less than
+/// 1 ms. Mass expiry work has its own bound: see `evermind_lock::table::ApplyBudget`.
 const BATCH_ENTRIES_MAX: usize = 64;
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
@@ -173,11 +172,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             // 1. Load the table. A snapshot that cannot be loaded must not replace the current one.
             let table = snapshot.load()?.with_budget(budget);
             let upto = snapshot.meta().last_applied();
-            // 2. Commit the file. If the process ends after this, the next start restores from it.
+            // 2. Commit the file. If the process exits after this, the next start restores from it.
             let current = snapshots.commit(&snapshot, SnapshotOrigin::Installed)?;
             if current.meta() != snapshot.meta() {
                 return Err(io::Error::other(format!(
-                    "{} covers more than the snapshot to install",
+                    "{} is newer than the snapshot to install",
                     current.path().display()
                 )));
             }

@@ -1,4 +1,4 @@
-//! Why the state machine cannot be restored from disk.
+//! Errors from restoring the state machine from disk.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use super::table::TableError;
 use crate::data_dir::REPLACE_OR_RESTORE;
 use crate::types::LogId;
 
-/// Why the state machine cannot be restored from disk. The node must not start.
+/// An error from restoring the state machine from disk. The node must not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StateOpenError {
     /// The log ends before a checkpoint or snapshot that was made from it: synced entries are lost.
@@ -23,7 +23,7 @@ pub enum StateOpenError {
         /// The newest entry of the log.
         log_last: Option<LogId>,
     },
-    /// The purged beginning of the log is in no usable checkpoint or snapshot.
+    /// No usable checkpoint or snapshot covers the purged start of the log.
     #[error(
         "the log begins after {purged}, but the newest usable state, in {}, ends at {}: the entries between them are missing",
         .dir.display(), or_beginning(.state.as_ref())
@@ -44,7 +44,7 @@ pub enum StateOpenError {
         /// The error of the decoder.
         source: io::Error,
     },
-    /// The checkpoint is in use, or not even an empty one can be created.
+    /// The checkpoint is in use, or an empty checkpoint cannot be created.
     #[error("{path} cannot be opened")]
     Table {
         /// The directory of the checkpoint.
@@ -52,7 +52,7 @@ pub enum StateOpenError {
         /// The error of the table engine.
         source: TableError,
     },
-    /// The file system refused an operation.
+    /// A file system operation failed.
     #[error("{path}")]
     Io {
         /// The file or directory.
@@ -63,15 +63,15 @@ pub enum StateOpenError {
 }
 
 impl StateOpenError {
-    /// Returns what the operator can do about the error.
+    /// Returns a suggested fix for the operator, if there is one.
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::LogVanished { .. } => Some(format!(
-                "this node may have forgotten its votes: {REPLACE_OR_RESTORE}"
+                "this node may have lost its Raft votes: {REPLACE_OR_RESTORE}"
             )),
             Self::StateVanished { .. } => Some(REPLACE_OR_RESTORE.to_owned()),
             Self::Snapshot { .. } => {
-                Some("if a later version wrote it, start that version".to_owned())
+                Some("if a newer version wrote the snapshot, start that version".to_owned())
             }
             Self::Table { .. } | Self::Io { .. } => None,
         }

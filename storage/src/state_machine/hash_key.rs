@@ -1,4 +1,4 @@
-//! The secret hash key of the table's shards, drawn once per process.
+//! The secret hash key of the table's shards, generated once per process.
 
 use std::sync::OnceLock;
 

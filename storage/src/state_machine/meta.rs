@@ -5,15 +5,14 @@ use serde::{Deserialize, Serialize};
 use crate::entry::{LogIdRecord, StoredMembershipRecord};
 use crate::types::{LogId, SnapshotMeta, StoredMembership};
 
-/// The log position that a stored state covers. Its encoding is part of the formats on disk and
-/// between peers.
+/// The log position that a stored state covers. Its encoding is part of the disk and peer formats.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateMeta {
     /// The newest applied entry; `None` for an empty table.
     pub last_applied: Option<LogIdRecord>,
-    /// The cluster's members as of that entry.
+    /// The cluster membership as of `last_applied`.
     pub membership: StoredMembershipRecord,
-    /// The cluster time as of that entry, in ms.
+    /// The cluster time as of `last_applied`, in ms.
     pub cluster_ms: u64,
 }
 
@@ -23,7 +22,7 @@ impl StateMeta {
         self.last_applied.map(LogId::from)
     }
 
-    /// Returns the cluster's members as of that entry.
+    /// Returns the cluster membership as of the newest applied entry.
     pub fn membership(&self) -> StoredMembership {
         self.membership.clone().into()
     }

@@ -9,8 +9,7 @@ use crate::types::LogId;
 /// A command that was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// The index of the command's entry. The decision's own index is lower if the operation is a
-    /// repetition.
+    /// The index of the command's entry. For a retried operation, the decision's index is lower.
     pub log_index: u64,
     /// The operation's id, if it has one.
     pub operation: Option<OpId>,
@@ -18,18 +17,18 @@ pub struct Applied {
     pub decision: Decision,
 }
 
-/// How far the table has applied the log.
+/// The apply progress of the lock table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
     /// The newest applied entry, including blank and membership entries.
     pub last_applied: Option<LogId>,
     /// Cluster time, in ms.
     pub now_ms: u64,
-    /// The highest wall clock of any entry, in ms since 1970.
+    /// The highest wall-clock time of any entry, in ms since the Unix epoch.
     pub wall_ms: u64,
-    /// The cluster time at which the next lease or wait ends, in ms.
+    /// The cluster time at which the next lease or wait expires, in ms.
     pub next_deadline_ms: Option<u64>,
-    /// How often the members have changed: see
+    /// The number of membership changes: see
     /// [`LockTable::member_changes`](evermind_lock::table::LockTable::member_changes).
     pub member_changes: u64,
 }
@@ -41,8 +40,8 @@ pub trait Observer: Send + Sync + 'static {
     /// After a restart, replayed entries are reported again.
     fn applied(&self, batch: &[Applied], events: &[(u64, Event)], progress: Progress);
 
-    /// Called before that, with what the same entries did to locks, each with the index of its entry. Takes the events:
-    /// the vector is empty afterwards.
+    /// Called before [`Observer::applied`] with the batch's lock events, each with the index of its
+    /// entry. Must leave `events` empty.
     fn watched(&self, events: &mut Vec<(u64, LockEvent)>, _progress: Progress) {
         events.clear();
     }

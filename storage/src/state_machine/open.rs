@@ -35,8 +35,7 @@ impl StateMachine {
             source,
         };
 
-        // 1. Find the newest intact snapshot. No snapshot of this node's own table may cover more
-        //    than the log.
+        // 1. Find the newest intact snapshot. A locally built one must not be ahead of the log.
         let found = snapshots.find().map_err(io)?;
         check_built_snapshots(&found, &options)?;
         // 2. Load the checkpoint. It may only cover more than the log if an installed snapshot does.
@@ -49,7 +48,7 @@ impl StateMachine {
         // 3. Choose the newer of the two. The log must continue it without a gap.
         let (restored, is_checkpoint) = choose(table, &found)?;
         check_log_continues(restored.as_ref(), &options)?;
-        // 4. Only now change the directory: a refused start must leave everything as it was.
+        // 4. Only now change the directory: a failed start must leave it untouched.
         let installed = installed(&found).max();
         snapshots.adopt(found).map_err(io)?;
 
@@ -85,8 +84,8 @@ impl StateMachine {
     }
 }
 
-/// Returns whether a log that ends at `last` cannot contain entry `id`. Terms never decrease in a
-/// log, so an older last term with a higher index is as impossible as a lower index.
+/// Returns `true` if a log that ends at `last` cannot contain entry `id`. Terms never decrease
+/// within a log, so both the term and the index must be at most `last`'s.
 fn is_beyond(id: LogId, last: Option<LogId>) -> bool {
     last.is_none_or(|last| id > last || id.index > last.index)
 }

@@ -1,4 +1,4 @@
-//! The parts from which a state machine is opened.
+//! The options for opening a state machine.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,13 +21,13 @@ pub struct LogExtent {
     pub purged: Option<LogId>,
 }
 
-/// The parts that [`StateMachine::open`](super::StateMachine::open) needs.
+/// The dependencies and settings of [`StateMachine::open`](super::StateMachine::open).
 pub struct StateMachineOptions {
-    /// The disk of the snapshots.
+    /// The disk that stores the snapshots.
     pub disk: Arc<dyn Disk>,
     /// Runs snapshot work.
     pub executor: Arc<dyn BlockingExecutor>,
-    /// The engine of the checkpoint.
+    /// The storage engine of the checkpoint.
     pub tables: Arc<dyn TableEngine>,
     /// The directory of the checkpoint.
     pub table_dir: PathBuf,
@@ -39,6 +39,6 @@ pub struct StateMachineOptions {
     pub synced: watch::Receiver<Option<LogId>>,
     /// Notified of everything that is applied.
     pub observer: Arc<dyn Observer>,
-    /// The work on mass expiries that each entry may do. Must be equal on all nodes of a cluster.
+    /// The limit on mass expiry work per entry. Must be equal on all nodes of a cluster.
     pub apply_budget: ApplyBudget,
 }

@@ -7,7 +7,6 @@ use twox_hash::XxHash3_128;
 
 use crate::codec::{self, CodecError};
 
-/// An encoded record and its encoded key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RawRecord {
     pub(super) key: Vec<u8>,
@@ -61,8 +60,7 @@ impl Digest {
     }
 }
 
-/// Hashes the value with the key's hash as seed. So moving bytes between key and value changes the
-/// result.
+/// Hashes the value, seeded with the key's hash, so that the key/value boundary affects the result.
 fn hash(key: &[u8], value: &[u8]) -> u128 {
     let key = XxHash3_128::oneshot(key);
     #[expect(clippy::cast_possible_truncation, reason = "both halves are used")]

@@ -142,8 +142,7 @@ impl SharedTable {
         upto <= *self.installed.lock() || upto <= *self.synced.borrow()
     }
 
-    /// Waits until all entries up to `upto` are durable. Returns `false` if the log stopped before
-    /// that.
+    /// Waits until all entries up to `upto` are durable. Returns `false` if the log stops first.
     pub(super) async fn durable(&self, upto: Option<LogId>) -> bool {
         if self.is_durable(upto) {
             return true;
@@ -158,13 +157,13 @@ impl SharedTable {
 pub struct StateMachineHandle(pub(super) Arc<SharedTable>);
 
 impl StateMachineHandle {
-    /// Calls `read` with the table. Applying entries waits meanwhile, so `read` must not block; it
-    /// must not call this method again either.
+    /// Calls `read` with the table. This blocks applies, so `read` must not block or call this
+    /// method again.
     pub fn read<T>(&self, read: impl FnOnce(&LockTable) -> T) -> T {
         read(&self.0.read().table)
     }
 
-    /// Freezes the table, and returns how far it has applied the log.
+    /// Returns an immutable view of the table, and its apply progress.
     pub fn freeze(&self) -> (Frozen, Progress) {
         let state = self.0.read();
         (state.table.freeze(), state.progress())

@@ -1,6 +1,6 @@
 //! Test doubles of the disk, the table engine and the executor.
 //!
-//! Compiled only with the feature `testing`, which no shipped program enables: CI checks that.
+//! Compiled only with the feature `testing`. CI checks that no shipped binary enables it.
 
 mod inline_executor;
 mod memory_tables;

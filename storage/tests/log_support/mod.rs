@@ -39,7 +39,6 @@ pub(crate) fn open(disk: &SimDisk) -> Result<LogStore, LogOpenError> {
     open_with(disk, small())
 }
 
-/// Opens the log with other options.
 pub(crate) fn open_with(disk: &SimDisk, options: LogOptions) -> Result<LogStore, LogOpenError> {
     LogStore::open(
         &dir(),
@@ -122,12 +121,10 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// Returns a number below `end`.
     pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.next() % end
     }
 
-    /// Returns a random element.
     pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         let at = self.below(from.len() as u64);
         &from[usize::try_from(at).unwrap()]

@@ -63,7 +63,7 @@ impl Model {
     }
 }
 
-/// How a round ends.
+/// The kind of crash that ends a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Crash {
     Kill,
@@ -164,7 +164,9 @@ impl History {
         if let Some(committed) = committed
             && (!self.committed.contains(&committed) || Some(committed) > found.last())
         {
-            return Err(format!("committed point {committed} out of nowhere"));
+            return Err(format!(
+                "commit point {committed} was never saved, or is past the log"
+            ));
         }
         self.now = found.clone();
         (self.base, self.acked) = (found, 0);
@@ -287,7 +289,7 @@ impl History {
             && log.purge(id(self.term, next)).await.is_err()
             && log.save_committed(Some(id(1, 0))).await.is_err();
         if !refused {
-            return Err("the log failed, and went on".into());
+            return Err("the log accepted an operation after it failed".into());
         }
         Ok(())
     }

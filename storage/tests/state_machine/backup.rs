@@ -88,7 +88,7 @@ async fn a_damaged_backup_is_refused() {
     }
     let longer = [&whole[..], &[0]].concat();
     assert!(verify(&write(&place, &longer)).is_err());
-    // A snapshot is another kind of file.
+    // A snapshot is not a valid backup.
     let snapshot = node.build_snapshot().await;
     assert!(verify(snapshot.path()).is_err());
     verify(&write(&place, &whole)).unwrap();

@@ -8,7 +8,7 @@ use openraft::storage::RaftStateMachine;
 
 use super::support::{Log, Place, at, model};
 
-/// Stops at random places, each time with an older checkpoint.
+/// Stops at several log positions, each time with a checkpoint that lags behind.
 #[tokio::test]
 async fn a_start_from_a_checkpoint_and_the_log_equals_never_having_stopped() {
     for seed in 0..3 {

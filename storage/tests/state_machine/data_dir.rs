@@ -39,7 +39,7 @@ fn the_cluster_is_kept_from_the_moment_in_which_it_is_settled() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = open(dir.path()).unwrap();
     assert_eq!((first.enrolment(), first.node()), (Enrolment::None, 0));
-    // A proposal binds nobody.
+    // A proposed cluster can still be replaced.
     for cluster in [[9; 16], [8; 16]] {
         let proposed = Enrolment::Proposed(cluster);
         first.enrol(&RealDisk, 1, proposed).unwrap();
@@ -186,7 +186,7 @@ fn the_bytes_of_a_node_file_never_change() {
     let (magic, rest) = bytes.split_at(8);
     assert_eq!(magic, b"EVMNODE\x02");
     let (body, sum) = rest.split_at(rest.len() - 4);
-    // Level, member of a cluster, node, disk, incarnation, this start and the one before, initialized.
+    // Cluster version, enrolment, node, disk, incarnation, start, previous start, initialized.
     assert_eq!(
         body,
         [&[1_u8, 3][..], &[7; 16], &[1, 42, 1, 1, 0, 0]].concat()
@@ -194,7 +194,7 @@ fn the_bytes_of_a_node_file_never_change() {
     assert_eq!(sum, crc32fast::hash(body).to_le_bytes());
 }
 
-/// A volume that is mounted at this path, below a file system that refuses syncs as squashfs does.
+/// A volume mounted at this path, on a root file system that rejects syncs, like squashfs.
 struct Volume(std::path::PathBuf);
 
 impl Disk for Volume {

@@ -75,8 +75,8 @@ async fn a_deleted_table_is_rebuilt() {
     check_rebuilt_from_the_snapshot(&place).await;
 }
 
-/// In a release build sled's panic ends the process, and the next start finds the marker. If panics
-/// unwind, as in tests, the marker is found in the same way.
+/// In a release build, sled's panic aborts the process and the next start finds the marker. In
+/// tests the panic unwinds, and leaves the same marker.
 #[tokio::test]
 async fn a_table_full_of_garbage_is_rebuilt() {
     let place = Place::real();

@@ -17,8 +17,7 @@ use super::support::{Log, Place, model};
 const FAULTS: [Fault; 4] = [Fault::PowerOff, Fault::Io, Fault::Full, Fault::Short];
 const SEEDS: u64 = 6;
 
-/// Returns the possible contents of a disk after a fault: the process died alone, or the power
-/// failed too.
+/// Returns the possible disk contents after a fault: after a process crash, or a power cut.
 fn aftermaths(disk: &SimDisk) -> Vec<SimDisk> {
     let mut disks = vec![disk.fork().kill()];
     disks.extend((0..SEEDS).map(|seed| disk.fork().power_cut(seed)));
@@ -55,7 +54,7 @@ async fn a_snapshot_is_built_completely_or_not_at_all() {
     }
 }
 
-/// Starts from what is left and returns the index of the model that it equals.
+/// Starts a node on the surviving data, and returns the index of the matching model.
 fn found(disk: &SimDisk, last: u64, purged: u64, models: &[Frozen]) -> usize {
     let place = Place::on(disk.clone());
     let node = place.start(last, purged).unwrap();

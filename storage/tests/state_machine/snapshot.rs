@@ -227,7 +227,11 @@ async fn a_damaged_snapshot_does_not_matter_if_the_checkpoint_is_newer() {
     assert_eq!(node.state(), model(16, 200).await);
     // openraft requests another snapshot at once.
     node.build_snapshot().await;
-    assert_eq!(place.snapshots().len(), 2, "and the damaged one beside it");
+    assert_eq!(
+        place.snapshots().len(),
+        2,
+        "the new snapshot and the damaged one"
+    );
 }
 
 #[tokio::test]

@@ -24,7 +24,7 @@ use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, Membership, RaftSnapshotBuilder};
 use tokio::sync::watch;
 
-/// Runs jobs on threads but cleans up in place, so that a test can list the files right after a drop.
+/// Runs jobs on threads but cleans up inline, so that a test can list the files right after a drop.
 struct Threads;
 
 impl BlockingExecutor for Threads {

@@ -29,7 +29,7 @@ pub enum CheckpointStep {
     Written {
         /// The number of records put or deleted.
         records: usize,
-        /// Whether the whole table was written, not only the changes.
+        /// True if the whole table was written, not only the changes.
         whole: bool,
     },
 }
@@ -178,8 +178,8 @@ impl Checkpointer {
 
     fn write_whole(&mut self, table: Frozen, meta: &StateMeta) -> Result<usize, TableError> {
         let covered = self.mark_unfinished()?;
-        // `clear` also deletes the marker, so write it again. A crash in between only loses the
-        // proof.
+        // `clear` also deletes the marker, so rewrite it. A crash in between only skips a log
+        // check.
         self.store.clear()?;
         self.store.set(UNFINISHED_KEY.into(), covered)?;
         let mut digest = Digest::default();
@@ -194,7 +194,7 @@ impl Checkpointer {
         Ok(records)
     }
 
-    /// Marks the checkpoint as unfinished. If the process ends now, the next start ignores the
+    /// Marks the checkpoint as unfinished. If the process exits now, the next start ignores the
     /// checkpoint and rebuilds the table from the snapshot and the log.
     fn mark_unfinished(&mut self) -> Result<Option<Vec<u8>>, TableError> {
         let covered = match self.store.get(META_KEY)? {

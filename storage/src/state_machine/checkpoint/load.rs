@@ -34,8 +34,8 @@ pub(in crate::state_machine) struct CheckpointOnDisk {
     pub(in crate::state_machine) covered: Option<LogId>,
 }
 
-/// Opens and reads the checkpoint. An unreadable one is set aside and replaced by an empty one: a
-/// missing checkpoint only costs time, but a wrong one would corrupt the table.
+/// Opens and reads the checkpoint. An unreadable checkpoint is moved aside and replaced by an empty
+/// one: rebuilding only costs time, but a wrong checkpoint would corrupt the table.
 pub(in crate::state_machine) fn load(
     options: &StateMachineOptions,
 ) -> Result<CheckpointOnDisk, StateOpenError> {
@@ -44,10 +44,10 @@ pub(in crate::state_machine) fn load(
         path: dir.clone(),
         source,
     };
-    // 1. The engine may panic on a damaged directory. The marker tells the next start about it.
+    // 1. The engine may panic on a damaged directory. The marker lets the next start detect that.
     let marker = OpeningMarker::new(&*options.disk, dir);
     if marker.exists().map_err(io)? {
-        set_aside(options, &"the process ended while opening it").map_err(io)?;
+        set_aside(options, &"the process crashed while opening it").map_err(io)?;
         marker.remove().map_err(io)?;
     }
     marker.create().map_err(io)?;
@@ -55,7 +55,7 @@ pub(in crate::state_machine) fn load(
     let checkpoint = match read(&*options.tables, dir) {
         Ok(checkpoint) => checkpoint,
         Err(source @ TableError::InUse) => {
-            // The directory is intact: its other user must not lose it at the next start.
+            // The directory is intact, so the next start must not move it aside.
             marker.remove().map_err(io)?;
             return Err(StateOpenError::Table {
                 path: dir.clone(),

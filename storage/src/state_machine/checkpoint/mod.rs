@@ -12,8 +12,7 @@ pub use checkpointer::{CheckpointStep, Checkpointer};
 pub(super) use load::{CheckpointOnDisk, RestoredTable, load};
 pub use task::CheckpointTask;
 
-/// The key of [`CheckpointMeta`]. No record's key starts with a zero byte: they start with the
-/// codec's version.
+/// The key of [`CheckpointMeta`]. Record keys start with a version byte, which is never zero.
 const META_KEY: &[u8] = b"\0checkpoint";
 
 /// Holds the previous [`CheckpointMeta`] while a large checkpoint is being written. An unfinished

@@ -34,7 +34,7 @@ struct Control {
 }
 
 impl CheckpointTask {
-    /// Starts the work in the background. `failed` is called there when a step fails.
+    /// Starts the checkpointer in the background. `failed` is called there when a step fails.
     pub fn start(
         checkpointer: Checkpointer,
         executor: &dyn BlockingExecutor,
@@ -81,8 +81,8 @@ impl CheckpointTask {
         self.control.signal.notify();
     }
 
-    /// Returns whether the last request found nothing to write. Then no further [`tick`](Self::tick)
-    /// is needed until an entry is applied.
+    /// Returns `true` if the last request found nothing to write. No further [`tick`](Self::tick)
+    /// is then needed until an entry is applied.
     pub fn is_settled(&self) -> bool {
         let unchanged = self.control.unchanged.load(Ordering::Acquire);
         unchanged == self.control.requested.load(Ordering::Acquire)
@@ -92,7 +92,7 @@ impl CheckpointTask {
     pub async fn stop(mut self) {
         self.end(FINISH);
         if let Some(ended) = self.ended.take() {
-            // An error means that the task has ended already.
+            // An error means that the task has already exited.
             let _ = ended.await;
         }
     }

@@ -1,6 +1,6 @@
-//! A backup: a snapshot that a person keeps, and from which another cluster can be made.
+//! Backups: snapshots that an operator keeps, and from which a new cluster can be restored.
 //!
-//! The format is that of a snapshot, with another magic and [`BackupHeader`] as header.
+//! The format is the snapshot format, with a different magic number and a [`BackupHeader`].
 
 use std::io;
 use std::path::Path;
@@ -21,34 +21,33 @@ use crate::state_machine::meta::StateMeta;
 use crate::state_machine::record::RawRecord;
 use crate::state_machine::shared_table::{FrozenState, StateMachineHandle};
 
-/// The least number of bytes that a stream returns at once, except at its end. Encoding them takes less than a
-/// millisecond.
+/// Minimum size of a stream's chunks, except the last. Encoding one takes less than 1 ms.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Making or verifying a backup takes a twentieth of a processor, so that it does not delay requests.
+/// Limits creating or verifying a backup to 5 % of a CPU core, so that it does not delay requests.
 const SLOWDOWN: u32 = 20;
 
-/// Records that are verified between two pauses: about as much work as a chunk.
+/// Records verified between two throttle calls: about as much work as a chunk.
 const VERIFIED_AT_ONCE: u64 = 2_048;
 
-/// What a backup says about itself.
+/// The metadata at the start of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupHeader {
-    /// The cluster that it was made from.
+    /// The id of the source cluster.
     pub cluster: ClusterId,
-    /// The level of that cluster: see [`evermind_lock::level`].
+    /// The cluster version of the source cluster: see [`evermind_lock::level`].
     pub level: u8,
     /// The log position that it covers, the voters, and cluster time.
     pub state: StateMeta,
-    /// When it was made, in ms since 1970.
+    /// The creation time, in ms since the Unix epoch.
     pub wall_ms: u64,
     /// The number of members.
     pub members: u32,
-    /// The version of the program that wrote it.
+    /// The version of the binary that wrote the backup.
     pub version: String,
 }
 
-/// What the table does not know about a backup of it.
+/// The fields of a [`BackupHeader`] that do not come from the lock table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "see `BackupHeader`")]
 pub struct BackupOrigin {
@@ -57,7 +56,7 @@ pub struct BackupOrigin {
     pub version: String,
 }
 
-/// The bytes of a backup. It has the table as it was when this was made.
+/// A backup as a stream of bytes. It contains the table as of the stream's creation.
 pub struct BackupStream {
     executor: Arc<dyn BlockingExecutor>,
     /// `None` after the end.
@@ -99,8 +98,8 @@ impl StateMachineHandle {
 const IN_MEMORY: &str = "a write to memory succeeds";
 
 impl BackupStream {
-    /// Returns the next bytes; `None` after the end. If this is cancelled, the rest is lost: the backup is then
-    /// recognised as damaged.
+    /// Returns the next chunk, or `None` at the end. Not cancel-safe: after a cancellation the
+    /// stream ends early, and the backup fails verification.
     pub async fn next(&mut self) -> Option<Bytes> {
         let rest = self.rest.take()?;
         let executor = Arc::clone(&self.executor);
@@ -141,7 +140,7 @@ impl BackupFile {
     /// Opens a file and reads its header. Blocks.
     ///
     /// # Errors
-    /// If it is no backup, its header is damaged, or this program is too old for it.
+    /// If the file is not a backup, its header is damaged, or it needs a newer binary.
     pub fn open(path: &Path) -> Result<Self, SnapshotError> {
         Self::of(RealDisk::open_for_reading(path)?)
     }
@@ -149,7 +148,7 @@ impl BackupFile {
     /// Reads the header of a backup in memory, such as one from a pipe.
     ///
     /// # Errors
-    /// If it is no backup, its header is damaged, or this program is too old for it.
+    /// If the bytes are not a backup, the header is damaged, or it needs a newer binary.
     pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, SnapshotError> {
         Self::of(Arc::new(MemoryFile::new(bytes)))
     }
@@ -163,7 +162,7 @@ impl BackupFile {
         Ok(Self { file, header })
     }
 
-    /// Returns what the backup says about itself.
+    /// Returns the backup's header.
     pub fn header(&self) -> &BackupHeader {
         &self.header
     }
@@ -173,8 +172,8 @@ impl BackupFile {
         self.file.len()
     }
 
-    /// Verifies every byte: all checksums, the number of records and their digest. Blocks, with pauses: a node may run
-    /// on the same machine.
+    /// Verifies all checksums, the record count and the digest. Blocks, and throttles itself
+    /// because a node may run on the same machine.
     pub fn verify(&self) -> Result<(), SnapshotError> {
         let (_, mut reader) = read(&*self.file)?;
         let (mut throttle, mut records) = (ThreadExecutor.throttle(SLOWDOWN), 0);

@@ -19,8 +19,7 @@ use crate::state_machine::meta::StateMeta;
 use crate::state_machine::record;
 use crate::types::SnapshotMeta;
 
-/// A snapshot whose contents have been verified. It stays readable after a newer snapshot has
-/// replaced the file.
+/// A verified snapshot file. It stays readable after a newer snapshot has replaced it.
 #[derive(Clone)]
 pub struct SnapshotFile {
     pub(super) file: Arc<dyn DiskFile>,
@@ -69,7 +68,7 @@ impl TempFile {
 impl Drop for TempFile {
     fn drop(&mut self) {
         if !*self.kept.get_mut() {
-            // An aborted transfer drops this on the async runtime, which must not wait for the disk.
+            // An aborted transfer drops this on the async runtime, which must not block on I/O.
             let (disk, path) = (Arc::clone(&self.disk), self.path.clone());
             // If this fails, the next start deletes the file.
             let remove = move || drop(disk.remove(&path));
@@ -149,8 +148,7 @@ impl SnapshotFile {
         &self.path
     }
 
-    /// Reads up to `len` bytes at `offset` without blocking the thread. Returns no bytes at the
-    /// end.
+    /// Reads up to `len` bytes at `offset` without blocking the thread. Empty at end of file.
     pub async fn read(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         let left = usize::try_from(self.len.saturating_sub(offset)).unwrap_or(usize::MAX);
         let mut bytes = vec![0; len.min(left)];
@@ -175,7 +173,7 @@ impl SnapshotFile {
         checked.map(drop)
     }
 
-    /// Returns whether a snapshot of the state `other` would be of no use beside this one.
+    /// Returns `true` if this snapshot makes a snapshot of the state `other` redundant.
     pub(super) fn supersedes(&self, other: &StateMeta) -> bool {
         let (own, other) = (self.meta.last_applied, other.last_applied);
         own > other || (own == other && !self.is_damaged.load(Ordering::Relaxed))
@@ -218,7 +216,7 @@ pub(super) fn check(file: &dyn DiskFile) -> Result<StateMeta, SnapshotError> {
     Ok(meta)
 }
 
-/// Keeps an error of the file system apart from invalid contents: it may be transient.
+/// Distinguishes a file system error, which may be transient, from invalid contents.
 fn unreadable(error: SnapshotError) -> io::Error {
     match error {
         SnapshotError::Io(error) => error,

@@ -1,4 +1,4 @@
-//! The format of snapshots, in files and between peers. Backups have another magic and header.
+//! The snapshot format, on disk and between peers. Backups have their own magic number and header.
 //!
 //! ```text
 //! magic (8 bytes)
@@ -33,10 +33,9 @@ pub(super) type Magic = [u8; 8];
 const FRAME_HEAD_BYTES: usize = 9;
 /// A frame ends once its payload has reached this length.
 const FRAME_BYTES: usize = 256 << 10;
-/// Maximum payload of a frame: a full frame plus one record of the largest size that the codec
-/// allows.
+/// Maximum frame payload: a full frame plus the largest record that the codec allows.
 const FRAME_BYTES_MAX: usize = FRAME_BYTES + codec::VALUE_BYTES_MAX * 2 + 64;
-/// Sync the file in steps, so that the log's own syncs never wait behind gigabytes.
+/// Sync the file in steps, so that a log sync never waits for gigabytes of dirty data.
 const SYNC_EVERY_BYTES: u64 = 1 << 20;
 
 const HEADER: u8 = 1;
@@ -49,7 +48,7 @@ struct Footer {
     digest: u128,
 }
 
-/// Why a snapshot cannot be read.
+/// An error from reading a snapshot or a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The contents are damaged or not a snapshot.
@@ -60,13 +59,15 @@ pub enum SnapshotError {
         /// The kind of damage.
         why: &'static str,
     },
-    /// A newer version of this program wrote it.
-    #[error("written at level {level}, and this program knows levels up to {LEVEL_MAX}")]
+    /// A newer binary wrote the file.
+    #[error(
+        "written by cluster version {level}, but this binary supports only versions up to {LEVEL_MAX}"
+    )]
     TooNew {
-        /// Its level.
+        /// The cluster version that the file requires.
         level: u8,
     },
-    /// The file system refused an operation.
+    /// A file system operation failed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -74,7 +75,7 @@ pub enum SnapshotError {
 /// An encoded key and its encoded record.
 pub(super) type RawRef<'a> = (&'a [u8], &'a [u8]);
 
-/// A file that is written from its beginning.
+/// A file that is written sequentially, with periodic syncs.
 pub(super) struct FileOutput {
     file: Arc<dyn DiskFile>,
     offset: u64,
@@ -90,7 +91,6 @@ impl FileOutput {
         }
     }
 
-    /// The number of bytes written.
     pub(super) fn len(&self) -> u64 {
         self.offset
     }
@@ -122,7 +122,7 @@ pub(super) struct SnapshotWriter<W> {
 }
 
 impl<W: io::Write> SnapshotWriter<W> {
-    /// Starts a snapshot or a backup. `header` says what it covers.
+    /// Starts a snapshot or a backup by writing `magic` and `header`.
     pub(super) fn start(out: W, magic: Magic, header: &impl Serialize) -> io::Result<Self> {
         let mut writer = Self {
             out,
@@ -150,12 +150,11 @@ impl<W: io::Write> SnapshotWriter<W> {
         Ok(())
     }
 
-    /// Returns where the snapshot is written.
     pub(super) fn out(&mut self) -> &mut W {
         &mut self.out
     }
 
-    /// Ends the snapshot and flushes the output.
+    /// Writes the footer and flushes the output.
     pub(super) fn finish(mut self) -> io::Result<W> {
         if !self.payload.is_empty() {
             self.end_frame(RECORDS)?;
@@ -192,7 +191,7 @@ pub(super) struct SnapshotReader<'a> {
     len: u64,
     offset: u64,
     payload: Vec<u8>,
-    /// How many bytes of the payload have been read.
+    /// The number of payload bytes already read.
     used: usize,
     count: u64,
     digest: Digest,
@@ -205,7 +204,7 @@ impl<'a> SnapshotReader<'a> {
         Self::start_with(file, SNAPSHOT, "not a snapshot")
     }
 
-    /// Reads the header of a file that begins with `magic`. `other` is the error if it does not.
+    /// Reads the header of a file that starts with `expected`, or fails with the message `other`.
     pub(super) fn start_with<H: DeserializeOwned>(
         file: &'a dyn DiskFile,
         expected: Magic,

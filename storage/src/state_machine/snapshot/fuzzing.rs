@@ -1,5 +1,4 @@
-//! Access to the snapshot format and the receiver for the fuzzers. Compiled only with the feature
-//! `testing`.
+//! Access to the snapshot format and receiver for the fuzzers. Needs the feature `testing`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -93,7 +92,7 @@ pub fn load(file: &SnapshotFile) -> std::io::Result<LockTable> {
     file.load()
 }
 
-/// Returns whether the bytes are a valid record. Panics if it does not encode to what was read.
+/// Returns `true` if the bytes are a valid record. Panics if the record does not round-trip.
 pub fn record(key: &[u8], value: &[u8]) -> bool {
     let Ok((key, record)) = crate::state_machine::record::decode(key, value) else {
         return false;

@@ -12,11 +12,10 @@ use crate::blocking::BlockingExecutor;
 use crate::blocking::offload;
 use crate::disk::{Disk, write_all_at};
 
-/// Maximum length of a received snapshot, in bytes: 8 GiB, several times the size of a table at all
-/// its limits.
+/// Maximum length of a received snapshot, in bytes: 8 GiB, several times the largest table.
 pub const SNAPSHOT_BYTES_MAX: u64 = 8 << 30;
 
-/// Sync the file in steps, so that the log's own syncs never wait behind gigabytes.
+/// Sync the file in steps, so that a log sync never waits for gigabytes of dirty data.
 const SYNC_EVERY_BYTES: u64 = 8 << 20;
 
 /// Writes the bytes of a snapshot to a temporary file without blocking the thread. The file is
@@ -81,7 +80,7 @@ impl SnapshotReceiver {
         self.len
     }
 
-    /// Syncs the file and verifies its contents. Only the result may be installed.
+    /// Syncs and verifies the file, and returns it as a snapshot that can be installed.
     pub async fn finish(self) -> Result<SnapshotFile, SnapshotError> {
         let file = Arc::clone(&self.temp.file);
         let meta = offload(&*self.executor, "snapshot-receive", move || {

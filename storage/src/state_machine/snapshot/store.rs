@@ -1,4 +1,4 @@
-//! The directory of snapshots. It holds one, whose name tells its log position and origin.
+//! The snapshot directory. It holds one snapshot, named after its log position and origin.
 
 use std::fmt;
 use std::io;
@@ -20,7 +20,7 @@ use crate::state_machine::record::RawRecord;
 use crate::state_machine::shared_table::FrozenState;
 use crate::types::LogId;
 
-/// Building a snapshot takes a quarter of a processor. With less, the log could grow faster than it is replaced.
+/// Limits a snapshot build to 25 % of a CPU core. With less, the log could outgrow compaction.
 const BUILD_SLOWDOWN: u32 = 4;
 
 /// The origin of a snapshot.
@@ -75,7 +75,7 @@ impl SnapshotName {
     }
 }
 
-/// Records written between two calls of the throttle: one to two ms of work.
+/// Records written between two throttle calls: 1 to 2 ms of work.
 const THROTTLE_EVERY_RECORDS: usize = 256;
 
 /// The contents of the directory at startup.
@@ -159,14 +159,14 @@ impl SnapshotStore {
         Ok(found)
     }
 
-    /// Starts with what [`SnapshotStore::find`] found: sets damaged snapshots aside (the last one
-    /// is kept) and deletes older ones. Blocks.
+    /// Adopts the result of [`SnapshotStore::find`]: moves damaged snapshots aside, keeping only
+    /// one, and deletes older snapshots. Blocks.
     pub(in crate::state_machine) fn adopt(&self, found: SnapshotsOnDisk) -> io::Result<()> {
         for (_, path, error) in &found.damaged {
             let aside = self.dir.join("damaged");
             tracing::warn!(
                 path = %path.display(), aside = %aside.display(), %error,
-                "a damaged snapshot is set aside"
+                "moved a damaged snapshot aside"
             );
             self.disk.rename(path, &aside)?;
         }
@@ -197,7 +197,7 @@ impl SnapshotStore {
         self.write_records(state.meta, state.records.into_records(), throttle)
     }
 
-    /// The same for any records of a table. `throttle` is called between units of work.
+    /// Writes records to a synced temporary file, calling `throttle` between units of work. Blocks.
     pub(super) fn write_records(
         &self,
         meta: StateMeta,
@@ -218,7 +218,7 @@ impl SnapshotStore {
         Ok(SnapshotFile::received(temp, len, meta))
     }
 
-    /// Makes `file` the snapshot of this node, durably, unless the current one covers as much.
+    /// Durably makes `file` this node's snapshot, unless the current snapshot is at least as new.
     /// Returns the snapshot that is current afterwards. Blocks.
     pub(in crate::state_machine) fn commit(
         &self,

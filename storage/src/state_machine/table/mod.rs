@@ -1,5 +1,4 @@
-//! The engine that stores checkpoints of the lock table, behind a small trait: sled can be
-//! replaced.
+//! The storage engine for checkpoints, behind a small trait so that sled can be replaced.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,7 +7,7 @@ mod sled;
 
 pub use sled::SledTables;
 
-/// Why an engine failed.
+/// An error from the checkpoint's storage engine.
 #[derive(Debug, thiserror::Error)]
 pub enum TableError {
     /// Another process has the table open. The table itself is intact.
@@ -45,14 +44,14 @@ impl WriteBatch {
     }
 }
 
-/// Opens tables.
+/// A storage engine for checkpoints.
 pub trait TableEngine: Send + Sync + 'static {
     /// Opens the table in a directory, or creates an empty one. May panic on a damaged directory:
     /// the caller leaves a marker file first, and the next start sets the directory aside unopened.
     fn open(&self, dir: &Path) -> Result<Box<dyn TableStore>, TableError>;
 
-    /// Moves a directory out of the way and returns its new path, or `None` if it did not exist.
-    /// The last few are kept for inspection.
+    /// Moves a directory aside and returns its new path, or `None` if it did not exist. The last
+    /// few are kept for inspection.
     fn set_aside(&self, dir: &Path) -> io::Result<Option<PathBuf>>;
 }
 

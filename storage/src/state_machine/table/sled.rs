@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use super::{Scan, TableEngine, TableError, TableStore, WriteBatch};
 
-/// The page cache of sled: 2 MiB. Only the checkpointer reads from sled; locks are read from
-/// memory.
+/// Size of sled's page cache. Only the checkpointer reads from sled; requests read from memory.
 const CACHE_BYTES: u64 = 2 << 20;
-/// How long sled's threads may take to release a table that this process has closed.
+/// Timeout for sled's threads to release a table that this process has closed.
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
-/// The number of directories set aside that are kept.
+/// The number of damaged directories to keep.
 const ASIDE_MAX: usize = 2;
 
 /// sled 0.34. Its flush does not sync the device, and a damaged directory may make it panic. Both
@@ -32,9 +31,8 @@ impl SledTable {
     }
 }
 
-/// sled panics if it cannot sync its file on close, and a panic ends the process. A node that stops
-/// because its disk fails must report that error instead, so a file that cannot be synced is never
-/// closed.
+/// sled panics if it cannot sync its file on close, and a panic aborts the process. A node whose
+/// disk fails must report that error instead, so a file that cannot be synced is never closed.
 impl Drop for SledTable {
     fn drop(&mut self) {
         let synced = File::open(&self.file).and_then(|file| file.sync_all());

@@ -46,8 +46,7 @@ pub enum Fault {
     Io,
     /// ENOSPC, at this call and at all later ones that need space.
     Full,
-    /// A read or write that transfers only part of the data and reports that. No effect on other
-    /// calls.
+    /// A short read or write: it transfers only part of the data. No effect on other calls.
     Short,
     /// The power fails: this call and all later ones return errors until [`SimDisk::power_cut`].
     PowerOff,
@@ -56,7 +55,7 @@ pub enum Fault {
 /// A call, as passed to the hook of [`SimDisk::on_call`].
 #[derive(Debug, Clone)]
 pub struct Call {
-    /// Starts at 0.
+    /// The sequence number of the call, starting at 0.
     pub number: u64,
     /// The method.
     pub op: Op,
@@ -121,7 +120,7 @@ impl SimDisk {
         (sectors + world.changes.len()) as u64
     }
 
-    /// Returns whether a fault is pending or lasting.
+    /// Returns `true` if a fault is scheduled or still in effect.
     pub fn is_about_to_fail(&self) -> bool {
         let world = self.lock();
         !world.faults.is_empty() || world.full || world.off
@@ -168,7 +167,7 @@ impl SimDisk {
         self.kill()
     }
 
-    /// Returns an independent copy without faults, to explore one possible future.
+    /// Returns an independent copy of the disk, without scheduled faults.
     #[must_use]
     pub fn fork(&self) -> Self {
         let mut world = self.lock().clone();

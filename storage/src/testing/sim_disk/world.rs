@@ -95,7 +95,7 @@ impl Content {
             .extend(kept / SECTOR_BYTES..len.div_ceil(SECTOR_BYTES));
     }
 
-    /// Makes those dirty sectors durable for which `keep` returns true.
+    /// Makes each dirty sector durable if `keep` returns true for it.
     pub(super) fn sync(&mut self, mut keep: impl FnMut() -> bool) {
         if keep() {
             self.durable.resize(self.live.len(), 0);
@@ -109,8 +109,7 @@ impl Content {
 }
 
 impl World {
-    /// Reduces the contents to what is durable. The seed decides which unsynced changes count as
-    /// durable.
+    /// Discards unsynced data. The seed decides which unsynced changes survive.
     pub(super) fn power_cut(&mut self, seed: u64) {
         let mut dice = Dice(seed);
         for Change { what, .. } in std::mem::take(&mut self.changes) {

@@ -3,10 +3,10 @@
 /// The node stopped by itself.
 pub(crate) const STOPPED: &str = "the node has stopped";
 /// Recovery removed an incomplete batch at the end of the log.
-pub(crate) const TORN_BATCH_CUT: &str = "cut a batch that a crash tore";
+pub(crate) const TORN_BATCH_CUT: &str = "truncated a torn, unacknowledged write";
 /// The checkpoint is unusable and is built again.
 pub(crate) const CHECKPOINT_UNUSABLE: &str = "the checkpoint of the lock table cannot be used";
-pub(crate) const SNAPSHOT_DAMAGED: &str = "a damaged snapshot is set aside";
+pub(crate) const SNAPSHOT_DAMAGED: &str = "moved a damaged snapshot aside";
 pub(crate) const LOG_DAMAGED: &str = "the log is damaged";
 /// A node with an empty data directory waits.
 pub(crate) const NO_CLUSTER: &str = "it belongs to no cluster";
