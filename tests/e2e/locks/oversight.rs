@@ -48,7 +48,7 @@ fn a_lock_is_taken_from_a_holder_that_hangs() {
     let refused = run(lock(&cluster, &["acquire", "deploy", "--wait", "0"]), SOON);
     assert_eq!(refused.status.code(), Some(NOT_ACQUIRED), "{refused:?}");
     assert!(
-        refused.stderr.contains("ann has it for another"),
+        refused.stderr.contains("ann holds it for another"),
         "{refused:?}"
     );
 
