@@ -43,7 +43,7 @@ enum Command {
         /// Time after which the session expires without a keep-alive, 1s to 24h
         #[arg(long, value_parser = parse_ttl, value_name = "TIME", default_value = "15s")]
         ttl: Duration,
-        /// Owner label shown to other clients for the session's locks [default: user@host:pid]
+        /// Owner label shown to other clients for the session's locks; defaults to user@host:pid
         #[arg(long, value_name = "TEXT")]
         owner: Option<String>,
         #[command(flatten)]

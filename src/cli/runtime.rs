@@ -18,8 +18,8 @@ pub(crate) fn run_with_workers<T>(
     worker_threads: usize,
     main: impl Future<Output = T>,
 ) -> Result<T, Failure> {
-    // One worker cannot steal work. The current-thread scheduler does 15 % more cycles for 8 clients:
-    // docs/internals/lab/experiments.md.
+    // One worker cannot steal work. The current-thread scheduler does 15 % more cycles for 8
+    // clients: docs/internals/lab/experiments.md.
     let runtime = match worker_threads {
         1 => single_threaded()?,
         _ => build(Builder::new_multi_thread().worker_threads(worker_threads))?,

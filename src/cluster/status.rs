@@ -48,8 +48,8 @@ pub(super) fn run(connection: &Connection, json: bool) -> Result<ExitCode, Failu
     check_quorum(&views)
 }
 
-/// Fails unless the views show a majority of one cluster's voters that agrees on a leader. Warns if a
-/// voter is down or the voters are changing.
+/// Fails unless the views show a majority of one cluster's voters that agrees on a leader. Warns if
+/// a voter is down or the voters are changing.
 fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     if let Some(failure) = views::mixed(views) {
         return Err(failure);

@@ -30,7 +30,7 @@ use crate::cli::runtime::single_threaded;
 pub(crate) struct Args {
     /// Election name, also used as the lock name
     name: String,
-    /// Value shown to observers, for example this candidate's address [default: user@host:pid]
+    /// Value shown to observers, for example this candidate's address; defaults to user@host:pid
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
     /// Leader's lease: the maximum time until another candidate replaces a failed leader

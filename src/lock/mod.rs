@@ -161,7 +161,7 @@ struct AcquireArgs {
     /// Holder id: 1 to 128 visible ASCII characters [default: random]
     #[arg(long)]
     uuid: Option<String>,
-    /// Owner label shown to other clients [default: user@host:pid]
+    /// Owner label shown to other clients; defaults to user@host:pid
     #[arg(long, value_name = "TEXT")]
     owner: Option<String>,
     /// Metadata shown to other clients: a JSON object of up to 1024 bytes

@@ -73,8 +73,8 @@ impl<W: Write> Write for EscapedJson<W> {
     }
 }
 
-/// The node itself logs an unreachable peer, once a minute; openraft would log it twenty times per
-/// second. `openraft::raft` logs an error for every message that arrives after consensus has ended,
+/// The node itself logs an unreachable peer, once a minute; openraft would log it 20 times per
+/// second. `openraft::raft` logs an error for every message that arrives after Raft has stopped,
 /// as at a clean stop. Its callers get these errors too, and the node logs why it stops.
 fn quiet_openraft(level: &str) -> String {
     match level {

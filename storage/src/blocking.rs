@@ -55,8 +55,8 @@ impl Signal {
 
 /// Runs blocking work off the async runtime.
 pub trait BlockingExecutor: Send + Sync + 'static {
-    /// Calls `step` once after each notification, until it returns [`ControlFlow::Break`]. A step does
-    /// all the work that is pending.
+    /// Calls `step` once after each notification, until it returns [`ControlFlow::Break`]. A step
+    /// does all the work that is pending.
     fn run_on_signal(
         &self,
         name: &'static str,
@@ -67,8 +67,8 @@ pub trait BlockingExecutor: Send + Sync + 'static {
     /// Runs one job. `name` is the name of its thread, if it gets one.
     fn spawn(&self, name: &'static str, job: Box<dyn FnOnce() + Send>);
 
-    /// Runs a job for a destructor, which may run on any thread and cannot wait. The default runs the
-    /// job in place, which is right only if the disk is simulated.
+    /// Runs a job for a destructor, which may run on any thread and cannot wait. The default runs
+    /// the job in place, which is right only if the disk is simulated.
     fn clean_up(&self, job: Box<dyn FnOnce() + Send>) {
         job();
     }

@@ -51,7 +51,7 @@ pub struct VoteRecord {
     pub term: u64,
     /// The candidate voted for.
     pub node: u64,
-    /// Whether a majority elected that candidate.
+    /// True if a majority elected that candidate.
     pub committed: bool,
 }
 

@@ -183,8 +183,8 @@ fn records(
 /// Returns the id of the node.
 ///
 /// # Errors
-/// If the directory is not empty, or the file system refuses a write. Then the directory is unfinished, and
-/// both a node and another restore refuse it.
+/// If the directory is not empty, or the file system refuses a write. Then the directory is
+/// unfinished, and both a node and another restore refuse it.
 pub async fn write(
     path: &Path,
     old: OldState,

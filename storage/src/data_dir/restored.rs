@@ -32,8 +32,8 @@ pub(super) fn is_unfinished(disk: &dyn Disk, path: &Path) -> Result<bool, DataDi
 }
 
 impl DataDir {
-    /// Creates the subdirectories for a restore. Until [`DataDir::finish_restore`], no node starts in the
-    /// directory. Blocks.
+    /// Creates the subdirectories for a restore. Until [`DataDir::finish_restore`], no node starts
+    /// in the directory. Blocks.
     ///
     /// # Errors
     /// If the directory is not empty.

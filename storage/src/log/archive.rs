@@ -35,9 +35,9 @@ pub struct LogRange {
     /// The newest entry before the first segment. Entries between `purged_before` and this one are
     /// missing from the segments.
     pub last_before: Option<LogIdRecord>,
-    /// The newest purged entry at the end.
+    /// The newest entry purged as of the last segment.
     pub purged: Option<LogIdRecord>,
-    /// The newest entry at the end, or the newest purged one.
+    /// The newest entry in the segments, or else the newest purged entry.
     pub last: Option<LogIdRecord>,
     /// The reason, if reading stopped early in the last segment at an incomplete or damaged frame.
     pub stopped: Option<&'static str>,

@@ -1,8 +1,8 @@
 //! The format of a frame: one batch of records on disk.
 //!
-//! A frame consists of whole sectors. Each sector begins with a marker byte, so no sector of a frame
-//! is all zero. Markers have at least two bits set, so no single flipped bit makes an acknowledged
-//! sector look unwritten.
+//! A frame consists of whole sectors. Each sector begins with a marker byte, so no sector of a
+//! frame is all zero. Markers have at least two bits set, so no single flipped bit makes an
+//! acknowledged sector look unwritten.
 //!
 //! ```text
 //! first sector   0  marker 0xA5

@@ -190,8 +190,8 @@ impl LogStore {
         (memory.queued_bytes > 0 || !memory.queue.is_empty()).then_some(memory.position)
     }
 
-    /// Waits until a write is queued, or returns at once if one was queued since the last call. Supports
-    /// one caller at a time.
+    /// Waits until a write is queued, or returns at once if one was queued since the last call.
+    /// Supports one caller at a time.
     pub async fn write_queued(&self) {
         self.shared().queued.notified().await;
     }

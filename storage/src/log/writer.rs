@@ -50,8 +50,8 @@ impl LogWriter {
             };
             drop(memory);
             evermind_lock::mutant!(AckBeforeSync: batch.done.drain(..).for_each(|done| done.complete(Ok(()))));
-            // 2. Write, sync and then acknowledge it. The next batch waits until then, so at most one
-            //    frame is ever unacknowledged.
+            // 2. Write, sync and then acknowledge it. The next batch waits until then, so at most
+            //    one frame is ever unacknowledged.
             match self.write(&batch) {
                 Ok(frame) => self.complete(&mut batch, frame, queued),
                 Err(error) => {

@@ -38,7 +38,8 @@ impl StateMachine {
         // 1. Find the newest intact snapshot. A locally built one must not be ahead of the log.
         let found = snapshots.find().map_err(io)?;
         check_built_snapshots(&found, &options)?;
-        // 2. Load the checkpoint. It may only cover more than the log if an installed snapshot does.
+        // 2. Load the checkpoint. It may only cover more than the log if an installed snapshot
+        //    does.
         let CheckpointOnDisk {
             store,
             table,

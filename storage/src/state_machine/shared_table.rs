@@ -174,8 +174,8 @@ impl StateMachineHandle {
         self.0.progress()
     }
 
-    /// Waits until all entries up to `upto` are on this node's disk, in the log or in a snapshot that was
-    /// installed before the call. Returns `false` if the log stopped before that.
+    /// Waits until all entries up to `upto` are on this node's disk, in the log or in a snapshot
+    /// that was installed before the call. Returns `false` if the log stopped before that.
     pub async fn durable(&self, upto: Option<LogId>) -> bool {
         self.0.durable(upto).await
     }

@@ -154,8 +154,8 @@ impl Iterator for CheckpointRecords<'_> {
     }
 }
 
-/// A file next to the checkpoint's directory that exists while the checkpoint is being opened. If it
-/// exists at startup, the previous start died there.
+/// A file next to the checkpoint's directory that exists while the checkpoint is being opened. If
+/// it exists at startup, the previous start died there.
 struct OpeningMarker<'a> {
     disk: &'a dyn Disk,
     path: PathBuf,

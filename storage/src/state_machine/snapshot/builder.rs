@@ -55,8 +55,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             snapshots.write(state)
         })
         .await?;
-        // 3. Wait until the log has synced all covered entries. A snapshot that covers more than the
-        //    log would look like a damaged log at the next start.
+        // 3. Wait until the log has synced all covered entries. A snapshot that covers more than
+        //    the log would look like a damaged log at the next start.
         if !self.table.durable(upto).await {
             return Err(io::Error::other(
                 "the log stopped before it had synced the entries of the snapshot",

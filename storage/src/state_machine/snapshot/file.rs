@@ -163,8 +163,8 @@ impl SnapshotFile {
     /// Reads the whole file again and verifies its checksums, without blocking the thread.
     ///
     /// # Errors
-    /// If the file is damaged or unreadable. The next snapshot that is built then replaces this one,
-    /// even if it covers no more entries.
+    /// If the file is damaged or unreadable. The next snapshot that is built then replaces this
+    /// one, even if it covers no more entries.
     pub async fn verify(&self) -> Result<(), SnapshotError> {
         let file = Arc::clone(&self.file);
         let checked = offload(&*self.executor, "snapshot-build", move || check(&*file)).await;

@@ -7,8 +7,8 @@
 //! frame: footer          the number of records, and their digest
 //! ```
 //!
-//! A frame is `length u32 | crc32 u32 | kind u8 | payload`, little-endian. The length is that of the
-//! payload; the checksum covers length, kind and payload. The payload of a records frame is a
+//! A frame is `length u32 | crc32 u32 | kind u8 | payload`, little-endian. `length` is the size of
+//! the payload; the checksum covers length, kind and payload. The payload of a records frame is a
 //! sequence of `key length u32 | key | value length u32 | value`. Nothing follows the footer.
 
 use std::io;
