@@ -74,13 +74,11 @@ impl Prometheus {
         Some(answer.ok()?.json())
     }
 
-    /// The number of nodes that have been scraped.
     fn scraped(&self) -> Option<usize> {
         let answer = self.ask("/api/v1/query?query=evermind_leader_changes_total")?;
         Some(answer["data"]["result"].as_array()?.len())
     }
 
-    /// The alerts that fire.
     fn firing(&self) -> Option<Vec<String>> {
         let answer = self.ask("/api/v1/alerts")?;
         let alerts = answer["data"]["alerts"].as_array()?.iter();

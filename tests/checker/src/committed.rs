@@ -64,8 +64,8 @@ impl Follow {
         }
     }
 
-    /// If the log has the purged entry, everything below it is committed. If not, a snapshot has replaced the log,
-    /// and entries that were not known to be committed do not count.
+    /// If the log has the purged entry, everything below it is committed. If not, a snapshot has
+    /// replaced the log, and entries that were not known to be committed do not count.
     fn purged(&mut self, upto: LogIdRecord) {
         let own = self.log.entries.get(&upto.index);
         let is_own = own.is_some_and(|bytes| decode(bytes).is_ok_and(|e| e.term == upto.term));

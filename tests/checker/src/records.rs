@@ -302,8 +302,8 @@ pub enum KeptState {
     },
     /// The operation is decided. A retry reports this outcome.
     Done(KeptAnswer),
-    /// The lock was granted, and released because the client had disconnected: a retry starts over and is
-    /// not charged again.
+    /// The lock was granted, and released because the client had disconnected: a retry starts over
+    /// and is not charged again.
     Paid {
         /// Number of attempts charged for the acquire.
         attempts: u32,

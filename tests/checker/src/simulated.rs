@@ -12,7 +12,6 @@ use server::Server;
 
 const NS_PER_MS: u64 = 1_000_000;
 
-/// The parameters of a run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Conditions {
     pub(crate) seed: u64,
@@ -71,7 +70,6 @@ impl Rng {
     }
 }
 
-/// The next action of a client.
 #[derive(Debug, Clone)]
 enum Plan {
     New,

@@ -39,7 +39,7 @@ pub enum StoredError {
     /// The log cannot be read.
     #[error(transparent)]
     Log(#[from] evermind_storage::log::LogOpenError),
-    /// The checkpoint and the snapshot cannot be used. Boxed, because it is much larger than the other variants.
+    /// The checkpoint and the snapshot cannot be used. Boxed because of its size.
     #[error(transparent)]
     StateMachine(#[from] Box<evermind_storage::state_machine::StateOpenError>),
     /// The records contradict each other.

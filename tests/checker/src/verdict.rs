@@ -59,7 +59,7 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Adds the findings of another check of the same history. Its operations are not counted again.
+    /// Merges the results of another check of the same history, without recounting operations.
     pub fn merge(&mut self, other: Self) {
         self.violations.extend(other.violations);
         self.undecided.extend(other.undecided);

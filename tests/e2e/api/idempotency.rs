@@ -76,7 +76,7 @@ fn a_repeated_release_does_not_end_a_later_grant() {
     let first = client.post_once("/lock/release", "op-1", &body);
     assert_eq!(first.status, 200, "{first}");
 
-    // The same uuid acquires the lock again. The late duplicate must not end that grant.
+    // Acquire again with the same uuid. The late duplicate must not end that grant.
     let token = client.take("k", "u", 60_000).token();
     let late = cluster.client(2).post_once("/lock/release", "op-1", &body);
     assert_eq!(late.status, 200, "{late}");

@@ -8,7 +8,6 @@ use serde_json::json;
 use crate::harness::cluster::NODES;
 use crate::harness::{TestCluster, until};
 
-/// The documentation of the metrics.
 const DOCUMENTED: &str = include_str!("../../../docs/metrics.md");
 /// Metrics that are absent from a cluster without certificates and backups.
 const NOT_HERE: [&str; 3] = [

@@ -72,7 +72,6 @@ impl Dev {
         self.secret("apiKey")
     }
 
-    /// A credential that was printed.
     fn secret(&self, field: &str) -> String {
         self.output[field].as_str().expect("a secret").to_owned()
     }

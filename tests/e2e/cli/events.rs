@@ -162,7 +162,7 @@ fn another_candidate_leads_when_the_leader_is_killed() {
     ann.signal(Signal::SIGKILL);
     let killed = Instant::now();
     assert_eq!(bob.line(SOON).as_deref(), Some("bob works"));
-    // At the end of the lease, and not of the waiting window. A busy machine needs some seconds more.
+    // The lease expires long before the waiting window. Allow a few seconds for a busy machine.
     assert!(
         killed.elapsed() < Duration::from_secs(15),
         "{:?}",

@@ -110,7 +110,7 @@ fn a_wait_continues_when_its_node_freezes() {
         behind.disconnect();
         grant.value.fencing_token
     });
-    // When the frozen node resumes, its client has disconnected. That must not release the lock,
+    // The frozen node resumes and finds its client disconnected. That must not release the lock,
     // which the other request holds.
     wake(&cluster, frozen);
     let shown = cluster.client(leader).get("/v1/locks/k");

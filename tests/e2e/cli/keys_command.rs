@@ -19,14 +19,12 @@ const USAGE: i32 = 2;
 const NO_SUCH: i32 = 3;
 const REFUSED: i32 = 77;
 
-/// Runs `evermind` with the operator's admin token.
 fn operator(cluster: &TestCluster, arguments: &[&str]) -> Ended {
     let mut command = asking(cluster, arguments);
     command.env("EVERMIND_ADMIN_TOKEN", &cluster.admin_token);
     run(command, ENDS_WITHIN)
 }
 
-/// Runs `evermind` with a team's licence key.
 fn team(cluster: &TestCluster, licence_key: &str, arguments: &[&str]) -> Ended {
     let mut command = asking(cluster, arguments);
     command.env("EVERMIND_LICENCE_KEY", licence_key);

@@ -12,7 +12,6 @@ use crate::harness::cluster::NODES;
 use crate::harness::command::{Ended, run};
 use crate::harness::process::evermind;
 
-/// The size of the pool.
 struct Pool {
     locks: u64,
     /// Jobs per lock.

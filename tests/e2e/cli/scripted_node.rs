@@ -13,7 +13,6 @@ const DATE: &str = "Thu, 01 Jan 2026 00:00:00 GMT";
 /// Returns the status and body for a request, or `None` for no response.
 pub(crate) type Answers = fn(path: &str, body: &Value) -> Option<(u16, Value)>;
 
-/// A fake node, and the requests that it received.
 pub(crate) struct Node {
     pub(crate) url: String,
     pub(crate) seen: Arc<Mutex<Vec<(String, Value)>>>,

@@ -91,7 +91,6 @@ fn client(cluster: &TestCluster, node: &NodeProcess) -> Client {
     }
 }
 
-/// Starts a node and waits until it is ready.
 #[track_caller]
 fn start(cluster: &TestCluster, node: &NodeProcess) -> Client {
     node.start();
@@ -138,7 +137,6 @@ fn assert_owner(dir: &Path, owner: u32) {
     );
 }
 
-/// Returns the newest event of a restored node's audit log.
 fn last_event(cluster: &TestCluster, client: &Client) -> Value {
     let request = Request::get("/admin/audit?limit=1").bearer(&cluster.admin_token);
     client.send(&request).json()["events"][0].take()

@@ -1,5 +1,5 @@
-//! Data directories that go back in time: a volume is restored, or a virtual machine is reset. The node has then
-//! forgotten votes and entries on which the cluster relies, and must not take part.
+//! Data directories that go back in time: a volume is restored, or a virtual machine is reset. The
+//! node has then forgotten votes and entries on which the cluster relies, and must not take part.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -119,7 +119,7 @@ fn two_nodes_do_not_return_on_older_copies_while_the_third_runs() {
     });
 }
 
-/// The copies were made while the nodes were suspended, as by a snapshot of their volumes, at different times.
+/// The copies are volume snapshots of suspended nodes, taken at different times.
 #[test]
 fn copies_of_different_moments_do_not_form_a_cluster() {
     let cluster = TestCluster::start();

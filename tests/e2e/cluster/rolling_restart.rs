@@ -53,7 +53,6 @@ fn a_rolling_restart_under_load_fails_no_operation() {
     history.assert_safe();
 }
 
-/// The counters of the clients in the next test.
 #[derive(Default)]
 struct Seen {
     stop: AtomicBool,

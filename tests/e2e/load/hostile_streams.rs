@@ -45,7 +45,7 @@ fn query(number: usize, cursor: &str) -> (String, Duration) {
     (query, Duration::from_millis(lifetime_ms as u64))
 }
 
-/// Keeps the streams of one identity open at one node, and reads them. Returns how many were accepted.
+/// Keeps one identity's streams open at one node and reads them. Returns the number accepted.
 fn watch(client: &Client, cursor: &Mutex<String>, end: Instant) -> usize {
     let open = |number| {
         let (query, lifetime) = query(number, &cursor.lock().unwrap());

@@ -28,14 +28,12 @@ const GROWTH_PERCENT_MAX_SHORT: u64 = 60;
 /// preallocated segments, and the checkpoint.
 const DISK_MIB_MAX: u64 = 256;
 
-/// The usage of one node at one moment.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
     rss_kib: u64,
     disk_kib: u64,
 }
 
-/// The totals of all clients.
 #[derive(Debug, Default)]
 struct Counters {
     stop: AtomicBool,

@@ -38,7 +38,6 @@ const LONG_LEASE_MS: u64 = 600_000;
 /// soon.
 const SHORT_LEASE_MS: u64 = 1_000;
 
-/// A seeded random number generator (`SplitMix64`).
 struct Random(u64);
 
 impl Random {
@@ -94,7 +93,6 @@ enum Event {
     Released(u64),
 }
 
-/// The connections of one round.
 struct Storm<'a> {
     cluster: &'a TestCluster,
     round: u64,
@@ -118,7 +116,6 @@ impl<'a> Storm<'a> {
         }
     }
 
-    /// Runs the round until every connection has ended.
     fn run(&mut self) {
         let mut events = self.events();
         events.sort_by_key(|(at, _)| *at);

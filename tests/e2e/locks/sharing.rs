@@ -1,4 +1,4 @@
-//! Shared locks, semaphores and several locks at once keep their holders through a failover, the restart of every node and a new node.
+//! Shared locks, semaphores and multi-key locks survive a failover, a full restart and a new node.
 
 use std::time::Duration;
 

@@ -44,7 +44,6 @@ pub(crate) struct Cluster {
     _ports: Ports,
 }
 
-/// The cluster as a node reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct View {
     pub(crate) leads: bool,
@@ -122,7 +121,6 @@ impl Cluster {
         }
     }
 
-    /// Starts every node, and waits until all are ready.
     pub(crate) fn start(&self) {
         for id in NODES {
             self.launch(id);
@@ -208,7 +206,6 @@ impl Cluster {
         running.map(|node| node.id).collect()
     }
 
-    /// Waits until every running node is ready.
     pub(crate) fn await_ready(&self) {
         for id in self.running() {
             self.await_node_ready(id);
@@ -255,13 +252,11 @@ impl Cluster {
         others(leader)
     }
 
-    /// The highest term of any node.
     pub(crate) fn term(&self) -> u64 {
         let views = NODES.iter().filter_map(|id| self.view(*id));
         views.map(|view| view.term).max().unwrap_or_default()
     }
 
-    /// A node's status, or `None` if it does not answer.
     pub(crate) fn view(&self, id: u64) -> Option<View> {
         let answer = self.get(id, "/v1/cluster")?;
         if answer.status != 200 {
@@ -287,7 +282,6 @@ impl Cluster {
         self.node(id).log_text().matches(text).count() as u64
     }
 
-    /// The last lines of a node's log, for a failure message.
     pub(crate) fn last_log_lines(&self, id: u64) -> String {
         let text = self.node(id).log_text();
         let lines: Vec<&str> = text.lines().collect();
@@ -295,7 +289,6 @@ impl Cluster {
     }
 }
 
-/// The two other nodes.
 pub(crate) fn others(id: u64) -> Vec<u64> {
     NODES.into_iter().filter(|other| *other != id).collect()
 }

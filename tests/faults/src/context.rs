@@ -36,7 +36,6 @@ pub(crate) struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    /// A context whose faults are injected for `duration`.
     pub(crate) fn new(cluster: &'a Cluster, load: &'a Load, duration: Duration, seed: u64) -> Self {
         Self {
             cluster,
@@ -65,13 +64,12 @@ impl<'a> Context<'a> {
         self.injected.load(Ordering::Relaxed)
     }
 
-    /// The number of injected faults with an observed effect.
     pub(crate) fn observed(&self) -> u64 {
         guard(&self.tally).observed()
     }
 
-    /// Adds to an effect, as reported by a node or by the kernel: never the fault's own count. A row fails
-    /// if one of its effects is 0 in the end.
+    /// Adds to an effect, as reported by a node or by the kernel: never the fault's own count. A
+    /// row fails if one of its effects is 0 in the end.
     pub(crate) fn record_effect(&self, name: &'static str, times: u64) {
         guard(&self.tally).record_effect(times);
         let mut effects = guard(&self.effects);
@@ -96,7 +94,6 @@ impl<'a> Context<'a> {
         guard(&self.failures).clone()
     }
 
-    /// Adds a note to the report's table.
     pub(crate) fn note(&self, text: String) {
         guard(&self.notes).push(text);
     }
@@ -187,7 +184,7 @@ impl<'a> Context<'a> {
         granted && released == Reply::Released
     }
 
-    /// A client in addition to those of the load, which starts at `node`.
+    /// A client in addition to the load's clients, which starts at `node`.
     pub(crate) fn caller(&self, number: u64, node: u64) -> Caller<'a> {
         Caller::new(self.cluster, self.load, number, node)
     }

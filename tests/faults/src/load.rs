@@ -52,7 +52,6 @@ impl Load {
         }
     }
 
-    /// The number of requests with a definite answer so far.
     pub(crate) fn answered(&self) -> u64 {
         self.answered.load(Ordering::Relaxed)
     }

@@ -51,8 +51,8 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
-    /// Adds another run of the same row. Counts are summed, durations are the longest, and one failure
-    /// fails the row.
+    /// Adds another run of the same row. Counts are summed, durations are the longest, and one
+    /// failure fails the row.
     pub(crate) fn add(&mut self, other: &Self) {
         self.runs += other.runs;
         self.injected += other.injected;

@@ -24,7 +24,6 @@ const COLUMNS: [(&str, bool); 12] = [
     ("result", false),
 ];
 
-/// Failures shown for one row.
 const FAILURES_SHOWN: usize = 12;
 
 /// Every run, and every row that was selected and not run.
@@ -147,7 +146,6 @@ impl Report {
     }
 }
 
-/// Lists the given rows, and the rows that other commands run.
 pub(crate) fn list(rows: &[Row]) -> String {
     let mut text = String::new();
     for row in rows {

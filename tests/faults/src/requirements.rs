@@ -45,7 +45,6 @@ fn denied(
     }
 }
 
-/// Network namespaces and TUN devices.
 fn namespaces() -> Result<(), Failure> {
     let name = format!("evermind-probe-{}", std::process::id());
     tool::attempt("ip", &["netns", "add", &name])?;
@@ -56,7 +55,6 @@ fn namespaces() -> Result<(), Failure> {
         .map_err(|error| Failure::Failed(format!("/dev/net/tun: {error}")))
 }
 
-/// Loop devices.
 fn disks(dir: &Path) -> Result<(), Failure> {
     let image = dir.join(format!("probe-{}", std::process::id()));
     let path = crate::system::image::text(&image);
@@ -68,12 +66,10 @@ fn disks(dir: &Path) -> Result<(), Failure> {
     result.map(drop)
 }
 
-/// `ptrace`.
 fn tracing() -> Result<(), Failure> {
     tool::attempt("strace", &["-o", "/dev/null", "true"]).map(drop)
 }
 
-/// Mount namespaces.
 fn mounts() -> Result<(), Failure> {
     tool::attempt("unshare", &["--mount", "true"]).map(drop)
 }

@@ -26,7 +26,6 @@ use crate::setup::Expect;
 const AGREES_WITHIN: Duration = Duration::from_mins(2);
 /// Longer than the second between two ticks of the leader and between two checkpoints.
 const IDLE_FOR: Duration = Duration::from_millis(2_500);
-/// Failures reported for one run.
 const FAILURES_MAX: usize = 8;
 
 /// The observations of a run, whether or not it completed.
@@ -241,8 +240,8 @@ fn judge(
     }
 }
 
-/// The loss that a run shows: an acknowledged operation that is in no log, logs or tables that contradict
-/// each other, or a node that found its own log too short. Other failures show no loss.
+/// The loss that a run shows: an acknowledged operation that is in no log, logs or tables that
+/// contradict each other, or a node that found its own log too short. Other failures show no loss.
 fn loss(verdict: &Verdict, failures: &[String]) -> Option<String> {
     let is_loss = |violation: &&Violation| {
         matches!(violation.check, Check::Durability | Check::ReplicaAgreement)

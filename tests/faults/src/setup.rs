@@ -16,8 +16,8 @@ pub(crate) enum Clocks {
     True,
     /// Each node's wall clock follows a file (libfaketime). The monotonic clock is right.
     Wall,
-    /// Each node's clocks run at its rate in [`RATES`] for the life of the process: libfaketime makes clocks
-    /// jump if a rate changes.
+    /// Each node's clocks run at its rate in [`RATES`] for the life of the process: libfaketime
+    /// makes clocks jump if a rate changes.
     Rates,
 }
 

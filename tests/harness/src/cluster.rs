@@ -413,7 +413,6 @@ fn peer_address(ports: &Ports, id: u64) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, ports.port(offset)).into()
 }
 
-/// 256 random bits.
 fn random_hex() -> String {
     let mut bits = [0; 32];
     getrandom::fill(&mut bits).expect("the system has randomness");

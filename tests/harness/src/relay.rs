@@ -87,7 +87,6 @@ impl Relay {
     }
 }
 
-/// Moves bytes in one direction until the stream ends.
 fn forward(
     mut read: TcpStream,
     mut write: &TcpStream,

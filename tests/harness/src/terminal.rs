@@ -24,7 +24,6 @@ pub(crate) enum Play {
     Script(&'static str),
 }
 
-/// One step at the terminal.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Step {
     /// Types a line.
@@ -140,8 +139,8 @@ pub fn names() -> Vec<&'static str> {
     all_rows().map(|row| row.name).collect()
 }
 
-/// A difference counts if it repeats: on a busy machine, bash now and then loses a signal that arrives
-/// while it forks, under `env` too.
+/// A difference counts if it repeats: on a busy machine, bash now and then loses a signal that
+/// arrives while it forks, under `env` too.
 const TRIES_MAX: u32 = 3;
 
 /// Runs the rows whose names contain `filter`, with `env` and with the runner. `excuses` lists the

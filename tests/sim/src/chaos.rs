@@ -23,14 +23,12 @@ use crate::world::World;
 /// Share of seeds without faults, in parts per thousand.
 const PEACE_PER_MILLE: u64 = 120;
 
-/// Maximum number of concurrent faults.
 const AT_ONCE_MAX: usize = 3;
 
 /// Duration of a node's absence. Its clients are detached after 1.6 s and keep their positions for
 /// 3 s more, which must last until rule T3 applies, 2 s after the node's return.
 const AWAY_US: (u64, u64) = (1_750_000, 2_250_000);
 
-/// The interval between disk copies.
 const COPY_DISKS_EVERY_US: u64 = 500_000;
 
 /// The faults of one run.
@@ -189,7 +187,7 @@ impl Chaos {
         Some(lasts_us)
     }
 
-    /// Cuts a follower off from its peers for this long. Returns `false` if there is no leader, or no fault in this seed.
+    /// Isolates a follower for `lasts_us`. Returns `false` without a leader or in a faultless seed.
     pub fn isolate_follower(&mut self, world: &mut World, lasts_us: u64) -> bool {
         let Some(id) = self.follower(world) else {
             return false;

@@ -21,7 +21,6 @@ const SECTOR_BYTES: usize = 512;
 /// Segments that a node has removed, by name. Their entries are still part of the committed log.
 pub type Archive = BTreeMap<String, Vec<u8>>;
 
-/// The rows of a checkpoint.
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// The [`Pace::stall_ms`] of a frozen file system: no step completes until the pace changes.
@@ -186,8 +185,8 @@ impl HostDisk {
         self.keep_segments();
     }
 
-    /// Damages a part of the data directory: one bit of a file, or one row of the checkpoint. Returns `None` if there is
-    /// nothing to damage.
+    /// Damages a part of the data directory: one bit of a file, or one row of the checkpoint.
+    /// Returns `None` if there is nothing to damage.
     pub fn damage(&self, part: Part) -> Option<Damage> {
         if part == Part::Table {
             let mut rows = self.tables.save(&table_dir());
@@ -196,7 +195,7 @@ impl HostDisk {
                 .collect();
             let row = self.pick(&full)?;
             let (at, bytes) = &mut rows[row];
-            // The table store finds single bits by its own checksums, which the one in memory does not have.
+            // Overwrite the row: the in-memory store has no checksums to detect a bit flip.
             bytes.fill(0xa5);
             let damage = Damage {
                 part,

@@ -1,4 +1,4 @@
-//! A machine: a tokio runtime whose time the simulator advances, at the rate of the machine's clock.
+//! A machine: a tokio runtime whose time the simulator advances at the machine's clock rate.
 
 use std::future::Future;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Conditions that hold at every moment of a run, one in each file. The checker judges the history afterwards.
+//! Invariants that must hold throughout a run. The checker verifies the history afterwards.
 
 mod applied;
 mod leaders;

@@ -92,7 +92,6 @@ fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Runs a single seed in this process.
 fn here(args: &Args) -> Result<()> {
     mad_turmoil::rand::set_rng(rand::SeedableRng::seed_from_u64(args.seed));
     pick_mutant()?;
@@ -163,7 +162,6 @@ fn list_mutants() {
     }
 }
 
-/// Activates the seeded bug that the environment names.
 fn pick_mutant() -> Result<()> {
     let Ok(name) = std::env::var("EVERMIND_MUTANT") else {
         return Ok(());

@@ -147,7 +147,7 @@ impl Net {
         self.lock().tick(now_us);
     }
 
-    /// Cuts the power of a machine: its connections are silent from now on. To be called before its runtime is dropped.
+    /// Powers a machine off, which silences its connections. Call it before dropping its runtime.
     pub fn power_off(&self, host: HostId) {
         let mut inner = self.lock();
         inner.off.push(host);
@@ -280,7 +280,6 @@ impl Inner {
             .retain(|_, connection| !connection.is_over());
     }
 
-    /// Delivers the due segments in one direction of a connection.
     fn deliver(&mut self, id: u64, side: usize) {
         let now_us = self.now_us;
         while let Some(connection) = self.connections.get_mut(&id) {

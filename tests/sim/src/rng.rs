@@ -6,8 +6,8 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use twox_hash::XxHash3_128;
 
-/// A stream of random numbers. Clones share the stream. [`Rng::named`] makes another one, so that the parts of the
-/// simulation do not influence each other's numbers.
+/// A stream of random numbers. Clones share the stream. [`Rng::named`] makes another one, so that
+/// the parts of the simulation do not influence each other's numbers.
 #[derive(Debug, Clone)]
 pub struct Rng {
     seed: u64,

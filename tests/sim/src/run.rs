@@ -31,7 +31,6 @@ use crate::world::World;
 const TROUBLE_US: u64 = 25_000_000;
 /// Duration of the fault phase in long seeds: longer than an `Idempotency-Key` is retained.
 const LONG_TROUBLE_US: u64 = 150_000_000;
-/// Share of long seeds, in parts per thousand.
 const LONG_PER_MILLE: u64 = 40;
 /// Maximum time after the last fault until all nodes are ready and at the same applied index.
 const HEAL_US_MAX: u64 = 30_000_000 + SERVE_AGAIN_US + 22_000_000;
@@ -56,7 +55,6 @@ const SERVE_AGAIN_US: u64 = 3_000_000;
 const STAY_US: [u64; 6] = [
     1_500_000, 1_500_000, 1_500_000, 1_500_000, 1_500_000, 22_000_000,
 ];
-/// The interval between invariant checks.
 const CHECK_EVERY_US: u64 = 10_000;
 
 /// The result of one seed.
@@ -177,7 +175,6 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
 }
 
 impl Run {
-    /// Runs the fault phase.
     fn trouble(&mut self) -> Result<(), String> {
         while self.world.now_us() < self.trouble_us {
             self.world.tick();
@@ -211,9 +208,9 @@ impl Run {
         self.steps(lasts_us.unwrap_or_default())
     }
 
-    /// One node is cut off for long, and new clients come just before it is back. It stamps their opening requests with
-    /// the time that it applied last, so they are too old when they reach the log. No other fault lasts that long. It
-    /// ends with [`Run::heal`].
+    /// One node is cut off for long, and new clients come just before it is back. It stamps their
+    /// opening requests with the time that it applied last, so they are too old when they reach the
+    /// log. No other fault lasts that long. It ends with [`Run::heal`].
     fn long_absence(&mut self) -> Result<(), String> {
         let lasts_us = LONG_ABSENCE_US + OPEN_BEFORE_US;
         if !self.serves_again()? {

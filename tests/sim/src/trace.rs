@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use twox_hash::XxHash3_128;
 
-/// A trace. Clones are the same trace. Two runs of one seed have equal digests; if not, something is not deterministic.
+/// The event trace of a run. Clones share their state. Equal seeds must give equal digests.
 #[derive(Clone)]
 pub struct Trace {
     inner: Arc<Mutex<Inner>>,

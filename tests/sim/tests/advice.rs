@@ -202,7 +202,7 @@ fn check_retries(seed: u64, jobs: &[Job], asked: Asked, before: &Replay) {
     if jobs[0].repeats > 0 {
         assert_eq!(
             after.granted, JOBS as u64,
-            "seed {seed}: the waits are those of all clients"
+            "seed {seed}: every client has a recorded wait"
         );
         // They span several requests, so the formula does not apply.
         return;
@@ -214,7 +214,6 @@ fn check_retries(seed: u64, jobs: &[Job], asked: Asked, before: &Replay) {
     assert_eq!(error(after.attempts, predicted), 0, "seed {seed}");
 }
 
-/// The difference in percent.
 fn error(real: u64, forecast: u64) -> u64 {
     real.abs_diff(forecast) * 100 / real.max(1)
 }
@@ -251,15 +250,16 @@ struct Tally {
     off_by_failures: u64,
 }
 
-/// The same clients without the advice and with it.
+/// The results of one set of clients without the advice and with it.
 struct Outcome {
     is_advised: bool,
     before: Replay,
     after: Replay,
     /// The node's forecast for the advised settings.
     forecast: Replay,
-    /// Neither the lease nor the window got longer. Longer ones give clients the lock that were refused, and let others
-    /// finish: both take time. Persistent clients get the lock with any window.
+    /// Neither the lease nor the window got longer. Longer ones give clients the lock that were
+    /// refused, and let others finish: both take time. Persistent clients get the lock with any
+    /// window.
     is_as_short: bool,
     /// Clients in 20,000 that outlive their lease, before and after.
     late: [u64; 2],

@@ -109,8 +109,8 @@ fn earlier(moment: &mut Option<Moment>, other: Moment) {
     *moment = Some(moment.map_or(other, |moment| moment.min(other)));
 }
 
-/// The fencing token that a reply gives its client, and the cluster ms from the request's first log entry to
-/// the end of the lease.
+/// The fencing token that a reply gives its client, and the cluster ms from the request's first log
+/// entry to the end of the lease.
 pub(crate) fn rest_of_lease(reply: &Reply) -> Option<(u64, u64)> {
     match *reply {
         Reply::Granted {

@@ -72,7 +72,6 @@ impl Script {
         self
     }
 
-    /// Sets the log index of the last record.
     pub(crate) fn entry(mut self, index: u64) -> Self {
         let last = self.history.records.last_mut().expect("a record to place");
         last.log_index = Some(index);
@@ -86,8 +85,8 @@ impl Script {
         self
     }
 
-    /// A granted acquire. Its lease is 1 ms longer than `lease_ms`, which the rounding of cluster time may take
-    /// away.
+    /// A granted acquire. Its lease is 1 ms longer than `lease_ms`, which the rounding of cluster
+    /// time may take away.
     pub(crate) fn grant(self, uuid: &str, span: Span, token: u64, lease_ms: u64) -> Self {
         let op = Op::Acquire {
             lease_ms: lease_ms + 1,
@@ -99,7 +98,6 @@ impl Script {
         self.add(op, uuid, span, granted(token, lease_ms + 1, 0))
     }
 
-    /// An acquire without a reply.
     pub(crate) fn unanswered(self, uuid: &str, span: Span) -> Self {
         self.add(ACQUIRE, uuid, span, Reply::Unknown)
     }
@@ -116,7 +114,6 @@ impl Script {
         self.add(Op::Release, uuid, span, Reply::Released)
     }
 
-    /// A read that returned `token`.
     pub(crate) fn held(self, span: Span, token: u64) -> Self {
         let reply = Reply::Held(LockView {
             token,
@@ -127,7 +124,6 @@ impl Script {
         self.add(Op::Read, "", span, reply)
     }
 
-    /// A read that found the lock free.
     pub(crate) fn free(self, span: Span) -> Self {
         self.add(Op::Read, "", span, Reply::Free)
     }

@@ -20,7 +20,7 @@ struct Configuration {
     done: BTreeSet<Number>,
 }
 
-/// An event of the history. At the same moment, requests come before replies: they count as concurrent.
+/// An event of the history. At equal times, requests sort before replies, and so are concurrent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Invoked(Number),
@@ -137,8 +137,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Begins in the middle of the history: the lock may be in any state, and any of the pending operations may
-    /// have taken effect.
+    /// Begins in the middle of the history: the lock may be in any state, and any of the pending
+    /// operations may have taken effect.
     fn begin(&mut self) {
         self.old = self.pending.clone();
         let unknown = Lock::unknown().map(|lock| Configuration {

@@ -67,7 +67,7 @@ pub(super) struct Observed<'a> {
     observation: Observation,
 }
 
-/// Operations without a known outcome, of one lock. Each may take effect at any time after its request.
+/// One lock's operations with an unknown outcome. Each may take effect any time after its request.
 #[derive(Debug, Default)]
 pub(super) struct UnknownOutcomes {
     /// Send time of the first such acquire, by uuid.
@@ -259,7 +259,8 @@ impl Lock {
         [Some(self), free, taken].into_iter().flatten()
     }
 
-    /// The possible states after an operation that takes effect by `by`; none if its reply is impossible.
+    /// The possible states after an operation takes effect by `by`; none if its reply is
+    /// impossible.
     pub(super) fn after(
         self,
         operation: &Observed<'_>,

@@ -66,8 +66,8 @@ impl Answers {
         }
     }
 
-    /// After the replay: assigns operations to the stray records, so that these operations are not reported
-    /// as well.
+    /// After the replay: assigns operations to the stray records, so that these operations are not
+    /// reported as well.
     pub(super) fn finish(self, history: &History, replay: &mut Replay<'_>) {
         for number in self.stray {
             claim_own(number, &history.records[number], replay);

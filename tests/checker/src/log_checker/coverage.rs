@@ -89,7 +89,6 @@ fn outcome_name(outcome: &Outcome) -> String {
     }
 }
 
-/// The name of a refusal, with its reason.
 pub(super) fn refusal_name(refusal: &Refusal) -> String {
     let name = variant(refusal);
     match refusal {

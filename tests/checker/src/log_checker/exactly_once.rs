@@ -163,7 +163,7 @@ pub(super) fn check_released_grants(history: &History, replay: &Replay<'_>, verd
             continue;
         };
         let record = &history.records[number];
-        // Of two identical requests that one entry answered, the other may be the one that disconnected.
+        // If one entry answered two identical requests, the other may have disconnected.
         let is_sure = replay.operations_of(record).iter().all(|id| {
             let other = &replay.operations[id];
             id.node != record.node || other.claimed_by.is_some() || !other.is_of(record)

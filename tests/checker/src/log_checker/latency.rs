@@ -109,7 +109,6 @@ pub(super) fn check(
     }
 }
 
-/// The checks of one healthy period.
 struct Checks<'a> {
     period: &'a HealthyPeriod,
     offset: Offset,

@@ -47,7 +47,7 @@ struct Open<'a> {
     difference: String,
 }
 
-/// Replays the log once more. Each view must match one of the states between its two applied indexes.
+/// Replays the log again. Each view must match a state between its two applied indexes.
 pub(super) fn check(committed: &Committed, live: &[LiveView], verdict: &mut Verdict) {
     verdict.live_views += live.len() as u64;
     let mut coming: Vec<&LiveView> = live.iter().collect();

@@ -88,8 +88,9 @@ pub(super) fn check_order(history: &History, replay: &Replay<'_>, verdict: &mut 
     }
 }
 
-/// W2: between two entries, cluster time advances by no more than the real time that can have passed: from the
-/// request of the first to the first return of a reply from the second or a later one.
+/// W2: between two entries, cluster time advances by no more than the real time that can have
+/// passed: from the request of the first to the first return of a reply from the second or a later
+/// one.
 pub(super) fn check_clock(
     history: &History,
     replay: &Replay<'_>,

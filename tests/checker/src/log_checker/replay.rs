@@ -28,7 +28,6 @@ pub(super) struct Ending {
     pub(super) is_grant: bool,
 }
 
-/// The result of replaying the log.
 #[derive(Debug, Default)]
 pub(super) struct Replay<'a> {
     pub(super) names: Names<'a>,
@@ -48,7 +47,7 @@ pub(super) struct Replay<'a> {
     pub(super) abandoned: Vec<(u64, OpId)>,
     /// Acquires that their node resumed in another operation, which answers the request.
     pub(super) resumed: BTreeSet<OpId>,
-    /// Requests that lost their wait because their node was unreachable for too long, and the entry.
+    /// Requests dropped because their node was unreachable for too long, with the log index.
     pub(super) dropped: Vec<(u64, OpId)>,
     /// The ends of all waits, in the order of the log.
     pub(super) endings: Vec<Ending>,
@@ -257,7 +256,6 @@ impl Replay<'_> {
         }
     }
 
-    /// Marks the operation as no longer detached.
     fn returned(&mut self, operation: OpId) {
         let now_ms = self.model.now_ms();
         let logged = self.operations.get_mut(&operation);

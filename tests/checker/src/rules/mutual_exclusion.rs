@@ -1,4 +1,4 @@
-//! M: no two clients believe that they hold one lock at the same time, unless both share it or their permits fit.
+//! M: no two clients believe that they hold one lock at once, unless their modes are compatible.
 
 use super::describe;
 use crate::check::Check;

@@ -9,7 +9,7 @@ use crate::history::grants::{Grant, rest_of_lease};
 use crate::history::{Moment, Op, Record, Reply};
 use crate::verdict::Violation;
 
-/// `grants` in the order of [`crate::history::grants::grants`]: by key, then by the time of the reply.
+/// `grants` must be sorted by key, then by reply time.
 pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> {
     let mut violations = reads_during_a_lease(grants, records);
     violations.extend(replies_with_superseded_tokens(grants, records));

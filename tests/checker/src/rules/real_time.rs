@@ -1,4 +1,4 @@
-//! W1, from replies alone: an operation that began after another had returned has a later log entry.
+//! W1, from replies alone: an operation sent after another returned has a later log entry.
 
 use super::describe;
 use crate::check::Check;

@@ -83,7 +83,7 @@ fn every_seeded_bug_breaks_the_rule_against_it() {
         if bug == Bug::TokenGoesBack {
             assert!(by.contains(&Check::TokenOrder), "{by:?}");
         }
-        // The general search does not cover stores, queue order and idempotency.
+        // The linearizability search does not cover stores, queue order and idempotency.
         let beyond = [Bug::StoreForgets, Bug::ServesTheLast, Bug::ForgetsNames];
         if !beyond.contains(&bug) {
             assert!(

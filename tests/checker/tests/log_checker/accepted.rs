@@ -99,7 +99,7 @@ fn an_operation_that_no_log_resolves_is_undecided() {
     let verdict = story.check();
     verdict.assert_clean();
     assert_eq!((verdict.ambiguous, verdict.resolved), (1, 1));
-    // The same without the log.
+    // Without the log, the outcomes stay unresolved.
     let verdict = check_log(
         &story.history,
         &Committed::default(),

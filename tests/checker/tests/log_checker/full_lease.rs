@@ -55,7 +55,7 @@ fn cluster_time_outruns_real_time() {
         ..ClockBound::EXACT
     })
     .assert_clean();
-    // The same bound for a limited period. Outside of it the clock must be exact.
+    // Limit the bound to a period, outside of which the clock must be exact.
     let period = |from: u64, until: u64| {
         let periods = [FastPeriod {
             from: Moment(from),

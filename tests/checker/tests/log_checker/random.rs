@@ -7,7 +7,6 @@ use proptest::sample::Index;
 
 use crate::story::{EXTEND, Story, acquire};
 
-/// One step of a random history.
 #[derive(Debug, Clone)]
 enum Next {
     Acquire(usize, usize, u64, Option<usize>),

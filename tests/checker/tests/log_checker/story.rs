@@ -49,7 +49,6 @@ pub(crate) fn acquire(lease_ms: u64) -> Op {
 pub(crate) const EXTEND: Op = Op::Extend { extend_by_ms: 500 };
 
 impl Story {
-    /// A new cluster with one API key.
     pub(crate) fn new() -> Self {
         let mut story = Self {
             entries: Vec::new(),
@@ -82,7 +81,6 @@ impl Story {
         self.now_ms = ms;
     }
 
-    /// The index of the next entry.
     pub(crate) fn next(&self) -> u64 {
         self.entries.len() as u64
     }
@@ -217,7 +215,6 @@ impl Story {
         operation
     }
 
-    /// A linearizable read of a lock.
     pub(crate) fn read_lock(&mut self, key: &str) {
         let reply = match self.table.lock(&resource(key)) {
             Some(view) => Reply::Held(LockView {

@@ -161,7 +161,6 @@ fn lines() -> Vec<Row> {
     ]
 }
 
-/// Other protocols, and noise.
 fn other_protocols() -> Vec<Row> {
     let hello = [
         &[0x16, 3, 1, 0, 0xC8, 1, 0, 0, 0xC4, 3, 3][..],

@@ -22,7 +22,7 @@ const SLOW_CONNECTIONS: usize = 5_000;
 const OPEN_AT_ONCE: usize = 3_000;
 /// The maximum factor by which the p99 latency of normal clients may grow under abuse.
 const P99_RATIO_MAX: f64 = 2.0;
-/// Below this the ratio means nothing: the clients and all connections share two cores with the nodes.
+/// Below this latency the ratio is noise: the clients share two CPU cores with the nodes.
 const P99_FLOOR: Duration = Duration::from_millis(25);
 const RSS_GROWTH_MIB_MAX: u64 = 512;
 
@@ -48,7 +48,6 @@ const FORGED: &[&[u8]] = &[
     b"\x04\x00\x00\x00\xde\xad\xbe\xef",
 ];
 
-/// Duration of the baseline measurement without abuse.
 const CALM: Duration = Duration::from_secs(3);
 
 /// Baseline and abuse alternate this many times, so that machine noise affects both.
@@ -91,7 +90,6 @@ pub(crate) fn abuse(context: &Context<'_>) {
     }
 }
 
-/// The p99 latency of normal clients during the abuse.
 fn under_abuse(context: &Context<'_>) -> Duration {
     let cluster = context.cluster;
     let open = || {
@@ -141,7 +139,7 @@ fn under_abuse(context: &Context<'_>) -> Duration {
     p99
 }
 
-/// Sends malformed requests to every port of every node until `stop`; counts those that a node refused.
+/// Sends malformed requests to every port of every node until `stop`, and counts the refusals.
 fn send_malformed(context: &Context<'_>, refused: &AtomicU64, stop: &AtomicBool) {
     let cluster = context.cluster;
     while !stop.load(Ordering::Relaxed) {
@@ -209,8 +207,8 @@ fn open_files(pid: u32) -> usize {
 /// Maximum time for a normal client to be served on a new connection.
 const HONEST_WITHIN: Duration = Duration::from_secs(10);
 
-/// Without other load, each node answers each malformed request with a 4xx, and a malformed body under
-/// a valid key with 400.
+/// Without other load, each node answers each malformed request with a 4xx, and a malformed body
+/// under a valid key with 400.
 fn refuse_malformed(context: &Context<'_>) {
     let cluster = context.cluster;
     let mut answered = 0;
@@ -289,7 +287,6 @@ fn is_refused(mut stream: TcpStream, bytes: &[u8]) -> bool {
     }
 }
 
-/// Reads until the peer closes the connection.
 fn drain(stream: &mut TcpStream) -> std::io::Result<()> {
     let mut bytes = [0; 4096];
     loop {
@@ -302,7 +299,6 @@ fn drain(stream: &mut TcpStream) -> std::io::Result<()> {
     }
 }
 
-/// The p99 acquire latency of one normal client.
 fn p99(context: &Context<'_>, lasts: Duration) -> Duration {
     const NUMBER: u64 = 1_400;
     let mut caller = context.caller(NUMBER, 1);

@@ -14,7 +14,7 @@ use crate::setup::RATES;
 
 const HOUR_S: i64 = 3_600;
 const MILLION: u128 = 1_000_000;
-/// The third node may win an election if nothing was committed without it: then this takes another try.
+/// Allows for retries: the third node may win an election if nothing was committed without it.
 const LEADS_WITHIN: Duration = Duration::from_mins(2);
 /// Number of the client that measures leases.
 const PROBE: u64 = 1_200;
@@ -106,8 +106,8 @@ fn unix_seconds(line: &str) -> Option<u64> {
     Some((days - 719_469) * 86_400 + hour * 3_600 + minute * 60 + second)
 }
 
-/// All clocks of one node run 10% fast, those of another 10% slow, and each of them leads in turn. No lease
-/// may end before its length divided by 1.1, measured with the right clock.
+/// All clocks of one node run 10% fast, those of another 10% slow, and each of them leads in turn.
+/// No lease may end before its length divided by 1.1, measured with the right clock.
 pub(crate) fn rate(context: &Context<'_>) {
     let cluster = context.cluster;
     let leaders = [
@@ -126,8 +126,8 @@ pub(crate) fn rate(context: &Context<'_>) {
                 let third = third.expect("three nodes");
                 let term = cluster.term();
                 cluster.kill(third);
-                // Entries committed now are on the skewed node and not on the third one, so of these two only
-                // the skewed one can be elected.
+                // Entries committed now are on the skewed node and not on the third one, so of
+                // these two only the skewed one can be elected.
                 context.sleep_ms(500);
                 cluster.kill(leader);
                 cluster.launch(third);
@@ -157,8 +157,8 @@ pub(crate) fn rate(context: &Context<'_>) {
     }
 }
 
-/// An upper bound on the length of a lease by the machine's clock: from the first holder's request to the
-/// second holder's grant. Returns the nominal and the measured length.
+/// An upper bound on the length of a lease by the machine's clock: from the first holder's request
+/// to the second holder's grant. Returns the nominal and the measured length.
 fn lease_by_true_time(context: &Context<'_>) -> (u64, Duration) {
     let lease_ms = 4_000;
     let key = format!("rate-{}", context.load.timeline.now().0);

@@ -16,10 +16,9 @@ use crate::faults::messages::{
 /// Long enough to open the data. A refusal takes less than a second.
 const REFUSES_WITHIN: Duration = Duration::from_secs(15);
 
-/// Bits flipped in one segment, one after the other.
 const FLIPS_EACH: usize = 3;
 
-/// A flipped bit in the log: the node must refuse to start. In a snapshot or the checkpoint: it must recover.
+/// Bit flips. A node must refuse a damaged log, and recover from a damaged snapshot or checkpoint.
 pub(crate) fn flips(context: &Context<'_>) {
     let cluster = context.cluster;
     let snapshot = |id: u64| newest_file(&cluster.node(id).data_dir.join("snapshot"));

@@ -26,8 +26,8 @@ const MEETS_FULL_DISK_WITHIN: Duration = Duration::from_mins(1);
 const HOLDERS: u64 = 1_300;
 /// Long enough for the whole row. The nodes are idle only after the last lease has expired.
 const HELD_MS: u64 = 60_000;
-/// Locks of each such client: they make a snapshot of megabytes, whose transfer takes long enough to be
-/// interrupted.
+/// Locks of each such client: they make a snapshot of megabytes, whose transfer takes long enough
+/// to be interrupted.
 const LOCKS_EACH: u64 = 1_000;
 
 pub(super) fn images<'a>(context: &'a Context<'_>) -> &'a Images {
@@ -38,7 +38,6 @@ pub(super) fn images<'a>(context: &'a Context<'_>) -> &'a Images {
         .expect("the row has disks of its own")
 }
 
-/// One machine loses power.
 pub(crate) fn power_of_one(context: &Context<'_>) {
     while context.has_time() {
         context.await_progress();
@@ -46,7 +45,6 @@ pub(crate) fn power_of_one(context: &Context<'_>) {
     }
 }
 
-/// All machines lose power at once.
 pub(crate) fn power_of_all(context: &Context<'_>) {
     while context.has_time() {
         context.await_progress();
@@ -177,7 +175,6 @@ pub(crate) fn full(context: &Context<'_>) {
     }
 }
 
-/// Fills the file system completely.
 fn fill(path: &Path) {
     let file = File::options().create(true).append(true).open(path);
     let mut file = file.expect("a filler");
@@ -196,8 +193,8 @@ pub(crate) fn torn(context: &Context<'_>) {
         context.await_progress();
         let victim = cluster.followers()[usize::from(context.random_below(2) == 1)];
         let before = cluster.reports(victim, TORN_BATCH_CUT);
-        // Each new sync takes 2 s. A larger batch gathers during the sync of the first one; it is written
-        // but not synced when the node is killed.
+        // Each new sync takes 2 s. A larger batch gathers during the sync of the first one; it is
+        // written but not synced when the node is killed.
         let rule = "fdatasync,fsync:delay_enter=2000000";
         let trace = Trace::attach(cluster.node(victim).pid(), rule, cluster.dir());
         let log = cluster.node(victim).data_dir.join("log");
@@ -330,7 +327,6 @@ fn in_parallel(part: impl Fn(u64) + Sync) {
     });
 }
 
-/// The last index in a node's newest snapshot.
 fn newest_snapshot(data: &Path) -> Option<u64> {
     let entries = fs::read_dir(data.join("snapshot")).ok()?.flatten();
     let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());

@@ -1,4 +1,4 @@
-//! File systems that hang instead of failing, combined with a restart or a reconnect of a healthy node.
+//! File systems that hang instead of failing, while a healthy node restarts or reconnects.
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,7 @@ pub(crate) fn leader_and_follower(context: &Context<'_>) {
     repeat(context, |leader| vec![leader, others(leader)[0]]);
 }
 
-/// Freezes the nodes that `victims` chooses for a leader, in turn with a restart and with a reconnect.
+/// Freezes the nodes that `victims` selects, alternately with a restart and with a reconnect.
 fn repeat(context: &Context<'_>, victims: fn(u64) -> Vec<u64>) {
     while context.has_time() {
         freeze(context, victims, |id| {
@@ -113,8 +113,8 @@ fn check_reports(context: &Context<'_>, stalled: &[u64]) {
     }
 }
 
-/// A healthy follower is demoted at the moment when the disk of the other follower stalls. The change must
-/// wait, because the cluster cannot do without the healthy one.
+/// A healthy follower is demoted at the moment when the disk of the other follower stalls. The
+/// change must wait, because the cluster cannot do without the healthy one.
 pub(crate) fn demotion(context: &Context<'_>) {
     let cluster = context.cluster;
     while context.has_time() {

@@ -6,7 +6,6 @@ use super::lasting::{self, Events};
 use crate::cluster::others;
 use crate::context::Context;
 
-/// No fault, only the load.
 pub(crate) fn nothing(context: &Context<'_>) {
     while context.has_time() {
         context.await_progress();

@@ -50,8 +50,8 @@ fn stop(context: &Context<'_>, id: u64) {
     context.record_effect("graceful exits", u64::from(is_graceful));
 }
 
-/// A node gets 5% of one core: from its control group if possible, otherwise by stopping it for 95 of every
-/// 100 ms.
+/// A node gets 5% of one core: from its control group if possible, otherwise by stopping it for 95
+/// of every 100 ms.
 pub(crate) fn starved(context: &Context<'_>) {
     let cluster = context.cluster;
     while context.has_time() {
@@ -116,8 +116,8 @@ impl Drop for Group {
     }
 }
 
-/// A node runs out of file descriptors: accepting fails with EMFILE, as the node itself reports, and
-/// works again when the limit is raised.
+/// A node runs out of file descriptors: accepting fails with EMFILE, as the node itself reports,
+/// and works again when the limit is raised.
 pub(crate) fn descriptors(context: &Context<'_>) {
     let cluster = context.cluster;
     while context.has_time() {

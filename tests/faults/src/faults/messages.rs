@@ -1,6 +1,5 @@
 //! Fragments of server log messages that the rows match on.
 
-/// The node stopped by itself.
 pub(crate) const STOPPED: &str = "the node has stopped";
 /// Recovery removed an incomplete batch at the end of the log.
 pub(crate) const TORN_BATCH_CUT: &str = "truncated a torn, unacknowledged write";
@@ -17,9 +16,7 @@ pub(crate) const DISK_STALLED: &str = "the disk is stalled: a write";
 pub(crate) const DNS_FAILED: &str = "DNS look-up of";
 /// A peer was found without DNS.
 pub(crate) const DNS_BYPASSED: &str = "DNS does not lead to the peer";
-/// ENOSPC.
 pub(crate) const NO_SPACE: &str = "No space left";
-/// EMFILE.
 pub(crate) const TOO_MANY_FILES: &str = "Too many open files";
 
 #[cfg(test)]

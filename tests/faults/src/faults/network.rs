@@ -70,7 +70,7 @@ fn grants_of(context: &Context<'_>, node: u64, since: evermind_checker::history:
     })
 }
 
-/// Requests in progress may still be answered with the outcome of entries committed before the partition.
+/// Requests in progress may still get the outcome of entries committed before the partition.
 const IN_PROGRESS_MS: u64 = 100;
 
 /// The leader is isolated: it must not grant anything.
@@ -250,7 +250,7 @@ pub(crate) fn resets(context: &Context<'_>) {
     });
 }
 
-/// The same connection, as its other end lists it.
+/// Swaps the two ends of a connection, to match the peer's listing.
 fn reversed(ends: &str) -> String {
     let (local, remote) = ends.split_once(' ').expect("two ends");
     format!("{remote} {local}")

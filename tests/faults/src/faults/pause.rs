@@ -21,7 +21,6 @@ use crate::load::caller::{Caller, Operation};
 const WRITES: &str = "write ";
 /// Longer than the load's short leases and than an election.
 const PAUSE_MS: u64 = 3_000;
-/// The lease of the stopped client.
 const LEASE_MS: u64 = 1_000;
 /// Numbers of this row's own clients.
 const HOLDER: u64 = 1_100;
@@ -41,7 +40,6 @@ pub(crate) fn leader(context: &Context<'_>) {
     }
 }
 
-/// Each node in turn is stopped.
 pub(crate) fn each(context: &Context<'_>) {
     while context.has_time() {
         for id in NODES {
@@ -60,8 +58,8 @@ fn pause(context: &Context<'_>, id: u64) {
     context.record_effect("processes stopped", u64::from(stopped));
 }
 
-/// A client that holds a lock is stopped until its lease has expired and another client has acquired the
-/// lock. When it continues, its writes must be rejected.
+/// A client that holds a lock is stopped until its lease has expired and another client has
+/// acquired the lock. When it continues, its writes must be rejected.
 pub(crate) fn holder(context: &Context<'_>) {
     while context.has_time() {
         context.await_progress();
@@ -137,8 +135,8 @@ impl Holder {
             .spawn()
             .expect("this binary can be started");
         let mut stdout = BufReader::new(child.stdout.take().expect("piped"));
-        // Its first line is the record of its acquire. The times are replaced by bounds on this process's
-        // clock: the start of the process, and the arrival of the line.
+        // Its first line is the record of its acquire. The times are replaced by bounds on this
+        // process's clock: the start of the process, and the arrival of the line.
         let mut line = String::new();
         stdout
             .read_line(&mut line)
@@ -187,8 +185,8 @@ fn until_stopped(pid: u32) -> bool {
     })
 }
 
-/// The holding client: acquires `key` for one second and then writes forever, like a client that ignores its
-/// lease. Exits when its standard input closes, which happens when its parent exits.
+/// The holding client: acquires `key` for one second and then writes forever, like a client that
+/// ignores its lease. Exits when its standard input closes, which happens when its parent exits.
 pub(crate) fn hold(key: &str, at: &str) {
     thread::spawn(|| {
         let mut nothing = [0; 1];

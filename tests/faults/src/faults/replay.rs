@@ -129,8 +129,8 @@ pub(crate) fn delayed_release(context: &Context<'_>) {
     }
 }
 
-/// The answer is lost and the client retries: the operation must be carried out once, and the retry must get
-/// the same answer.
+/// The answer is lost and the client retries: the operation must be carried out once, and the retry
+/// must get the same answer.
 pub(crate) fn lost_replies(context: &Context<'_>) {
     while context.has_time() {
         let round = context.injected();

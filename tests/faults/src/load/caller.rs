@@ -17,8 +17,8 @@ use crate::load::Load;
 const GIVES_UP_AFTER: Duration = Duration::from_secs(30);
 /// Pause between two tries. Short, because a closed connection shows at once that a node is gone.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Time for an answer in addition to the waiting window; then the client tries another node. Shorter than
-/// the server's 10 s, so that the checker sees more unknown outcomes.
+/// Time for an answer in addition to the waiting window; then the client tries another node.
+/// Shorter than the server's 10 s, so that the checker sees more unknown outcomes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// An operation, which a retry repeats unchanged.
@@ -116,7 +116,6 @@ pub(crate) struct Caller<'a> {
 }
 
 impl<'a> Caller<'a> {
-    /// A client that starts at `node`.
     pub(crate) fn new(cluster: &Cluster, load: &'a Load, number: u64, node: u64) -> Self {
         Self {
             load,
@@ -128,7 +127,6 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// A client of a single node.
     pub(crate) fn at(address: SocketAddr, api_key: String, load: &'a Load, number: u64) -> Self {
         Self {
             load,
@@ -140,8 +138,8 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// Retries as the contract requires until there is a definite answer. Returns `None` if there is none in
-    /// time, or if the load ended.
+    /// Retries as the contract requires until there is a definite answer. Returns `None` if there
+    /// is none in time, or if the load ended.
     pub(crate) fn call_until_answered(&mut self, operation: &Operation) -> Option<Reply> {
         let give_up = Instant::now() + GIVES_UP_AFTER;
         loop {
@@ -168,12 +166,11 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// Sends the operation once.
     pub(crate) fn call_once(&mut self, operation: &Operation) -> Reply {
         self.send(operation, operation.answer_within(), false)
     }
 
-    /// Sends the operation and records its answer as lost, like a proxy that fails. Returns the answer.
+    /// Sends the operation and returns its answer, but records it as lost, as if a proxy failed.
     pub(crate) fn discard_answer(&mut self, operation: &Operation) -> Reply {
         self.send(operation, operation.answer_within(), true)
     }
@@ -254,12 +251,10 @@ impl<'a> Caller<'a> {
         })
     }
 
-    /// The node for the next request.
     pub(crate) fn node(&self) -> u64 {
         self.at as u64 + 1
     }
 
-    /// Fails over to the next node.
     pub(crate) fn next_node(&mut self) {
         self.connection = None;
         self.at = (self.at + 1) % self.addresses.len();

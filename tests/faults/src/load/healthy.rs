@@ -57,14 +57,13 @@ impl HealthyPeriods {
         }
     }
 
-    /// Starts a period after the last fault ended at `healed`, and waits for as long as it is observed.
+    /// Starts the period after the last fault, and sleeps while it is observed.
     pub(crate) fn observe_healed(&self, healed: Moment, timeline: &Timeline) {
         self.state().healed = Some(healed);
         self.start(timeline);
         thread::sleep(QUIET + OBSERVED);
     }
 
-    /// The length of all periods.
     pub(crate) fn total_ms(&self) -> u64 {
         let length = |period: &HealthyPeriod| period.until.0 - period.from.0;
         self.state().periods.iter().map(length).sum::<u64>() / 1_000_000

@@ -1,5 +1,5 @@
-//! Reads the lock tables of running nodes for the checker: the table that serves requests, not the one
-//! that a restart would load.
+//! Reads the lock tables of running nodes for the checker: the table that serves requests, not the
+//! one that a restart would load.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -40,7 +40,7 @@ impl TableViews {
         }
     }
 
-    /// Reads the table and the usage of every node of an idle cluster. Fails if a node does not answer.
+    /// Reads every node's table and usage in an idle cluster. Fails if a node does not answer.
     pub(crate) fn read_idle(&self, cluster: &Cluster) -> Result<(), String> {
         for id in NODES {
             let seen = view(cluster, id).and_then(|view| with_usage(cluster, view));
@@ -107,7 +107,6 @@ fn view(cluster: &Cluster, id: u64) -> Option<LiveView> {
     })
 }
 
-/// Adds the usage that an idle node reports.
 fn with_usage(cluster: &Cluster, view: LiveView) -> Option<LiveView> {
     let mut connection = Connection::open(cluster.node(view.node).http).ok()?;
     let path = format!("/admin/licences?limit={PAGE}");

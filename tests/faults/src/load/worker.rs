@@ -13,7 +13,7 @@ use crate::load::caller::{Caller, Operation};
 
 /// Locks that all clients compete for. Each client also has one of its own.
 const SHARED_KEYS: u64 = 8;
-/// Locks whose leases are left to expire. They are separate because they would delay every other client.
+/// Locks whose leases are left to expire. Separate keys keep them from delaying other clients.
 const BRIEF_KEYS: u64 = 12;
 /// Long enough for any normal operation, and short enough that a run ends soon.
 const LEASE_MS: u64 = 4_000;
@@ -177,7 +177,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// 404 and 409 are expected: an earlier try may have released the lock, or the lease has expired.
+    /// 404 and 409 are expected: an earlier attempt may have released it, or it expired.
     fn release(&mut self, acquire: &Operation) {
         let release = self.operation(acquire, Op::Release);
         if let Some(reply) = self.call(&release) {

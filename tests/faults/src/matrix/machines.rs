@@ -70,7 +70,7 @@ pub(super) const ROWS: &[Row] = &[
         number: 29,
         fault: "disk full",
         setup: Setup {
-            // Snapshots often: each needs room for a new file.
+            // Frequent snapshots: each needs space for a new file.
             log_bytes_kept: Some(64 << 10),
             image_mib: Some(256),
             ci_seconds: Some(8),

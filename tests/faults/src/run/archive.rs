@@ -65,8 +65,8 @@ pub(crate) fn dir(data_dir: &Path) -> PathBuf {
     data_dir.with_file_name("archive")
 }
 
-/// Links every new segment. A new file replaces an older one of the same name: recovery rewrites the last
-/// segment.
+/// Links every new segment. A new file replaces an older one of the same name: recovery rewrites
+/// the last segment.
 fn link(data_dir: &Path) {
     let archive = dir(data_dir);
     let Ok(entries) = fs::read_dir(data_dir.join("log")) else {

@@ -2,13 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-/// Minutes for the whole matrix.
 const MINUTES: u64 = 60;
 
 /// Below this a row injects too little to show anything.
 const SECONDS_MIN: u64 = 5;
 
-/// Divides the time that is left by the rows that are left: time that one row saves goes to the others.
+/// Divides the remaining time among the remaining rows, so that saved time is not lost.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Budget {
     ends: Instant,
@@ -31,8 +30,8 @@ impl Budget {
     }
 }
 
-/// Half of a row's share is for its faults. The other half is for starting the cluster, its recovery and
-/// the checks, which take longer the more was recorded.
+/// Half of a row's share is for its faults. The other half is for starting the cluster, its
+/// recovery and the checks, which take longer the more was recorded.
 fn share(left: u64, usual: u64, rows_left: usize) -> Option<u64> {
     let seconds = left / rows_left as u64 / 2;
     (seconds >= SECONDS_MIN).then_some(seconds.min(usual * 2))

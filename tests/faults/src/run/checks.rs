@@ -29,8 +29,8 @@ const WINDOWS: WindowOptions = WindowOptions {
     budget: 100_000,
 };
 
-/// Checks every answer. If the nodes agreed on the `applied` index, the answers are also checked against
-/// their logs, and their tables must be equal.
+/// Checks every answer. If the nodes agreed on the `applied` index, the answers are also checked
+/// against their logs, and their tables must be equal.
 pub(crate) fn check(
     history: &History,
     load: &Load,
@@ -52,8 +52,8 @@ pub(crate) fn check(
             ends.health = (setup.rate_per_mille == 0).then(|| load.healthy.health());
             let mut verdict = check_log(history, &committed, clocks, &ends);
             ambiguous = Some(verdict.ambiguous);
-            // The queue's order is checked against the log, which shows when a waiter was skipped because its
-            // node was silent.
+            // The queue's order is checked against the log, which shows when a waiter was skipped
+            // because its node was silent.
             verdict.merge(check_history(history, clocks, None));
             verdict
         }
@@ -62,7 +62,7 @@ pub(crate) fn check(
             verdict.violations.push(violation);
             verdict
         }
-        // Nodes that lost acknowledged entries may never agree again. Then their logs must show the loss.
+        // Nodes that lost acknowledged entries may never agree. Their logs must show the loss.
         None if setup.expect == Expect::Loss => {
             let mut verdict = check_history(history, clocks, None);
             match acknowledged(history, cluster) {

@@ -22,7 +22,6 @@ pub(crate) fn register(program: &str, arguments: &[&str]) {
     list.push(undo(program, arguments));
 }
 
-/// Cancels [`register`].
 pub(crate) fn unregister(program: &str, arguments: &[&str]) {
     let gone = undo(program, arguments);
     let mut list = LIST.lock().unwrap_or_else(PoisonError::into_inner);

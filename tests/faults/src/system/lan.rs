@@ -135,12 +135,10 @@ impl Lan {
         &self.links[place]
     }
 
-    /// Both directions between two nodes.
     pub(crate) fn both(&self, one: u64, other: u64) -> [&Link; 2] {
         [self.link(one, other), self.link(other, one)]
     }
 
-    /// Every link between two different nodes.
     pub(crate) fn all(&self) -> Vec<&Link> {
         let pairs = NODES.iter().flat_map(|from| NODES.map(|to| (*from, to)));
         pairs
@@ -149,15 +147,14 @@ impl Lan {
             .collect()
     }
 
-    /// Ends the faults of every link.
     pub(crate) fn heal(&self) {
         for link in self.links.iter() {
             link.heal();
         }
     }
 
-    /// The number of TCP segments that the nodes' kernels have retransmitted so far: the effect of lost and
-    /// late packets.
+    /// The number of TCP segments that the nodes' kernels have retransmitted so far: the effect of
+    /// lost and late packets.
     pub(crate) fn retransmitted(&self) -> u64 {
         let counted = NODES.map(|id| self.read(id, "/proc/net/snmp"));
         counted.iter().map(|text| retransmitted(text)).sum()

@@ -48,7 +48,6 @@ impl Link {
         self.cut.store(true, Ordering::Relaxed);
     }
 
-    /// Drops this percentage of the packets.
     pub(crate) fn lose(&self, percent: u64) {
         self.loss_percent.store(percent, Ordering::Relaxed);
     }
@@ -63,7 +62,6 @@ impl Link {
         self.resets.store(true, Ordering::Relaxed);
     }
 
-    /// Ends every fault.
     pub(crate) fn heal(&self) {
         self.cut.store(false, Ordering::Relaxed);
         self.resets.store(false, Ordering::Relaxed);

@@ -1,5 +1,5 @@
-//! A DNS server that can be slow, stale or down. The nodes use it through a mount namespace of their
-//! own, in which other files cover those of `/etc`.
+//! A DNS server that can be slow, stale or down. The nodes use it through a mount namespace of
+//! their own, in which other files are mounted over the ones in `/etc`.
 
 use std::ffi::OsStr;
 use std::net::{Ipv4Addr, UdpSocket};

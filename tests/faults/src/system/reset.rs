@@ -6,8 +6,8 @@ const TCP: u8 = 6;
 const RST: u8 = 0x04;
 const ACK: u8 = 0x10;
 
-/// The reset that answers an IPv4 packet. `None` unless it is a TCP segment with an acknowledgement; a reset
-/// is not answered.
+/// The reset that answers an IPv4 packet. `None` unless it is a TCP segment with an
+/// acknowledgement; a reset is not answered.
 pub(crate) fn of(packet: &[u8]) -> Option<Vec<u8>> {
     let options = usize::from(packet.first()? & 0x0f) * 4;
     let segment = packet

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::process::{Command, Stdio};
 
-/// The reason why a command failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// The command could not be started, for example because it is not installed.

@@ -58,7 +58,6 @@ impl Trace {
         trace
     }
 
-    /// The number of calls that strace has changed so far.
     pub(crate) fn changed_calls(&self) -> u64 {
         let text = fs::read_to_string(&self.output).unwrap_or_default();
         let lines = text.lines();

@@ -96,7 +96,7 @@ fn main() {
     without_an_operator(old);
 }
 
-/// With `--auto-level-after`, the leader finishes the upgrade when the last node has the new version.
+/// With `--auto-level-after`, the leader raises the cluster version once all nodes are upgraded.
 fn without_an_operator(old: impl Fn() -> Command) {
     let cluster = TestCluster::prepare();
     for id in NODES {
@@ -126,7 +126,6 @@ fn without_an_operator(old: impl Fn() -> Command) {
     println!("a second cluster has raised its version automatically");
 }
 
-/// Stops a node while clients work.
 fn stop(cluster: &TestCluster, load: &Load, id: u64) {
     let cycles = load.cycles();
     until("the load runs", Duration::from_secs(20), || {

@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 use super::super::until::until_or;
 use super::{Runner, said};
 
-/// A row without a terminal takes 2 s, but up to eight starts of Node take far longer on a busy machine.
+/// A row takes 2 s, but up to eight starts of Node.js take far longer on a busy machine.
 const ENDS_WITHIN: Duration = Duration::from_mins(2);
 
 /// Shell functions for all rows. `say` prints the output that is compared.

@@ -39,7 +39,6 @@ pub(super) struct ChangedDisks {
     nodes: Vec<u64>,
 }
 
-/// The cause of a node's exit.
 pub(super) enum Fate {
     /// It refused a changed disk, and its original disk has been restored.
     Refused(Kind),

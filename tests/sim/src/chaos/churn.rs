@@ -13,7 +13,6 @@ use crate::node::NODES;
 use crate::trace;
 use crate::world::World;
 
-/// The interval at which the operator repeats a command.
 const ASK_EVERY_US: u64 = 1_000_000;
 
 struct Change {

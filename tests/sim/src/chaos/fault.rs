@@ -132,7 +132,6 @@ fn both_ways(a: HostId, b: HostId) -> [(HostId, HostId); 2] {
 }
 
 impl Fault {
-    /// Cuts a node off from the others.
     pub(super) fn isolate(id: HostId) -> Self {
         let others = NODES.into_iter().filter(|other| *other != id);
         Self::Cut(others.flat_map(|other| both_ways(id, other)).collect())

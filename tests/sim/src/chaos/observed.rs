@@ -138,7 +138,6 @@ impl Watch {
     }
 }
 
-/// The offset of a machine's clock from real time.
 fn apart_us(world: &World, id: HostId) -> i64 {
     let host = &world.places[&id].host;
     host.ahead_us()
@@ -173,7 +172,6 @@ impl Observed {
         self.open.retain(|watch| watch.until_us.is_none());
     }
 
-    /// Counts a fault that had an effect.
     pub(super) fn count(&mut self, kind: Kind) {
         *self.counts.entry(kind).or_default() += 1;
     }

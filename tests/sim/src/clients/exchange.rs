@@ -21,7 +21,6 @@ use crate::net::{CLIENTS, HostId};
 use crate::node::{API_KEY, HTTP_PORT};
 use crate::trace;
 
-/// An operation on a lock.
 #[derive(Debug, Clone)]
 pub(super) struct Question {
     /// The key, or the prefix of a list.
@@ -146,7 +145,6 @@ impl Question {
     }
 }
 
-/// Builds an authenticated GET request.
 pub(super) fn get(path: &str, secret: &str) -> Request<Full<Bytes>> {
     Request::builder()
         .uri(path)
@@ -316,7 +314,7 @@ impl<'a> Exchange<'a> {
         Some(question.read(&parts, &body))
     }
 
-    /// Sends any other request. Returns the status and the body, or `None` if there is no reply within this time.
+    /// Sends any other request. Returns the status and the body, or `None` on timeout.
     pub(super) async fn call(
         &mut self,
         node: HostId,

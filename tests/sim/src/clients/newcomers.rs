@@ -10,7 +10,6 @@ use crate::node::NODES;
 /// The number under which these requests are recorded. The other clients count from 1.
 const NUMBER: u64 = 0;
 
-/// Sends the opening request of a new client to every node.
 pub(super) async fn open_everywhere(clients: &Clients) {
     let mut requests = JoinSet::new();
     for node in NODES {

@@ -1,4 +1,4 @@
-//! The operator: issues a licence and its API key, and updates and revokes them while clients use them.
+//! The operator: issues, updates and revokes a licence and its API key while clients use them.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -25,7 +25,6 @@ const BOOTSTRAPPED: Duration = Duration::from_millis(1_500);
 /// The simulated date and hour: see [`crate::clock`].
 const DAY_AND_HOUR: &str = "2027-01-15T08";
 
-/// A licence key or an API key that does not exist.
 const FORGED: &str = "never-issued-by-this-operator";
 
 /// The licence and the API key that are in use.
@@ -162,7 +161,6 @@ impl Operator<'_> {
         }
     }
 
-    /// Renews the licence, or gives it another limit.
     async fn update(&mut self, licence: &Licence) {
         let update = if self.rng.chance(500) {
             json!({"expires": null})

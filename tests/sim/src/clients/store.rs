@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use evermind_checker::history::{Moment, Write};
 
-/// One store for each lock. It rejects a write with a token below the highest mark that it has seen.
+/// One fenced store per lock. Each rejects writes with a token below its high-water mark.
 #[derive(Debug, Default)]
 pub struct Stores(Mutex<BTreeMap<String, u64>>);
 

@@ -23,7 +23,6 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(17);
 /// The timeout of all requests except waiting acquires.
 const SHORT: Duration = Duration::from_secs(6);
 
-/// Maximum number of attempts for a request without a reply.
 const TRIES_MAX: u32 = 6;
 
 /// The longest lease: an extension by this much is always refused.
@@ -278,7 +277,7 @@ impl Client<'_> {
         };
         match self.ask(&mut acquire, patience).await {
             Reply::Granted { token, .. } => self.hold(&acquire, token).await,
-            // It may hold the lock without knowing. A good client releases it, and a bad one does not.
+            // The client may hold the lock. Only some clients release it to be safe.
             Reply::Unknown if !acquire.uuid.is_empty() && self.rng.chance(500) => {
                 let mut release = self.same(&acquire, Op::Release);
                 self.ask(&mut release, Duration::from_secs(5)).await;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::{ClusterView, Invariant};
 use crate::net::HostId;
 
-/// The applied index of a process never decreases. Some time after the last fault, every node has applied what any node
-/// had applied.
+/// The applied index of a process never decreases. Some time after the last fault, every node has
+/// applied what any node had applied.
 #[derive(Default)]
 pub(super) struct AppliedForward {
     processes: BTreeMap<HostId, (u64, u64)>,

@@ -7,7 +7,6 @@ use evermind_raft::api::Role;
 use super::{ClusterView, Invariant};
 use crate::net::HostId;
 
-/// The leader of each term.
 #[derive(Default)]
 pub(super) struct OneLeader {
     terms: BTreeMap<u64, HostId>,
@@ -20,7 +19,7 @@ impl Invariant for OneLeader {
 
     fn check(&mut self, view: &ClusterView) -> Result<(), String> {
         for (id, _, status) in &view.nodes {
-            // A node that has just won an election leads once the first entry of its term is committed.
+            // A newly elected node counts as leader once its term's first entry is committed.
             if status.role != Role::Leader || status.leader != Some(status.id) {
                 continue;
             }

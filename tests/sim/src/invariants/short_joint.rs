@@ -3,7 +3,6 @@
 use crate::chaos::Chaos;
 use crate::world::World;
 
-/// The maximum duration of joint consensus without faults.
 const JOINT_US_MAX: u64 = 5_000_000;
 
 /// Checks the duration of joint consensus.

@@ -1,5 +1,5 @@
-//! A leader that can reach one follower stays the leader: the pre-vote of the third node, which cannot reach the leader, is
-//! rejected.
+//! A leader that can reach one follower stays the leader: the pre-vote of the third node, which
+//! cannot reach the leader, is rejected.
 
 use std::collections::BTreeMap;
 

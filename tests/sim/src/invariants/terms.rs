@@ -2,8 +2,9 @@
 
 use super::{ClusterView, Invariant};
 
-/// With pre-vote (section 9.6 of the Raft thesis), a partition does not increase the term. Each election takes at least the
-/// shortest election timeout, and there are none some time after the last fault.
+/// With pre-vote (section 9.6 of the Raft thesis), a partition does not increase the term. Each
+/// election takes at least the shortest election timeout, and there are none some time after the
+/// last fault.
 #[derive(Default)]
 pub(super) struct TermsBounded {
     settled: Option<u64>,

@@ -13,7 +13,6 @@ use super::HostId;
 /// Maximum number of unacknowledged or unread bytes before the sender blocks.
 const WINDOW_BYTES: usize = 256 << 10;
 
-/// A unit of transmission.
 #[derive(Debug, Clone)]
 pub(super) enum Segment {
     Bytes(Bytes),
@@ -50,7 +49,6 @@ struct Pipe {
     writer: Option<Waker>,
 }
 
-/// The state of one end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     Open,
@@ -167,7 +165,6 @@ impl Connection {
         what
     }
 
-    /// Acknowledges the bytes that have arrived.
     pub(super) fn acknowledge(&mut self, side: usize) {
         let pipe = &mut self.pipes[side];
         let arrived = std::mem::take(&mut pipe.to_acknowledge);

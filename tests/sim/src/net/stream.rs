@@ -10,7 +10,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::Net;
 use super::connection::Segment;
 
-/// The maximum segment size.
 const SEGMENT_BYTES_MAX: usize = 64 << 10;
 
 /// One end of a connection. It is closed when this is dropped.

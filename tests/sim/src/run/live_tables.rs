@@ -16,10 +16,9 @@ use crate::net::HostId;
 use crate::node::IDENTITY;
 use crate::world::World;
 
-/// The interval between reads of the tables.
 const EVERY_US: u64 = 100_000;
 
-/// The applied index is read again after this time: a snapshot is installed a moment before the index changes.
+/// Delay before rereading the applied index: a snapshot is installed just before it changes.
 const CLOSES_US: u64 = 3_000;
 
 /// More than the number of locks.

@@ -24,7 +24,6 @@ use crate::world::place::Place;
 const SECOND_US: u64 = 1_000_000;
 /// The region with the clients and the preferred leader.
 const HOME: HostId = 1;
-/// The round trips between the regions.
 const ROUND_TRIPS_US: [(HostId, HostId, u64); 3] =
     [(1, 2, 60_000), (1, 3, 80_000), (2, 3, 120_000)];
 /// The latency range within a region.
@@ -40,7 +39,7 @@ const READY_US: u64 = 20 * SECOND_US;
 const BACK_US: u64 = 45 * SECOND_US;
 /// A client that waits at a lost node fails over within this time.
 const PATIENCE_US: u64 = 40 * SECOND_US;
-/// A release at the leader takes the round trip to the nearest follower, and this much more at most.
+/// A release at the leader takes at most this much longer than the nearest follower's round trip.
 const OWN_US: u64 = 10_000;
 const CHECK_EVERY_US: u64 = 10_000;
 

@@ -61,8 +61,8 @@ impl Outcome {
     }
 }
 
-/// Checks a run: all replies, against the logs and tables of all nodes. If the run ended early, only the rules that need
-/// the history alone are checked.
+/// Checks a run: all replies, against the logs and tables of all nodes. If the run ended early,
+/// only the rules that need the history alone are checked.
 pub fn check(
     world: &mut World,
     broken: Option<String>,
@@ -108,8 +108,8 @@ pub fn check(
             ends.health = Some(health);
             outcome.entries = committed.len() as u64;
             let by_log = check_log(&history, &committed, clocks, &ends);
-            // The log checker covers queue order: only the log shows waiters that were passed over because their node
-            // was unreachable.
+            // The log checker covers queue order: only the log shows waiters that were passed over
+            // because their node was unreachable.
             let direct = check_history(&history, clocks, None);
             let ambiguous = by_log.ambiguous;
             outcome.verdict.merge(by_log);

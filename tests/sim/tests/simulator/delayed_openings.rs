@@ -36,7 +36,6 @@ const EXTEND_MS: u64 = 100_000;
 /// A request: its path, its body, and its `Evermind-Operation` if the client numbers it.
 type Call = (&'static str, Value, Option<&'static str>);
 
-/// One client with a lock of its own.
 struct Story {
     net: Net,
     /// The id of the client, and the key of its lock.

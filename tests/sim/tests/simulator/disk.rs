@@ -1,4 +1,4 @@
-//! The simulated disk of a node: speed, damage, lost writes, and the archive of segments for the checker.
+//! Tests of the simulated disk: latency, damage, lost writes, and the segment archive.
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,6 @@ fn paced(pace: Pace) -> HostDisk {
     disk
 }
 
-/// The time that one job takes on a disk.
 async fn took(disk: &HostDisk) -> Duration {
     let began = Instant::now();
     let (done, wait) = tokio::sync::oneshot::channel();

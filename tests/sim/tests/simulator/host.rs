@@ -47,7 +47,6 @@ impl Machine {
         });
     }
 
-    /// Advances real time.
     fn pass_ms(&mut self, ms: u64) {
         for _ in 0..ms {
             self.host.tick(1_000);
@@ -58,8 +57,8 @@ impl Machine {
         std::mem::take(&mut self.notes.lock().unwrap())
     }
 
-    /// The time that has passed by its own clock. Kills the process first: while it runs, only the process
-    /// can read the clock.
+    /// The time that has passed by its own clock. Kills the process first: while it runs, only the
+    /// process can read the clock.
     fn own_time(mut self) -> Duration {
         self.host.kill();
         self.host.clock().since_boot()
@@ -164,7 +163,6 @@ fn a_clock_keeps_its_gain_when_its_rate_is_reset() {
     assert_eq!(machine.own_time(), Duration::from_millis(2_100));
 }
 
-/// Notes that it was dropped.
 struct Dropped(Notes, &'static str);
 
 impl Drop for Dropped {

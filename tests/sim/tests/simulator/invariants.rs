@@ -3,7 +3,6 @@
 use evermind_raft::api::{ClusterStatus, Role};
 use evermind_sim::invariants::{self, ClusterView};
 
-/// The status that a node reports.
 fn node(id: u64, leads: bool, term: u64, applied_index: u64) -> (u64, u64, ClusterStatus) {
     let status = ClusterStatus {
         id,
@@ -36,7 +35,6 @@ fn healed(seconds: u64, mut view: ClusterView) -> ClusterView {
     view
 }
 
-/// The first violated invariant.
 fn broken_by(views: &[ClusterView]) -> Option<&'static str> {
     let mut all = invariants::all();
     let mut broken = None;

@@ -1,4 +1,4 @@
-//! The simulated network if the peer is missing: a closed port, a killed process, a machine without power.
+//! The simulated network without a peer: a closed port, a killed process, or a power cut.
 
 use std::future::pending;
 use std::io;

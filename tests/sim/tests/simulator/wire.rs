@@ -20,9 +20,7 @@ use crate::rerun_hint::RerunHint;
 pub(crate) const A: HostId = 1;
 /// The machine that is dialed.
 pub(crate) const B: HostId = 2;
-/// The port on which B listens.
 pub(crate) const PORT: u16 = 80;
-/// The default latency.
 pub(crate) const LATENCY_US: u64 = 2_000;
 /// The longest time from the heal of a cut to the retransmission.
 pub(crate) const RESENT_US: u64 = 400_000;
@@ -35,7 +33,6 @@ pub(crate) struct Wire {
     _rerun_hint: RerunHint,
 }
 
-/// The result of a read.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Received {
     Silence,
@@ -44,7 +41,6 @@ pub(crate) enum Received {
     Reset,
 }
 
-/// As `Received::Bytes`, from text.
 pub(crate) fn received(text: &str) -> Received {
     Received::Bytes(text.into())
 }
@@ -167,7 +163,6 @@ impl End {
         self.woken.0.swap(false, Ordering::Relaxed)
     }
 
-    /// Reads the bytes that have arrived.
     pub(crate) fn receive(&mut self) -> Received {
         let mut space = vec![0; 1 << 20];
         let mut buffer = ReadBuf::new(&mut space);
@@ -207,12 +202,10 @@ impl End {
         filled
     }
 
-    /// Returns `true` if a write fails.
     pub(crate) fn is_write_refused(&mut self) -> bool {
         matches!(self.write(b"more"), Poll::Ready(Err(_)))
     }
 
-    /// Closes the sending side.
     pub(crate) fn shut_down(&mut self) {
         assert!(self.step(AsyncWrite::poll_shutdown).is_ready());
     }

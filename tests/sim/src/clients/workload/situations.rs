@@ -46,7 +46,6 @@ impl Client<'_> {
         tokio::join!(waiting, releasing);
     }
 
-    /// Gives up a wait by a release of its uuid.
     pub(super) async fn release_while_waiting(&mut self) {
         let Some((held, mut waits)) = self.hold_and_wait("given-up").await else {
             return;
@@ -82,8 +81,9 @@ impl Client<'_> {
         self.release(&held).await;
     }
 
-    /// Acquires and releases a lock through one node, while five clients read it through another one all the time. A
-    /// read that begins after a reply must see its effect, whatever the reads before it are waiting for.
+    /// Acquires and releases a lock through one node, while five clients read it through another
+    /// one all the time. A read that begins after a reply must see its effect, whatever the reads
+    /// before it are waiting for.
     pub(super) async fn read_elsewhere_meanwhile(&mut self) {
         let others: Vec<HostId> = NODES
             .into_iter()
@@ -99,7 +99,7 @@ impl Client<'_> {
                 idempotency: None,
                 ..self.same(&first, Op::Read)
             };
-            // Readers without a pause stay in step, and none arrives late in another's confirmation.
+            // Without a pause the readers stay in step, and never join a read in progress.
             let pause = Duration::from_millis(self.rng.between(1, 40));
             reads.spawn(async move {
                 let mut exchange = Exchange::new(&clients, client);
@@ -118,7 +118,6 @@ impl Client<'_> {
         while reads.join_next().await.is_some() {}
     }
 
-    /// Uses one `Idempotency-Key` for two different requests.
     pub(super) async fn misuse_idempotency_key(&mut self) {
         let mut first = self.acquire();
         first.idempotency = Some(format!("reused-{}-{}", self.number, self.made));
