@@ -86,11 +86,11 @@ impl TableState {
     /// Replays the whole committed log through the server's rules.
     pub fn replay(committed: &Committed) -> Self {
         let mut table = LockTable::new().with_budget(committed.apply_budget());
-        Self::go_on(&mut table, None, committed);
+        Self::apply_rest(&mut table, None, committed);
         Self::of(&table, committed.last_index().unwrap_or_default())
     }
 
-    fn go_on(table: &mut LockTable, applied: Option<u64>, committed: &Committed) {
+    fn apply_rest(table: &mut LockTable, applied: Option<u64>, committed: &Committed) {
         let mut events = Vec::new();
         for entry in committed.iter() {
             if let Some(command) = entry.command
@@ -161,7 +161,7 @@ impl StoredNode<'_> {
             None => LockTable::new(),
         };
         let mut table = table.with_budget(committed.apply_budget());
-        TableState::go_on(&mut table, applied, committed);
+        TableState::apply_rest(&mut table, applied, committed);
         Ok(TableState::of(
             &table,
             committed.last_index().unwrap_or_default(),

@@ -108,10 +108,10 @@ fn clients_use_tls_and_a_new_node_joins_with_its_certificate() {
         cluster.node(id).start_as(with_tls(&cluster, id, false));
     }
     cluster.await_ready();
-    let authority = fs::read(tls.join("ca.crt")).unwrap();
+    let ca = fs::read(tls.join("ca.crt")).unwrap();
     let urls = cluster.urls().replace("http://", "https://");
     let client = Client::new(urls.split(','), &cluster.api_key).unwrap();
-    let client = client.with_ca(&authority).unwrap();
+    let client = client.with_ca(&ca).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let request = Acquire::new("k", Duration::from_mins(1));
     let grant = runtime.block_on(client.acquire(&request)).unwrap();
@@ -151,12 +151,12 @@ fn the_health_check_of_the_image_passes_at_a_node_with_tls() {
             cluster.node(id).start_as(command);
         }
     }
-    let check = |authority: Option<&PathBuf>| {
+    let check = |ca: Option<&PathBuf>| {
         let port = cluster.node(3).http.port();
         let mut command = evermind();
         command.arg("healthcheck");
         command.env("EVERMIND_LISTEN", format!("127.0.0.2:{port}"));
-        command.envs(authority.map(|dir| ("EVERMIND_TLS_CA", dir.join("ca.crt"))));
+        command.envs(ca.map(|dir| ("EVERMIND_TLS_CA", dir.join("ca.crt"))));
         run(command, SOON)
     };
     until("the check passes", SOON, || {
@@ -203,7 +203,7 @@ fn restart_each(cluster: &TestCluster, load: &Load, command: impl Fn(u64) -> Com
 }
 
 #[test]
-fn a_running_cluster_changes_to_tls_then_its_authority_and_its_secret() {
+fn a_running_cluster_changes_to_tls_then_its_ca_and_its_secret() {
     let cluster = TestCluster::start();
     let old = make_certificates(&cluster, "init", "live", &NODES);
     let new = make_certificates(&cluster, "init", "next", &NODES);

@@ -30,14 +30,14 @@ fn bench(urls: &str, api_key: &str, arguments: &[&str]) -> Ended {
 }
 
 #[track_caller]
-fn figures(ended: &Ended) -> Value {
+fn results(ended: &Ended) -> Value {
     assert!(ended.status.success(), "{ended:?}");
     assert_eq!(ended.stderr, "", "no progress bar with --json");
     ended.json()
 }
 
 #[test]
-fn every_workload_prints_its_figures() {
+fn every_workload_prints_its_results() {
     let cluster = TestCluster::start();
     let urls = cluster.urls();
     for (workload, keys, rows) in [
@@ -56,19 +56,19 @@ fn every_workload_prints_its_figures() {
         let duration = if workload == "hold" { "30s" } else { SHORT };
         let arguments = ["--json", "--workload", workload, "--keys", keys];
         let arguments = [&arguments[..], &["--duration", duration]].concat();
-        let figures = figures(&bench(&urls, &cluster.api_key, &arguments));
-        assert_eq!(figures["workload"], workload);
-        assert!(figures["cycles"].as_u64() > Some(0), "{figures}");
-        assert!(figures["cpuPerCycle"].as_f64() > Some(0.0), "{figures}");
+        let results = results(&bench(&urls, &cluster.api_key, &arguments));
+        assert_eq!(results["workload"], workload);
+        assert!(results["cycles"].as_u64() > Some(0), "{results}");
+        assert!(results["cpuPerCycle"].as_f64() > Some(0.0), "{results}");
         for row in ["cycle", "acquire", "extend", "release", "handOff"] {
             let has = rows.contains(&row);
-            assert_eq!(figures[row].is_object(), has, "{row}: {figures}");
+            assert_eq!(results[row].is_object(), has, "{row}: {results}");
             for figure in ["count", "p50", "p90", "p99", "p99.9", "max"] {
-                assert_eq!(figures[row][figure].is_u64(), has, "{row}: {figures}");
+                assert_eq!(results[row][figure].is_u64(), has, "{row}: {results}");
             }
         }
         if workload == "hold" {
-            assert_eq!(figures["cycles"], 41, "every lock once: {figures}");
+            assert_eq!(results["cycles"], 41, "every lock once: {results}");
         }
     }
 
@@ -110,7 +110,7 @@ fn errors_have_hints() {
 }
 
 #[test]
-fn failed_requests_are_reported_with_the_figures() {
+fn failed_requests_are_reported_with_the_results() {
     let cluster = TestCluster::prepare_with(&["--rate-limit", "2/s"]);
     for id in 1..=3 {
         cluster.node(id).start();

@@ -24,7 +24,7 @@ fn doctor(urls: &str, key: &str, arguments: &[&str]) -> Ended {
 
 /// Asserts that `doctor` exited with `code`, and that one finding contains both texts.
 #[track_caller]
-fn names(ended: &Ended, code: i32, wrong: &str, mend: &str) {
+fn names(ended: &Ended, code: i32, wrong: &str, fix: &str) {
     assert_eq!(ended.status.code(), Some(code), "{ended:?}");
     let (_, finding) = ended
         .stdout
@@ -32,8 +32,8 @@ fn names(ended: &Ended, code: i32, wrong: &str, mend: &str) {
         .unwrap_or_else(|| panic!("{wrong}: {ended:?}"));
     let mut lines = finding.lines().skip(1);
     assert!(
-        lines.next().is_some_and(|line| line.contains(mend)),
-        "{mend}: {ended:?}"
+        lines.next().is_some_and(|line| line.contains(fix)),
+        "{fix}: {ended:?}"
     );
 }
 

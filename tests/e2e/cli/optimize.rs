@@ -178,9 +178,9 @@ fn a_lock_is_measured_and_replayed_with_other_settings() {
         cluster.client(id).settle();
     }
     let lock = optimize(&cluster, &["hot", "--json"]).json();
-    let figures = ["granted", "refusedAtOnce", "lease", "window"].map(|name| lock[name].as_u64());
+    let values = ["granted", "refusedAtOnce", "lease", "window"].map(|name| lock[name].as_u64());
     assert_eq!(
-        figures,
+        values,
         [HOLDS + 1, TRIES, DAY_MS, 5_000].map(Some),
         "{lock}"
     );
@@ -220,7 +220,7 @@ fn a_lock_is_measured_and_replayed_with_other_settings() {
 }
 
 #[test]
-fn advice_survives_a_failover_and_a_restarted_node_is_silent_until_it_knows_enough() {
+fn advice_survives_a_failover_and_a_restarted_node_is_silent_until_it_has_enough_data() {
     let cluster = TestCluster::start();
     let hold = |node, times| {
         for _ in 0..times {

@@ -49,7 +49,7 @@ fn a_node_that_the_leader_cannot_reach_is_not_ready() {
 }
 
 #[test]
-fn a_cluster_is_founded_when_every_node_has_agreed() {
+fn a_cluster_is_bootstrapped_when_every_node_has_agreed() {
     let cluster = TestCluster::prepare();
     let list = [1, 2, 3].map(|id| format!("{id}={}", cluster.peer_address(id)));
     cluster.node(1).start();

@@ -103,11 +103,11 @@ fn a_learner_takes_the_place_of_a_node_that_stays_away() {
 
 /// A sole initial member has no peer to check with, and would grant every lock a second time.
 #[test]
-fn a_founder_that_lost_its_disk_does_not_found_again() {
+fn an_initial_member_that_lost_its_disk_does_not_bootstrap_again() {
     let cluster = TestCluster::prepare();
     let alone = format!("1={}", cluster.peer_address(1));
-    let founder = cluster.node(1);
-    founder.start_with("--initial-cluster", &alone);
+    let node = cluster.node(1);
+    node.start_with("--initial-cluster", &alone);
     cluster.await_ready();
     for id in [2, 3] {
         cluster.join(id, 1);
@@ -115,9 +115,9 @@ fn a_founder_that_lost_its_disk_does_not_found_again() {
     cluster.await_voters(1, 3);
     cluster.client(2).take("k", "u", 600_000);
     cluster.kill(1);
-    std::fs::remove_dir_all(&founder.data_dir).unwrap();
-    founder.start_with("--initial-cluster", &alone);
-    let ended = founder.exit(SOON);
+    std::fs::remove_dir_all(&node.data_dir).unwrap();
+    node.start_with("--initial-cluster", &alone);
+    let ended = node.exit(SOON);
     assert!(ended.is_some_and(|status| !status.success()), "{ended:?}");
     assert!(cluster.log_says(1, "hint: ", SOON));
     assert_eq!(cluster.client(3).waiting("k"), Some(0));
@@ -152,7 +152,7 @@ fn a_node_follows_a_leader_that_joined_while_it_was_away() {
 
 /// Two empty disks are a majority. They would grant the lock again, with the same fencing token.
 #[test]
-fn two_lost_disks_do_not_found_a_second_cluster_while_the_third_node_is_down() {
+fn two_lost_disks_do_not_bootstrap_a_second_cluster_while_the_third_node_is_down() {
     let cluster = TestCluster::start();
     let token = cluster.client(3).take("k", "first", 600_000).token();
     for id in NODES {
@@ -170,10 +170,10 @@ fn two_lost_disks_do_not_found_a_second_cluster_while_the_third_node_is_down() {
             .try_send(&Request::get("/readyz"))
             .is_ok_and(|answer| answer.status == 200)
     };
-    let founded = until_or(Duration::from_secs(5), || {
+    let bootstrapped = until_or(Duration::from_secs(5), || {
         (is_ready(1) || is_ready(2)).then_some(())
     });
-    assert_eq!(founded, None);
+    assert_eq!(bootstrapped, None);
     // The control: with a third empty disk, the same two processes do bootstrap a cluster.
     start_empty(3);
     cluster.await_ready();
@@ -218,7 +218,7 @@ fn one_of_two_nodes_with_the_same_token_joins_after_the_log_was_purged() {
 }
 
 #[test]
-fn a_token_says_whom_a_node_replaces() {
+fn a_token_names_the_node_to_replace() {
     let cluster = TestCluster::start();
     cluster.await_members_recorded();
     let (leader, old) = (cluster.leader(), cluster.followers()[0]);

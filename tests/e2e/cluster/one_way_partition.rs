@@ -50,7 +50,7 @@ fn a_waiter_at_an_unreachable_node_is_skipped_until_the_node_is_back() {
     let next = next.answer();
     assert_eq!(next.status, 200, "{next}");
 
-    relay.mend();
+    relay.heal();
     until("it waits again", SOON, || {
         (leader.waiting("k") == Some(1)).then_some(())
     });
@@ -85,6 +85,6 @@ fn a_disconnect_at_an_unreachable_node_releases_its_grants() {
     until("the lock is released", SOON, || {
         (leader.get("/v1/locks/new").status == 404).then_some(())
     });
-    relay.mend();
+    relay.heal();
     cluster.await_ready();
 }

@@ -133,7 +133,7 @@ fn plain_client(cluster: &TestCluster, number: u64, seen: &Seen) -> Result<(), S
 }
 
 #[test]
-fn programs_do_not_notice_a_rolling_restart() {
+fn applications_do_not_notice_a_rolling_restart() {
     let cluster = TestCluster::start();
     let seen = Seen::default();
     let failures: Vec<String> = thread::scope(|scope| {

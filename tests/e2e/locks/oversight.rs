@@ -112,7 +112,7 @@ fn a_semaphore_gets_another_limit_while_it_is_in_use() {
 }
 
 #[test]
-fn a_team_looks_after_its_own_locks_with_an_api_key() {
+fn a_team_manages_its_own_locks_with_an_api_key() {
     let cluster = TestCluster::start();
     let licence = cluster.licence("team", &json!({ "identity": "default" }));
     let mut create = evermind();

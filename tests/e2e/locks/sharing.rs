@@ -30,7 +30,7 @@ fn seen(cluster: &TestCluster, id: u64, key: &str) -> (u64, u64) {
 }
 
 #[test]
-fn holders_stay_beside_each_other_whatever_happens_to_nodes() {
+fn shared_holders_survive_node_failures() {
     let cluster = TestCluster::start();
     let (shared, two_of_five) = (
         json!({ "mode": "shared" }),

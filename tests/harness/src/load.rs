@@ -84,7 +84,7 @@ pub fn under_load<R>(
     cluster: &TestCluster,
     clients: u64,
     history: &History,
-    story: impl FnOnce(&Load) -> R,
+    scenario: impl FnOnce(&Load) -> R,
 ) -> (R, Report) {
     let load = Load::default();
     let started = Instant::now();
@@ -94,7 +94,7 @@ pub fn under_load<R>(
             scope.spawn(move || work(cluster, client, history, load));
         }
         let _stop = StopAtEnd(&load.stop);
-        story(&load)
+        scenario(&load)
     });
     let report = Report {
         cycles: load.cycles(),

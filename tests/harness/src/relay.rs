@@ -82,7 +82,7 @@ impl Relay {
     }
 
     /// Accepts new connections again.
-    pub fn mend(&self) {
+    pub fn heal(&self) {
         self.0.lock().unwrap().cut = false;
     }
 }

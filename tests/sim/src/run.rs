@@ -251,7 +251,7 @@ impl Run {
         self.chaos.heal(&mut self.world);
         let healed_at_us = self.world.now_us();
         self.healed_at_us = Some(healed_at_us);
-        self.periods.mended(&self.world);
+        self.periods.healed(&self.world);
         let mut served = false;
         let mut idle_since_us = None;
         loop {

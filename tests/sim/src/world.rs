@@ -321,7 +321,7 @@ impl World {
     }
 
     /// The periods in which the clock of a node ran fast.
-    pub fn fast_spells(&self) -> Vec<FastPeriod> {
+    pub fn fast_periods(&self) -> Vec<FastPeriod> {
         self.clock_rates.periods(self.now_us)
     }
 

@@ -202,7 +202,7 @@ fn check_retries(seed: u64, jobs: &[Job], asked: Asked, before: &Replay) {
     if jobs[0].repeats > 0 {
         assert_eq!(
             after.granted, JOBS as u64,
-            "seed {seed}: every client has a recorded wait"
+            "seed {seed}: every client is granted the lock"
         );
         // They span several requests, so the formula does not apply.
         return;

@@ -130,7 +130,7 @@ proptest! {
     }
 
     #[test]
-    fn the_table_agrees_while_the_level_is_raised(
+    fn the_table_agrees_while_the_cluster_version_is_raised(
         mut plans in vec(planned(), 1..200),
         at in any::<prop::sample::Index>(),
         budget in small_budget(),

@@ -43,9 +43,9 @@ pub(crate) fn check(
         rate_per_mille: setup.rate_per_mille,
         ..ClockBound::EXACT
     };
-    let witness = applied.map(|applied| committed(cluster, applied));
+    let from_logs = applied.map(|applied| committed(cluster, applied));
     let mut ambiguous = None;
-    let mut verdict = match witness {
+    let mut verdict = match from_logs {
         Some(Ok((committed, mut ends))) => {
             ends.live = load.table_views.views();
             // With wrong clock rates, cluster time deviates from the clients' clock.

@@ -26,7 +26,7 @@ pub struct HealthyPeriods {
     clear_us: Option<u64>,
     open: Option<HealthyPeriod>,
     ended: Vec<HealthyPeriod>,
-    mended_us: Option<u64>,
+    healed_us: Option<u64>,
 }
 
 fn moment(us: u64) -> Moment {
@@ -60,8 +60,8 @@ impl HealthyPeriods {
     }
 
     /// Records that all faults have ended and no more will follow.
-    pub fn mended(&mut self, world: &World) {
-        self.mended_us = Some(world.now_us());
+    pub fn healed(&mut self, world: &World) {
+        self.healed_us = Some(world.now_us());
     }
 
     /// Ends the current period.
@@ -80,7 +80,7 @@ impl HealthyPeriods {
 
     /// Returns the periods for the checker, and a violation for each client that never recovered.
     pub fn judge(self, world: &World, history: &History) -> (Health, Vec<Violation>) {
-        let unserved = self.mended_us.map(|us| {
+        let unserved = self.healed_us.map(|us| {
             let clients = 1..=world.clients_started();
             check_served(history, clients, moment(us), SERVED_WITHIN_MS)
         });

@@ -13,7 +13,7 @@ use crate::trace::Trace;
 use crate::world::World;
 
 /// This machine is never replaced, so it sees all other nodes come and go.
-const WITNESS: HostId = 1;
+const SURVIVOR: HostId = 1;
 /// The state after this many replacements is the baseline for the state at the end.
 const FIRST: u64 = 20;
 /// A replacement takes about 4 s with the simulator's timing.
@@ -83,7 +83,7 @@ pub fn run(seed: u64, count: u64, trace: &Trace) -> Result<Report, String> {
 }
 
 fn remembered(world: &World) -> Result<Remembered, String> {
-    let seen = world.places[&WITNESS].process.seen();
+    let seen = world.places[&SURVIVOR].process.seen();
     let node = seen.node.as_ref();
     node.map(Node::remembered)
         .ok_or_else(|| "the oldest node is gone".to_owned())

@@ -76,7 +76,7 @@ pub fn check(
             world.power_off(id);
         }
     }
-    let clock_rates = world.fast_spells();
+    let clock_rates = world.fast_periods();
     let clocks = ClockBound {
         rate_per_mille: 0,
         periods: &clock_rates,

@@ -36,14 +36,14 @@ const EXTEND_MS: u64 = 100_000;
 /// A request: its path, its body, and its `Evermind-Operation` if the client numbers it.
 type Call = (&'static str, Value, Option<&'static str>);
 
-struct Story {
+struct Scenario {
     net: Net,
     /// The id of the client, and the key of its lock.
     id: String,
     delay_s: u64,
 }
 
-impl Story {
+impl Scenario {
     fn acquire(&self, uuid: &str, lease_ms: u64, operation: Option<&'static str>) -> Call {
         let body = json!({"key": self.id, "uuid": uuid, "lease": lease_ms, "retryAttempts": 0});
         ("/lock/acquire", body, operation)
@@ -187,18 +187,18 @@ fn opening_requests_delayed_by_59_61_and_120_s() {
     // All scenarios run concurrently, because each takes minutes of simulated time.
     let mut host = Host::new(rng.named("stories"), HostClock::default());
     host.start(async {});
-    let mut stories = Vec::new();
+    let mut scenarios = Vec::new();
     for (case, known, forgotten) in EXPECTED {
         for delay_s in DELAYS_S {
-            let story = Story {
+            let scenario = Scenario {
                 net: world.net.clone(),
-                id: format!("{:032x}", stories.len() + 1),
+                id: format!("{:032x}", scenarios.len() + 1),
                 delay_s,
             };
             let (sender, told) = mpsc::channel();
-            host.spawn(async move { sender.send(story.run(case).await).unwrap() });
+            host.spawn(async move { sender.send(scenario.run(case).await).unwrap() });
             let expected = if delay_s < 60 { known } else { forgotten };
-            stories.push((case, delay_s, expected, told));
+            scenarios.push((case, delay_s, expected, told));
         }
     }
     let until_us = world.now_us() + 125_000_000;
@@ -206,7 +206,7 @@ fn opening_requests_delayed_by_59_61_and_120_s() {
         world.tick();
         host.tick(TICK_US);
     }
-    for (case, delay_s, expected, told) in stories {
+    for (case, delay_s, expected, told) in scenarios {
         let told = told.try_recv();
         assert_eq!(told.as_deref(), Ok(expected), "{case:?} after {delay_s} s");
     }

@@ -8,8 +8,8 @@ pub(crate) struct RerunHint;
 impl Drop for RerunHint {
     fn drop(&mut self) {
         let this = thread::current();
-        if let (true, Some(story)) = (thread::panicking(), this.name()) {
-            eprintln!("--- run again: cargo nextest run -p evermind-sim -E 'test(={story})'");
+        if let (true, Some(test)) = (thread::panicking(), this.name()) {
+            eprintln!("--- run again: cargo nextest run -p evermind-sim -E 'test(={test})'");
         }
     }
 }

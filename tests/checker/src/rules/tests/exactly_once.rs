@@ -32,7 +32,7 @@ fn two_extensions_extend_twice() {
 }
 
 #[test]
-fn a_look_shows_no_more_either() {
+fn a_read_shows_no_more_either() {
     let look = |left_ms| {
         let reply = Reply::Held(LockView {
             token: 1,

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_look_inside_a_belief_sees_the_holder() {
+fn a_read_inside_a_belief_sees_the_holder() {
     let script = Script::new().grant("a", (0, 1), 4, 100);
     passes(&Script::new().grant("a", (0, 1), 4, 100).held((2, 3), 4));
     assert_eq!(broken(&script.free((2, 3))), [Check::Reads]);
@@ -12,7 +12,7 @@ fn a_look_inside_a_belief_sees_the_holder() {
 }
 
 #[test]
-fn a_look_that_is_not_wholly_inside_may_see_anything_new() {
+fn a_read_that_is_not_wholly_inside_may_see_anything_new() {
     let script = Script::new()
         .grant("a", (5, 10), 4, 100)
         .release("a", (50, 60))
@@ -34,7 +34,7 @@ fn a_read_does_not_return_an_older_state() {
 }
 
 #[test]
-fn a_look_does_not_see_less_than_an_earlier_look() {
+fn a_read_does_not_see_less_than_an_earlier_read() {
     let script = Script::new().held((0, 1), 5).held((2, 3), 4);
     assert_eq!(broken(&script), [Check::Reads]);
 }

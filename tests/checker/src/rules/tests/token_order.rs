@@ -24,7 +24,7 @@ fn the_request_that_made_a_grant_may_be_an_earlier_unknown_one() {
 }
 
 #[test]
-fn a_token_that_a_look_saw_counts_as_given_out() {
+fn a_token_that_a_read_saw_counts_as_given_out() {
     let script = Script::new()
         .held((0, 1), 7)
         .on("other")

@@ -19,7 +19,7 @@ fn asking_again_under_the_same_uuid_is_one_grant() {
 }
 
 #[test]
-fn a_token_that_a_look_saw_on_another_lock_is_seen() {
+fn a_token_that_a_read_saw_on_another_lock_is_seen() {
     let script = Script::new()
         .grant("a", (0, 9), 1, 2)
         .on("other")
