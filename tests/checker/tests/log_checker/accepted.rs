@@ -6,7 +6,7 @@ use evermind_checker::committed::Committed;
 use evermind_checker::history::{Op, Reply};
 use evermind_checker::log_checker::{FinalState, check_log};
 
-use crate::story::{EXTEND, Story, acquire, queue_of_three};
+use crate::scenario::{EXTEND, Scenario, acquire, queue_of_three};
 
 #[test]
 fn a_correct_server_passes() {
@@ -17,17 +17,17 @@ fn a_correct_server_passes() {
 
 #[test]
 fn a_repeated_wait_a_disconnect_and_an_idempotent_retry_pass() {
-    let mut story = Story::new();
-    story.request_with_key("k", "a", acquire(2_000), Some("once"));
-    story.request_with_key("k", "a", acquire(2_000), Some("once"));
-    let first = story.request("k", "b", acquire(2_000));
-    story.disconnect(first, "k", "b");
-    story.wait(50);
-    story.request("k", "b", acquire(2_000));
-    story.request("k", "a", Op::Release);
-    story.request_with_key("k", "a", acquire(2_000), Some("once"));
-    story.end();
-    let verdict = story.check();
+    let mut scenario = Scenario::new();
+    scenario.request_with_key("k", "a", acquire(2_000), Some("once"));
+    scenario.request_with_key("k", "a", acquire(2_000), Some("once"));
+    let first = scenario.request("k", "b", acquire(2_000));
+    scenario.disconnect(first, "k", "b");
+    scenario.wait(50);
+    scenario.request("k", "b", acquire(2_000));
+    scenario.request("k", "a", Op::Release);
+    scenario.request_with_key("k", "a", acquire(2_000), Some("once"));
+    scenario.end();
+    let verdict = scenario.check();
     verdict.assert_clean();
     assert_eq!((verdict.ambiguous, verdict.resolved), (1, 1));
 }
@@ -36,21 +36,21 @@ fn a_repeated_wait_a_disconnect_and_an_idempotent_retry_pass() {
 /// entry answers both, and only the second has a client that receives the answer.
 #[test]
 fn the_last_of_two_identical_requests_was_answered() {
-    let mut story = Story::new();
-    story.request("k", "a", acquire(5_000));
-    story.request("k", "b", acquire(2_000));
-    story.wait(100);
-    story.request("l", "c", acquire(2_000));
-    story.wait(100);
-    story.request("k", "b", acquire(2_000));
-    story.wait(1_500);
-    story.tick();
-    story.end();
-    let first = story.record("b");
+    let mut scenario = Scenario::new();
+    scenario.request("k", "a", acquire(5_000));
+    scenario.request("k", "b", acquire(2_000));
+    scenario.wait(100);
+    scenario.request("l", "c", acquire(2_000));
+    scenario.wait(100);
+    scenario.request("k", "b", acquire(2_000));
+    scenario.wait(1_500);
+    scenario.tick();
+    scenario.end();
+    let first = scenario.record("b");
     assert!(matches!(first.reply, Reply::Refused { status: 423, .. }));
     first.reply = Reply::Unknown;
     first.log_index = None;
-    let verdict = story.check();
+    let verdict = scenario.check();
     verdict.assert_clean();
     assert_eq!(verdict.resolved, 1);
 }
@@ -59,7 +59,7 @@ fn the_last_of_two_identical_requests_was_answered() {
 /// one repetition, and one that never reached the log.
 #[test]
 fn the_log_resolves_operations_without_a_reply() {
-    let mut story = Story::new();
+    let mut scenario = Scenario::new();
     let once = Op::Acquire {
         lease_ms: 5_000,
         retry_attempts: 0,
@@ -67,22 +67,22 @@ fn the_log_resolves_operations_without_a_reply() {
         retry_jitter_ms: 0,
         fifo: false,
     };
-    story.request_with_key("k", "a", acquire(5_000), Some("once"));
-    story.request_with_key("k", "a", acquire(5_000), Some("once"));
-    story.request("k", "b", once);
-    let waits = story.request("k", "c", acquire(5_000));
-    story.disconnect(waits, "k", "c");
-    story.request("k", "a", EXTEND);
-    story.request("k", "a", Op::Release);
-    let mut gone = story.record("b").clone();
+    scenario.request_with_key("k", "a", acquire(5_000), Some("once"));
+    scenario.request_with_key("k", "a", acquire(5_000), Some("once"));
+    scenario.request("k", "b", once);
+    let waits = scenario.request("k", "c", acquire(5_000));
+    scenario.disconnect(waits, "k", "c");
+    scenario.request("k", "a", EXTEND);
+    scenario.request("k", "a", Op::Release);
+    let mut gone = scenario.record("b").clone();
     gone.uuid = "unsent".into();
-    story.history.records.push(gone);
-    story.end();
-    for record in &mut story.history.records {
+    scenario.history.records.push(gone);
+    scenario.end();
+    for record in &mut scenario.history.records {
         record.reply = Reply::Unknown;
         record.log_index = None;
     }
-    let verdict = story.check();
+    let verdict = scenario.check();
     verdict.assert_clean();
     assert_eq!((verdict.ambiguous, verdict.resolved), (7, 7), "{verdict}");
     // The first acquire, the extension and the release.
@@ -92,16 +92,16 @@ fn the_log_resolves_operations_without_a_reply() {
 
 #[test]
 fn an_operation_that_no_log_resolves_is_undecided() {
-    let mut story = Story::new();
-    story.request("k", "a", acquire(1_000));
-    story.record("a").reply = Reply::Unknown;
-    story.record("a").log_index = None;
-    let verdict = story.check();
+    let mut scenario = Scenario::new();
+    scenario.request("k", "a", acquire(1_000));
+    scenario.record("a").reply = Reply::Unknown;
+    scenario.record("a").log_index = None;
+    let verdict = scenario.check();
     verdict.assert_clean();
     assert_eq!((verdict.ambiguous, verdict.resolved), (1, 1));
     // Without the log, the outcomes stay unresolved.
     let verdict = check_log(
-        &story.history,
+        &scenario.history,
         &Committed::default(),
         ClockBound::EXACT,
         &FinalState::default(),

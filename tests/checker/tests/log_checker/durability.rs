@@ -3,30 +3,30 @@
 use evermind_checker::Check;
 use evermind_checker::history::Reply;
 
-use crate::story::queue_of_three;
+use crate::scenario::queue_of_three;
 
 #[test]
 fn a_reply_without_an_operation_in_the_log() {
-    let mut story = queue_of_three();
-    story.record("b").uuid = "stranger".into();
+    let mut scenario = queue_of_three();
+    scenario.record("b").uuid = "stranger".into();
     // The entry that granted the lock to B then has no client either.
-    story.breaks(&[Check::Durability, Check::ExactlyOnce]);
+    scenario.breaks(&[Check::Durability, Check::ExactlyOnce]);
 }
 
 #[test]
 fn a_reply_from_an_entry_past_the_end_of_the_log() {
-    let mut story = queue_of_three();
-    let mut records = story.history.records.iter_mut();
+    let mut scenario = queue_of_three();
+    let mut records = scenario.history.records.iter_mut();
     records
         .find(|r| r.reply == Reply::Released)
         .unwrap()
         .log_index = Some(1_000);
-    story.breaks(&[Check::Durability]);
+    scenario.breaks(&[Check::Durability]);
 }
 
 #[test]
 fn a_grant_without_a_log_index() {
-    let mut story = queue_of_three();
-    story.record("c").log_index = None;
-    story.breaks(&[Check::Durability]);
+    let mut scenario = queue_of_three();
+    scenario.record("c").log_index = None;
+    scenario.breaks(&[Check::Durability]);
 }

@@ -5,7 +5,7 @@ use evermind_checker::history::Moment;
 use evermind_checker::history::watched::{WatchFilter, Watched};
 use serde_json::{Value, json};
 
-use crate::story::{Story, queue_of_three};
+use crate::scenario::{Scenario, queue_of_three};
 
 /// The complete event stream of [`queue_of_three`].
 fn all() -> Vec<Value> {
@@ -44,15 +44,15 @@ fn watched(lines: Vec<Value>) -> Watched {
     }
 }
 
-fn story(watched: Watched) -> Story {
-    let mut story = queue_of_three();
-    story.history.watched.push(watched);
-    story
+fn scenario(watched: Watched) -> Scenario {
+    let mut scenario = queue_of_three();
+    scenario.history.watched.push(watched);
+    scenario
 }
 
 #[test]
 fn a_client_that_gets_every_event_once_is_content_wherever_it_begins() {
-    story(watched(all())).check().assert_clean();
+    scenario(watched(all())).check().assert_clean();
     for behind in 0..all().len() - 1 {
         let rest = all().split_off(behind + 1);
         let after = all()[behind]["cursor"].as_str().map(str::to_owned);
@@ -60,8 +60,8 @@ fn a_client_that_gets_every_event_once_is_content_wherever_it_begins() {
             after,
             ..watched(rest.clone())
         };
-        story(resumed).check().assert_clean();
-        story(watched(rest)).check().assert_clean();
+        scenario(resumed).check().assert_clean();
+        scenario(watched(rest)).check().assert_clean();
     }
 }
 
@@ -70,32 +70,32 @@ fn an_event_is_missing_or_comes_twice_or_is_another() {
     for at in 1..all().len() - 1 {
         let mut without = all();
         without.remove(at);
-        story(watched(without)).breaks(&[Check::Events]);
+        scenario(watched(without)).breaks(&[Check::Events]);
 
         let mut twice = all();
         twice.insert(at, twice[at].clone());
-        story(watched(twice)).breaks(&[Check::Events]);
+        scenario(watched(twice)).breaks(&[Check::Events]);
 
         let mut other = all();
         other[at]["clusterMs"] = json!(5);
-        story(watched(other)).breaks(&[Check::Events]);
+        scenario(watched(other)).breaks(&[Check::Events]);
     }
     let mut early_mark = all();
     early_mark.swap(8, 9);
-    story(watched(early_mark)).breaks(&[Check::Events]);
+    scenario(watched(early_mark)).breaks(&[Check::Events]);
 }
 
 #[test]
 fn a_client_gets_only_what_it_has_asked_for() {
     let mut grants = watched(all());
     grants.filter.types = vec!["granted".to_owned()];
-    story(grants.clone()).breaks(&[Check::Events]);
+    scenario(grants.clone()).breaks(&[Check::Events]);
     (grants.lines).retain(|line| line["type"] == "granted" || line["type"] == "progress");
-    story(grants).check().assert_clean();
+    scenario(grants).check().assert_clean();
 
     let mut of_another = watched(all());
     of_another.filter.prefix = "l".to_owned();
-    story(of_another).breaks(&[Check::Events]);
+    scenario(of_another).breaks(&[Check::Events]);
 }
 
 #[test]
@@ -103,9 +103,9 @@ fn a_stream_may_end_because_its_client_was_too_slow() {
     let mut lines = all();
     lines.truncate(4);
     lines.push(json!({ "type": "lagged" }));
-    story(watched(lines.clone())).check().assert_clean();
+    scenario(watched(lines.clone())).check().assert_clean();
     lines.extend(all().split_off(5));
-    story(watched(lines)).breaks(&[Check::Events]);
+    scenario(watched(lines)).breaks(&[Check::Events]);
 }
 
 #[test]
@@ -121,17 +121,17 @@ fn a_snapshot_has_the_locks_as_they_were_when_the_events_begin() {
             ..watched(lines)
         }
     };
-    story(begins(2, 300, 6)).check().assert_clean();
+    scenario(begins(2, 300, 6)).check().assert_clean();
     for wrong in [
         begins(1, 300, 6),
         begins(2, 299, 6),
         begins(2, 300, 7),
         begins(2, 300, 5),
     ] {
-        story(wrong).breaks(&[Check::Events]);
+        scenario(wrong).breaks(&[Check::Events]);
     }
     // The stream was requested after the response to the last release.
     let mut stale = begins(2, 300, 6);
     stale.asked = Moment(u64::MAX);
-    story(stale).breaks(&[Check::Events]);
+    scenario(stale).breaks(&[Check::Events]);
 }

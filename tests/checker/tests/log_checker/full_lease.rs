@@ -4,37 +4,40 @@ use evermind_checker::history::{Moment, Reply};
 use evermind_checker::log_checker::{FinalState, check_log};
 use evermind_checker::{Check, ClockBound, FastPeriod};
 
-use crate::story::{EXTEND, Story, acquire, queue_of_three};
+use crate::scenario::{EXTEND, Scenario, acquire, queue_of_three};
 
 #[test]
 fn a_delivered_grant_is_released() {
-    let mut story = Story::new();
-    let granted = story.request("k", "a", acquire(2_000));
-    let read = story.record("a").clone();
-    story.disconnect(granted, "k", "a");
-    *story.record("a") = read;
-    story.end();
-    story.breaks(&[Check::FullLease]);
+    let mut scenario = Scenario::new();
+    let granted = scenario.request("k", "a", acquire(2_000));
+    let read = scenario.record("a").clone();
+    scenario.disconnect(granted, "k", "a");
+    *scenario.record("a") = read;
+    scenario.end();
+    scenario.breaks(&[Check::FullLease]);
 }
 
 #[test]
 fn cluster_time_outruns_real_time() {
-    let mut story = Story::new();
-    story.request("k", "a", acquire(500));
-    let jump = story.next();
-    story.request("k", "a", EXTEND);
-    let (invoked, returned) = (story.record("a").invoked.0, story.record("a").returned.0);
+    let mut scenario = Scenario::new();
+    scenario.request("k", "a", acquire(500));
+    let jump = scenario.next();
+    scenario.request("k", "a", EXTEND);
+    let (invoked, returned) = (
+        scenario.record("a").invoked.0,
+        scenario.record("a").returned.0,
+    );
     assert!(returned - invoked < 10_000_000);
-    story.command(jump).stamp.cluster_ms += 10;
+    scenario.command(jump).stamp.cluster_ms += 10;
     // The replies report the rest of the lease at that time.
-    for record in &mut story.history.records {
+    for record in &mut scenario.history.records {
         if let Reply::Extended { expires_in_ms, .. } = &mut record.reply {
             *expires_in_ms -= 10;
         }
     }
     let verdict = check_log(
-        &story.history,
-        &story.committed(),
+        &scenario.history,
+        &scenario.committed(),
         ClockBound::EXACT,
         &FinalState::default(),
     );
@@ -45,10 +48,10 @@ fn cluster_time_outruns_real_time() {
     );
     assert_eq!(verdict.count(Check::FullLease), 1, "{verdict}");
     // A clock may run as fast as its bound allows.
-    let (from, until) = (story.record("a").invoked.0, u64::MAX);
+    let (from, until) = (scenario.record("a").invoked.0, u64::MAX);
     let judge = |clocks: ClockBound<'_>| {
         let ends = FinalState::default();
-        check_log(&story.history, &story.committed(), clocks, &ends)
+        check_log(&scenario.history, &scenario.committed(), clocks, &ends)
     };
     judge(ClockBound {
         rate_per_mille: 10_000,
@@ -75,23 +78,23 @@ fn cluster_time_outruns_real_time() {
 
 #[test]
 fn a_holder_is_refused_during_its_lease() {
-    let mut story = queue_of_three();
+    let mut scenario = queue_of_three();
     let extend = |reply: &Reply| matches!(reply, Reply::Extended { .. });
-    let mut records = story.history.records.iter_mut();
+    let mut records = scenario.history.records.iter_mut();
     records.find(|r| extend(&r.reply)).unwrap().reply = Reply::Refused {
         status: 404,
         code: "lock_not_found".into(),
         attempts: 0,
         explanation: None,
     };
-    story.breaks(&[Check::FullLease]);
+    scenario.breaks(&[Check::FullLease]);
 }
 
 #[test]
 fn a_lock_is_granted_during_a_lease() {
-    let mut story = queue_of_three();
+    let mut scenario = queue_of_three();
     // B's grant came with A's release: three entries earlier A still held the lock.
-    story.record("b").log_index = Some(4);
-    let verdict = story.check();
+    scenario.record("b").log_index = Some(4);
+    let verdict = scenario.check();
     assert!(verdict.count(Check::FullLease) > 0, "{verdict}");
 }

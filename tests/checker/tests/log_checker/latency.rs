@@ -1,6 +1,6 @@
 //! T2, T3 and T5 accept timely answers and report late ones.
 
-use crate::story::{Story, acquire};
+use crate::scenario::{Scenario, acquire};
 use evermind_checker::history::{Moment, NoReply, Op};
 use evermind_checker::log_checker::check_log;
 use evermind_checker::{Check, ClockBound, Health, HealthyPeriod};
@@ -8,67 +8,72 @@ use evermind_checker::{Check, ClockBound, Health, HealthyPeriod};
 const MS: u64 = 1_000_000;
 
 /// The violated rules if the cluster was healthy all the time, on a network without latency.
-fn broken(story: &Story) -> Vec<Check> {
+fn broken(scenario: &Scenario) -> Vec<Check> {
     let all = HealthyPeriod {
         quiet: Moment(0),
         clear: Moment(0),
         from: Moment(0),
         until: Moment(60_000 * MS),
     };
-    let mut ends = story.ends();
+    let mut ends = scenario.ends();
     ends.health = Some(Health::new(vec![all], 0, 1_000));
-    let verdict = check_log(&story.history, &story.committed(), ClockBound::EXACT, &ends);
+    let verdict = check_log(
+        &scenario.history,
+        &scenario.committed(),
+        ClockBound::EXACT,
+        &ends,
+    );
     verdict.violations.iter().map(|v| v.check).collect()
 }
 
 /// A holds the lock, and B waits for up to a second.
-fn waits() -> Story {
-    let mut story = Story::new();
-    story.request("k", "a", acquire(5_000));
-    story.request("k", "b", acquire(5_000));
-    story
+fn waits() -> Scenario {
+    let mut scenario = Scenario::new();
+    scenario.request("k", "a", acquire(5_000));
+    scenario.request("k", "b", acquire(5_000));
+    scenario
 }
 
 /// Lets time pass. Other clients get replies meanwhile, which show the cluster time.
-fn passes(story: &mut Story, ms: u64) {
+fn passes(scenario: &mut Scenario, ms: u64) {
     for number in 0..ms / 10 {
-        story.wait(8);
-        story.request("other", &format!("o-{number}"), Op::Release);
+        scenario.wait(8);
+        scenario.request("other", &format!("o-{number}"), Op::Release);
     }
 }
 
 #[test]
 fn t3_a_grant_is_reported_within_fifty_ms() {
     for (late_ms, found) in [(40, vec![]), (60, vec![Check::GrantLatency])] {
-        let mut story = waits();
-        story.request("k", "a", Op::Release);
-        passes(&mut story, 300);
-        story.record("b").returned.0 += late_ms * MS;
-        story.end();
-        assert_eq!(broken(&story), found, "{late_ms} ms");
+        let mut scenario = waits();
+        scenario.request("k", "a", Op::Release);
+        passes(&mut scenario, 300);
+        scenario.record("b").returned.0 += late_ms * MS;
+        scenario.end();
+        assert_eq!(broken(&scenario), found, "{late_ms} ms");
     }
 }
 
 #[test]
 fn t2_a_window_ends_within_fifty_ms() {
     for (late_ms, found) in [(30, vec![]), (80, vec![Check::ExpiryLatency])] {
-        let mut story = waits();
-        passes(&mut story, 900);
+        let mut scenario = waits();
+        passes(&mut scenario, 900);
         let window_ends = 102 + 2 + 1_000;
-        story.wait_until(window_ends + late_ms);
-        story.tick();
-        passes(&mut story, 300);
-        story.end();
-        assert_eq!(broken(&story), found, "{late_ms} ms");
+        scenario.wait_until(window_ends + late_ms);
+        scenario.tick();
+        passes(&mut scenario, 300);
+        scenario.end();
+        assert_eq!(broken(&scenario), found, "{late_ms} ms");
     }
 }
 
 #[test]
 fn t5_a_disconnect_is_in_the_log_within_a_second() {
     for (late_ms, found) in [(500, vec![]), (1_100, vec![Check::DisconnectLatency])] {
-        let mut story = Story::new();
-        story.request("k", "a", acquire(60_000));
-        let waits = story.request(
+        let mut scenario = Scenario::new();
+        scenario.request("k", "a", acquire(60_000));
+        let waits = scenario.request(
             "k",
             "b",
             Op::Acquire {
@@ -79,22 +84,22 @@ fn t5_a_disconnect_is_in_the_log_within_a_second() {
                 fifo: true,
             },
         );
-        passes(&mut story, late_ms);
-        story.disconnect(waits, "k", "b");
-        let left = story.record("b");
+        passes(&mut scenario, late_ms);
+        scenario.disconnect(waits, "k", "b");
+        let left = scenario.record("b");
         left.details.no_reply = Some(NoReply::Disconnected);
         left.returned.0 -= late_ms * MS;
-        passes(&mut story, 1_500);
-        story.end();
-        assert_eq!(broken(&story), found, "{late_ms} ms");
+        passes(&mut scenario, 1_500);
+        scenario.end();
+        assert_eq!(broken(&scenario), found, "{late_ms} ms");
     }
 }
 
 #[test]
 fn t3_a_node_that_returns_has_its_clients_in_the_queue() {
-    let mut story = Story::new();
-    story.request("k", "a", acquire(60_000));
-    let waits = story.request(
+    let mut scenario = Scenario::new();
+    scenario.request("k", "a", acquire(60_000));
+    let waits = scenario.request(
         "k",
         "b",
         Op::Acquire {
@@ -105,13 +110,13 @@ fn t3_a_node_that_returns_has_its_clients_in_the_queue() {
             fifo: true,
         },
     );
-    passes(&mut story, 500);
+    passes(&mut scenario, 500);
     // The cluster is healthy, and still the position in the queue was dropped.
-    let missed = story.miss_end_of_wait(waits);
-    story.resume(1, missed);
-    passes(&mut story, 500);
-    story.request("k", "a", Op::Release);
-    story.end();
-    let found = broken(&story);
+    let missed = scenario.miss_end_of_wait(waits);
+    scenario.resume(1, missed);
+    passes(&mut scenario, 500);
+    scenario.request("k", "a", Op::Release);
+    scenario.end();
+    let found = broken(&scenario);
     assert!(found.contains(&Check::GrantLatency), "{found:?}");
 }

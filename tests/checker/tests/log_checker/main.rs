@@ -15,6 +15,6 @@ mod reads;
 mod real_time;
 mod replica_agreement;
 mod resumed;
+mod scenario;
 mod specified_result;
 mod stored;
-mod story;

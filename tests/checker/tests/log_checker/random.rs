@@ -5,7 +5,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use crate::story::{EXTEND, Story, acquire};
+use crate::scenario::{EXTEND, Scenario, acquire};
 
 #[derive(Debug, Clone)]
 enum Next {
@@ -34,8 +34,8 @@ fn next() -> impl Strategy<Value = Next> {
     ]
 }
 
-fn play(plan: &[Next]) -> Story {
-    let mut story = Story::new();
+fn play(plan: &[Next]) -> Scenario {
+    let mut scenario = Scenario::new();
     let mut asked = Vec::new();
     for next in plan {
         let key = |key: &usize| format!("k{key}");
@@ -44,27 +44,27 @@ fn play(plan: &[Next]) -> Story {
         match next {
             Next::Acquire(k, u, lease_ms, n) => {
                 let (k, u, n) = (key(k), uuid(u), name(n));
-                let id = story.request_with_key(&k, &u, acquire(*lease_ms), n.as_deref());
+                let id = scenario.request_with_key(&k, &u, acquire(*lease_ms), n.as_deref());
                 asked.push((id, k, u));
             }
             Next::Extend(k, u, n) => {
-                story.request_with_key(&key(k), &uuid(u), EXTEND, name(n).as_deref());
+                scenario.request_with_key(&key(k), &uuid(u), EXTEND, name(n).as_deref());
             }
             Next::Release(k, u) => {
-                story.request(&key(k), &uuid(u), Op::Release);
+                scenario.request(&key(k), &uuid(u), Op::Release);
             }
-            Next::Wait(ms) => story.wait(*ms),
-            Next::Tick => story.tick(),
-            Next::Read(k) => story.read_lock(&key(k)),
+            Next::Wait(ms) => scenario.wait(*ms),
+            Next::Tick => scenario.tick(),
+            Next::Read(k) => scenario.read_lock(&key(k)),
             Next::Disconnect(back) => {
                 if let Some((id, k, u)) = asked.iter().rev().nth(*back) {
-                    story.disconnect(*id, k, u);
+                    scenario.disconnect(*id, k, u);
                 }
             }
         }
     }
-    story.end();
-    story
+    scenario.end();
+    scenario
 }
 
 proptest! {
@@ -76,14 +76,14 @@ proptest! {
         plan in vec(next(), 1..80),
         lost in vec(any::<bool>(), 80),
     ) {
-        let mut story = play(&plan);
-        for (record, lost) in story.history.records.iter_mut().zip(lost) {
+        let mut scenario = play(&plan);
+        for (record, lost) in scenario.history.records.iter_mut().zip(lost) {
             if lost {
                 record.reply = Reply::Unknown;
                 record.log_index = None;
             }
         }
-        let verdict = story.check();
+        let verdict = scenario.check();
         prop_assert!(verdict.is_clean(), "{}", verdict);
         prop_assert_eq!(verdict.ambiguous, verdict.resolved);
     }
@@ -91,9 +91,9 @@ proptest! {
     /// A fencing token that differs by one in a single reply is always found.
     #[test]
     fn one_changed_token_is_caught(plan in vec(next(), 5..60), which in any::<Index>()) {
-        let mut story = play(&plan);
+        let mut scenario = play(&plan);
         let changed = |reply: &Reply| matches!(reply, Reply::Granted { .. } | Reply::Extended { .. });
-        let answers: Vec<_> = story
+        let answers: Vec<_> = scenario
             .history
             .records
             .iter_mut()
@@ -106,6 +106,6 @@ proptest! {
         {
             *token += 1;
         }
-        prop_assert!(!story.check().violations.is_empty());
+        prop_assert!(!scenario.check().violations.is_empty());
     }
 }

@@ -3,50 +3,50 @@
 use evermind_checker::Check;
 use evermind_checker::history::{LockView, Moment, Op, Reply};
 
-use crate::story::{Story, acquire};
+use crate::scenario::{Scenario, acquire};
 
 /// Reads of a free lock, and of a held one with and without waiters.
-fn story_with_reads() -> Story {
-    let mut story = Story::new();
-    story.read_lock("k");
-    story.request("k", "a", acquire(5_000));
-    story.read_lock("k");
-    story.request("k", "b", acquire(5_000));
-    story.wait(100);
-    story.request("l", "c", acquire(5_000));
-    story.read_lock("k");
-    story.request("k", "a", Op::Release);
-    story.request("k", "b", Op::Release);
-    story.read_lock("k");
-    story.end();
-    story
+fn scenario_with_reads() -> Scenario {
+    let mut scenario = Scenario::new();
+    scenario.read_lock("k");
+    scenario.request("k", "a", acquire(5_000));
+    scenario.read_lock("k");
+    scenario.request("k", "b", acquire(5_000));
+    scenario.wait(100);
+    scenario.request("l", "c", acquire(5_000));
+    scenario.read_lock("k");
+    scenario.request("k", "a", Op::Release);
+    scenario.request("k", "b", Op::Release);
+    scenario.read_lock("k");
+    scenario.end();
+    scenario
 }
 
-fn reads(story: &mut Story) -> Vec<&mut evermind_checker::history::Record> {
-    let records = story.history.records.iter_mut();
+fn reads(scenario: &mut Scenario) -> Vec<&mut evermind_checker::history::Record> {
+    let records = scenario.history.records.iter_mut();
     records.filter(|record| record.op == Op::Read).collect()
 }
 
 #[test]
 fn correct_reads_pass_even_if_they_were_slow() {
-    let mut story = story_with_reads();
-    story.check().assert_clean();
+    let mut scenario = scenario_with_reads();
+    scenario.check().assert_clean();
     // They took all the time, so they may have read any state.
-    for read in reads(&mut story) {
+    for read in reads(&mut scenario) {
         (read.invoked, read.returned) = (Moment(0), Moment(u64::MAX));
     }
-    story.check().assert_clean();
+    scenario.check().assert_clean();
 }
 
 #[test]
 fn a_read_differs_in_one_field() {
     let change = |change: fn(&mut LockView)| {
-        let mut story = story_with_reads();
-        match &mut reads(&mut story)[2].reply {
+        let mut scenario = scenario_with_reads();
+        match &mut reads(&mut scenario)[2].reply {
             Reply::Held(view) => change(view),
             other => panic!("it was {other:?}"),
         }
-        story.breaks(&[Check::Reads]);
+        scenario.breaks(&[Check::Reads]);
     };
     change(|view| view.token += 1);
     change(|view| view.expires_in_ms += 1);
@@ -60,10 +60,10 @@ fn a_read_differs_in_one_field() {
 #[test]
 fn a_read_returns_a_past_or_future_state() {
     let swap = |a: usize, b: usize| {
-        let mut story = story_with_reads();
-        let reply = reads(&mut story)[b].reply.clone();
-        reads(&mut story)[a].reply = reply;
-        let verdict = story.check();
+        let mut scenario = scenario_with_reads();
+        let reply = reads(&mut scenario)[b].reply.clone();
+        reads(&mut scenario)[a].reply = reply;
+        let verdict = scenario.check();
         assert_eq!(verdict.count(Check::Reads), 1, "{verdict}");
         assert_eq!(verdict.violations.len(), 1, "{verdict}");
     };
@@ -77,29 +77,29 @@ fn a_read_returns_a_past_or_future_state() {
 /// returned the newer one.
 #[test]
 fn a_later_read_returns_an_older_state() {
-    let mut story = Story::new();
-    story.request("k", "a", acquire(5_000));
-    story.read_lock("k");
-    story.request("k", "b", acquire(5_000));
-    story.read_lock("k");
-    story.request("k", "a", Op::Release);
-    story.request("k", "b", Op::Release);
-    story.end();
-    let release = story.record("b").returned;
-    let mut seen = reads(&mut story);
+    let mut scenario = Scenario::new();
+    scenario.request("k", "a", acquire(5_000));
+    scenario.read_lock("k");
+    scenario.request("k", "b", acquire(5_000));
+    scenario.read_lock("k");
+    scenario.request("k", "a", Op::Release);
+    scenario.request("k", "b", Op::Release);
+    scenario.end();
+    let release = scenario.record("b").returned;
+    let mut seen = reads(&mut scenario);
     (seen[0].invoked, seen[0].returned) = (Moment(0), Moment(1));
     (seen[1].invoked, seen[1].returned) = (Moment(2), release);
-    for record in &mut story.history.records {
+    for record in &mut scenario.history.records {
         if record.op != Op::Read {
             record.invoked = Moment(0);
             record.returned = release;
         }
     }
-    story.check().assert_clean();
-    let mut seen = reads(&mut story);
+    scenario.check().assert_clean();
+    let mut seen = reads(&mut scenario);
     let newer = seen[1].reply.clone();
     let older = std::mem::replace(&mut seen[0].reply, newer);
     seen[1].reply = older;
-    let verdict = story.check();
+    let verdict = scenario.check();
     assert_eq!(verdict.count(Check::Reads), 1, "{verdict}");
 }

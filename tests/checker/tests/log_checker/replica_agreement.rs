@@ -5,61 +5,71 @@ use evermind_checker::history::Op;
 use evermind_checker::log_checker::{FinalState, check_log};
 use evermind_checker::{Check, ClockBound};
 
-use crate::story::{Story, acquire, queue_of_three};
+use crate::scenario::{Scenario, acquire, queue_of_three};
 
 #[test]
 fn a_stored_table_differs() {
-    let story = queue_of_three();
-    let mut ends = story.ends();
+    let scenario = queue_of_three();
+    let mut ends = scenario.ends();
     ends.tables.get_mut(&3).unwrap().records.pop_last();
-    let verdict = check_log(&story.history, &story.committed(), ClockBound::EXACT, &ends);
+    let verdict = check_log(
+        &scenario.history,
+        &scenario.committed(),
+        ClockBound::EXACT,
+        &ends,
+    );
     assert_eq!(verdict.count(Check::ReplicaAgreement), 1, "{verdict}");
 }
 
 /// A history with the live tables of its nodes: one with a held lock and a waiter, and empty ones.
-fn story_with_live_tables() -> (Story, FinalState) {
-    let mut story = Story::new();
-    let mut live = vec![story.live(1)];
-    story.request("k", "a", acquire(5_000));
-    story.request("k", "b", acquire(5_000));
-    live.push(story.live(2));
-    story.wait(100);
-    story.request("k", "a", Op::Release);
-    live.push(story.live(3));
-    story.request("k", "b", Op::Release);
-    story.end();
-    let mut ends = story.ends();
+fn scenario_with_live_tables() -> (Scenario, FinalState) {
+    let mut scenario = Scenario::new();
+    let mut live = vec![scenario.live(1)];
+    scenario.request("k", "a", acquire(5_000));
+    scenario.request("k", "b", acquire(5_000));
+    live.push(scenario.live(2));
+    scenario.wait(100);
+    scenario.request("k", "a", Op::Release);
+    live.push(scenario.live(3));
+    scenario.request("k", "b", Op::Release);
+    scenario.end();
+    let mut ends = scenario.ends();
     ends.live.append(&mut live);
-    (story, ends)
+    (scenario, ends)
 }
 
-fn check(story: &Story, ends: &FinalState) -> evermind_checker::Verdict {
-    check_log(&story.history, &story.committed(), ClockBound::EXACT, ends)
+fn check(scenario: &Scenario, ends: &FinalState) -> evermind_checker::Verdict {
+    check_log(
+        &scenario.history,
+        &scenario.committed(),
+        ClockBound::EXACT,
+        ends,
+    )
 }
 
 #[test]
 fn correct_live_tables_pass() {
-    let (story, mut ends) = story_with_live_tables();
-    let verdict = check(&story, &ends);
+    let (scenario, mut ends) = scenario_with_live_tables();
+    let verdict = check(&scenario, &ends);
     verdict.assert_clean();
     assert_eq!(verdict.live_views, 6);
     // The time of the view is not exact: it is the state at one of these entries.
-    let last = story.next() - 1;
+    let last = scenario.next() - 1;
     for view in &mut ends.live {
         (view.from, view.until) = (0, last);
     }
-    check(&story, &ends).assert_clean();
+    check(&scenario, &ends).assert_clean();
 }
 
 /// A wrong table in memory, over a correct one on disk.
 #[test]
 fn a_live_table_differs_from_a_correct_stored_one() {
     let wrong = |change: fn(&mut LockView)| {
-        let (story, mut ends) = story_with_live_tables();
+        let (scenario, mut ends) = scenario_with_live_tables();
         let views = ends.live.iter_mut();
         let view = views.rev().find(|view| view.held.len() == 1).unwrap();
         change(view.held.get_mut("k").unwrap());
-        let verdict = check(&story, &ends);
+        let verdict = check(&scenario, &ends);
         assert_eq!(verdict.count(Check::ReplicaAgreement), 1, "{verdict}");
         assert_eq!(verdict.violations.len(), 1, "{verdict}");
     };
@@ -71,25 +81,25 @@ fn a_live_table_differs_from_a_correct_stored_one() {
 
 #[test]
 fn only_the_listed_page_is_compared() {
-    let mut story = Story::new();
-    story.request("k", "a", acquire(5_000));
-    story.request("l", "b", acquire(5_000));
-    story.end();
-    let mut ends = story.ends();
+    let mut scenario = Scenario::new();
+    scenario.request("k", "a", acquire(5_000));
+    scenario.request("l", "b", acquire(5_000));
+    scenario.end();
+    let mut ends = scenario.ends();
     ends.live[0].held.remove("l");
-    assert_eq!(check(&story, &ends).count(Check::ReplicaAgreement), 1);
+    assert_eq!(check(&scenario, &ends).count(Check::ReplicaAgreement), 1);
     ends.live[0].through = Some("k".to_owned());
-    check(&story, &ends).assert_clean();
+    check(&scenario, &ends).assert_clean();
     ends.live[0].held.remove("k");
-    assert_eq!(check(&story, &ends).count(Check::ReplicaAgreement), 1);
+    assert_eq!(check(&scenario, &ends).count(Check::ReplicaAgreement), 1);
 }
 
 #[test]
 fn a_live_table_has_wrong_locks_usage_or_log_index() {
     let wrong = |change: fn(&mut FinalState)| {
-        let (story, mut ends) = story_with_live_tables();
+        let (scenario, mut ends) = scenario_with_live_tables();
         change(&mut ends);
-        let verdict = check(&story, &ends);
+        let verdict = check(&scenario, &ends);
         assert_eq!(verdict.count(Check::ReplicaAgreement), 1, "{verdict}");
     };
     wrong(|ends| ends.live[4].held.clear());

@@ -1,6 +1,6 @@
 //! A wait that its node resumes is one request in two operations, and only that node may resume it.
 
-use crate::story::Story;
+use crate::scenario::Scenario;
 use evermind_checker::Check;
 use evermind_checker::history::{Op, Record, Reply};
 
@@ -14,56 +14,56 @@ const MINUTE_LONG: Op = Op::Acquire {
 };
 
 /// A holds the lock, and B waits. B's node misses the end of that wait.
-fn missed() -> (Story, Record) {
-    let mut story = Story::new();
-    story.request("k", "a", MINUTE_LONG);
-    let waits = story.request("k", "b", MINUTE_LONG);
-    let missed = story.miss_end_of_wait(waits);
-    (story, missed)
+fn missed() -> (Scenario, Record) {
+    let mut scenario = Scenario::new();
+    scenario.request("k", "a", MINUTE_LONG);
+    let waits = scenario.request("k", "b", MINUTE_LONG);
+    let missed = scenario.miss_end_of_wait(waits);
+    (scenario, missed)
 }
 
 #[test]
 fn a_wait_whose_end_was_in_a_snapshot_is_resumed() {
-    let (mut story, missed) = missed();
-    story.resume(1, missed);
-    story.request("k", "a", Op::Release);
-    story.end();
-    assert!(matches!(story.record("b").reply, Reply::Granted { .. }));
-    let verdict = story.check();
+    let (mut scenario, missed) = missed();
+    scenario.resume(1, missed);
+    scenario.request("k", "a", Op::Release);
+    scenario.end();
+    assert!(matches!(scenario.record("b").reply, Reply::Granted { .. }));
+    let verdict = scenario.check();
     verdict.assert_clean();
     assert_eq!((verdict.operations, verdict.ambiguous), (3, 0));
 }
 
 #[test]
 fn a_wait_can_be_resumed_twice() {
-    let (mut story, missed) = missed();
-    let resumed = story.resume(1, missed);
-    let missed = story.miss_end_of_wait(resumed);
-    story.resume(1, missed);
-    story.request("k", "a", Op::Release);
-    story.end();
-    assert!(matches!(story.record("b").reply, Reply::Granted { .. }));
-    story.check().assert_clean();
+    let (mut scenario, missed) = missed();
+    let resumed = scenario.resume(1, missed);
+    let missed = scenario.miss_end_of_wait(resumed);
+    scenario.resume(1, missed);
+    scenario.request("k", "a", Op::Release);
+    scenario.end();
+    assert!(matches!(scenario.record("b").reply, Reply::Granted { .. }));
+    scenario.check().assert_clean();
 }
 
 #[test]
 fn w4_another_node_resumes_a_wait() {
-    let (mut story, missed) = missed();
-    story.resume(2, missed);
-    story.end();
-    story.breaks(&[Check::ExactlyOnce]);
+    let (mut scenario, missed) = missed();
+    scenario.resume(2, missed);
+    scenario.end();
+    scenario.breaks(&[Check::ExactlyOnce]);
 }
 
 #[test]
 fn w4_an_answered_wait_is_resumed() {
-    let mut story = Story::new();
-    story.request("k", "a", MINUTE_LONG);
-    story.request("k", "b", MINUTE_LONG);
-    story.request("k", "a", Op::Release);
-    let answered = story.record("b").clone();
-    story.request("k", "b", Op::Release);
-    story.resume(1, answered);
-    story.history.records.pop();
-    story.end();
-    story.breaks(&[Check::ExactlyOnce]);
+    let mut scenario = Scenario::new();
+    scenario.request("k", "a", MINUTE_LONG);
+    scenario.request("k", "b", MINUTE_LONG);
+    scenario.request("k", "a", Op::Release);
+    let answered = scenario.record("b").clone();
+    scenario.request("k", "b", Op::Release);
+    scenario.resume(1, answered);
+    scenario.history.records.pop();
+    scenario.end();
+    scenario.breaks(&[Check::ExactlyOnce]);
 }

@@ -3,13 +3,13 @@
 use evermind_checker::Check;
 use evermind_checker::history::Reply;
 
-use crate::story::queue_of_three;
+use crate::scenario::queue_of_three;
 
 #[test]
 fn a_wrong_token_lease_wait_or_attempt_count() {
     let change = |change: fn(&mut u64, &mut u64, &mut u64, &mut u32)| {
-        let mut story = queue_of_three();
-        match &mut story.record("b").reply {
+        let mut scenario = queue_of_three();
+        match &mut scenario.record("b").reply {
             Reply::Granted {
                 token,
                 expires_in_ms,
@@ -18,7 +18,7 @@ fn a_wrong_token_lease_wait_or_attempt_count() {
             } => change(token, expires_in_ms, waited_ms, attempts),
             other => panic!("the reply to b was {other:?}"),
         }
-        story.breaks(&[Check::SpecifiedResult]);
+        scenario.breaks(&[Check::SpecifiedResult]);
     };
     change(|token, _, _, _| *token += 1);
     change(|_, expires, _, _| *expires -= 1);
@@ -28,8 +28,8 @@ fn a_wrong_token_lease_wait_or_attempt_count() {
 
 #[test]
 fn a_wrong_refusal() {
-    let mut story = queue_of_three();
-    let mut records = story.history.records.iter_mut();
+    let mut scenario = queue_of_three();
+    let mut records = scenario.history.records.iter_mut();
     let refused = records.find(|r| matches!(r.reply, Reply::Refused { .. }));
     let reply = &mut refused.unwrap().reply;
     assert_eq!(
@@ -42,5 +42,5 @@ fn a_wrong_refusal() {
         }
     );
     *reply = Reply::Released;
-    story.breaks(&[Check::SpecifiedResult]);
+    scenario.breaks(&[Check::SpecifiedResult]);
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::story::{Story, acquire};
+use crate::scenario::{Scenario, acquire};
 use evermind_checker::Check;
 use evermind_checker::committed::{Committed, NodeLog};
 use evermind_checker::history::Op;
@@ -78,19 +78,19 @@ fn read(node: u64, disk: &SimDisk) -> NodeLog {
 }
 
 /// Two hundred acquisitions of three locks, some of which wait.
-fn long_story() -> Story {
-    let mut story = Story::new();
+fn long_scenario() -> Scenario {
+    let mut scenario = Scenario::new();
     for number in 0..200 {
         let key = format!("k{}", number % 3);
         let uuid = format!("u{number}");
-        story.request(&key, &uuid, acquire(700));
-        story.wait(number % 7 * 20);
+        scenario.request(&key, &uuid, acquire(700));
+        scenario.wait(number % 7 * 20);
         if number % 2 == 0 {
-            story.request(&key, &uuid, Op::Release);
+            scenario.request(&key, &uuid, Op::Release);
         }
     }
-    story.end();
-    story
+    scenario.end();
+    scenario
 }
 
 fn id(record: &EntryRecord) -> LogId {
@@ -99,24 +99,24 @@ fn id(record: &EntryRecord) -> LogId {
 
 #[test]
 fn a_purged_log_is_complete_with_its_archive() {
-    let story = long_story();
+    let scenario = long_scenario();
     let disk = SimDisk::default();
     let log = run(async {
         let mut log = open(&disk);
-        for (number, record) in story.entries.iter().enumerate() {
+        for (number, record) in scenario.entries.iter().enumerate() {
             if number == 100 {
                 // An entry of a deposed leader, which is overwritten.
                 let mut stray = record.clone();
                 stray.term = 1;
                 append(&mut log, &stray).await;
-                log.truncate_after(Some(id(&story.entries[number - 1])))
+                log.truncate_after(Some(id(&scenario.entries[number - 1])))
                     .await
                     .unwrap();
             }
             append(&mut log, record).await;
             if number % 50 == 49 {
                 keep(&disk);
-                log.purge(id(&story.entries[number - 20])).await.unwrap();
+                log.purge(id(&scenario.entries[number - 20])).await.unwrap();
             }
         }
         read(1, &disk)
@@ -126,33 +126,33 @@ fn a_purged_log_is_complete_with_its_archive() {
         archive::segments(&disk, &log_dir()).unwrap().len()
             < archive::segments(&disk, Path::new(ARCHIVE)).unwrap().len()
     );
-    let last = story.next() - 1;
+    let last = scenario.next() - 1;
     let committed = Committed::merge(&[log], last).unwrap();
-    assert_eq!(committed.len() as u64, story.next());
+    assert_eq!(committed.len() as u64, scenario.next());
     let verdict = evermind_checker::log_checker::check_log(
-        &story.history,
+        &scenario.history,
         &committed,
         evermind_checker::ClockBound::EXACT,
-        &story.ends(),
+        &scenario.ends(),
     );
     verdict.assert_clean();
 }
 
 #[test]
 fn w5_logs_that_differ_have_a_gap_or_lost_committed_entries() {
-    let story = long_story();
-    let last = story.next() - 1;
-    let log = |node| NodeLog::of(node, story.entries.clone());
+    let scenario = long_scenario();
+    let last = scenario.next() - 1;
+    let log = |node| NodeLog::of(node, scenario.entries.clone());
     Committed::merge(&[log(1), log(2)], last).unwrap();
 
-    let mut other = story.entries.clone();
+    let mut other = scenario.entries.clone();
     other[57].term = 1;
     let merged = Committed::merge(&[log(1), NodeLog::of(2, other)], last);
     let violation = merged.unwrap_err();
     assert_eq!(violation.check, Check::ReplicaAgreement);
     assert!(violation.what.contains("index 57"), "{violation}");
 
-    let mut gap = story.entries.clone();
+    let mut gap = scenario.entries.clone();
     gap.remove(30);
     let gap = NodeLog::of(3, gap);
     // The other log has the missing entry.
@@ -163,17 +163,17 @@ fn w5_logs_that_differ_have_a_gap_or_lost_committed_entries() {
     let disk = SimDisk::default();
     let back = run(async {
         let mut log = open(&disk);
-        for record in &story.entries[..20] {
+        for record in &scenario.entries[..20] {
             if record.index == 19 {
-                let committed = Some(id(&story.entries[15]));
+                let committed = Some(id(&scenario.entries[15]));
                 log.save_committed(committed).await.unwrap();
             }
             append(&mut log, record).await;
         }
-        log.truncate_after(Some(id(&story.entries[9])))
+        log.truncate_after(Some(id(&scenario.entries[9])))
             .await
             .unwrap();
-        for record in &story.entries[10..20] {
+        for record in &scenario.entries[10..20] {
             append(&mut log, record).await;
         }
         read(4, &disk)
@@ -184,45 +184,45 @@ fn w5_logs_that_differ_have_a_gap_or_lost_committed_entries() {
 
 #[test]
 fn entries_that_a_snapshot_replaced_are_ignored() {
-    let story = long_story();
+    let scenario = long_scenario();
     let disk = SimDisk::default();
     let log = run(async {
         let mut log = open(&disk);
-        for record in &story.entries[..10] {
+        for record in &scenario.entries[..10] {
             append(&mut log, record).await;
         }
         // An entry that was neither committed nor truncated: a snapshot replaced it.
-        let mut stray = story.entries[10].clone();
+        let mut stray = scenario.entries[10].clone();
         stray.term = 1;
-        log.save_committed(Some(id(&story.entries[9])))
+        log.save_committed(Some(id(&scenario.entries[9])))
             .await
             .unwrap();
         append(&mut log, &stray).await;
-        log.purge(id(&story.entries[40])).await.unwrap();
-        for record in &story.entries[41..] {
+        log.purge(id(&scenario.entries[40])).await.unwrap();
+        for record in &scenario.entries[41..] {
             append(&mut log, record).await;
         }
         read(1, &disk)
     });
     assert_eq!((log.entry(9).is_some(), log.entry(10)), (true, None));
-    let whole = NodeLog::of(2, story.entries.clone());
-    Committed::merge(&[log, whole], story.next() - 1).unwrap();
+    let whole = NodeLog::of(2, scenario.entries.clone());
+    Committed::merge(&[log, whole], scenario.next() - 1).unwrap();
 }
 
 #[test]
 fn a_stored_table_equals_the_replayed_log() {
-    let story = long_story();
+    let scenario = long_scenario();
     let disk = SimDisk::default();
     let tables = MemoryTables::default();
-    let committed = story.committed();
+    let committed = scenario.committed();
     let stored = run(async {
         let mut log = open(&disk);
-        for record in &story.entries {
+        for record in &scenario.entries {
             append(&mut log, record).await;
         }
         let snapshots = Path::new(NODE).join("snapshot");
         disk.create_dir_all(&snapshots).unwrap();
-        let last = story.entries.last().map(id);
+        let last = scenario.entries.last().map(id);
         let (_synced, watched) = watch::channel(last);
         let (mut machine, mut checkpointer) = StateMachine::open(StateMachineOptions {
             disk: Arc::new(disk.clone()),
@@ -237,14 +237,14 @@ fn a_stored_table_equals_the_replayed_log() {
         })
         .unwrap();
         // The checkpoint is behind the log.
-        let applied = story.entries[..150].iter().cloned();
+        let applied = scenario.entries[..150].iter().cloned();
         let applied = applied.map(|record| Ok((Entry::from(record), None)));
         machine.apply(stream::iter(applied)).await.unwrap();
         assert!(matches!(
             checkpointer.step(),
             Ok(CheckpointStep::Written { .. })
         ));
-        log.purge(id(&story.entries[120])).await.unwrap();
+        log.purge(id(&scenario.entries[120])).await.unwrap();
         StoredNode {
             disk: Arc::new(disk.fork()),
             tables: Arc::new(tables),
@@ -255,6 +255,6 @@ fn a_stored_table_equals_the_replayed_log() {
         .unwrap()
     });
     assert_eq!(stored, TableState::replay(&committed));
-    assert_eq!(stored, story.ends().tables[&1]);
+    assert_eq!(stored, scenario.ends().tables[&1]);
     assert!(!stored.held.is_empty());
 }

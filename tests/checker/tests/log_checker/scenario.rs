@@ -25,7 +25,7 @@ pub(crate) const TERM: u64 = 2;
 const MS: u64 = 1_000_000;
 
 /// A scripted run of the server, with its log and its history.
-pub(crate) struct Story {
+pub(crate) struct Scenario {
     pub(crate) entries: Vec<EntryRecord>,
     pub(crate) history: History,
     table: LockTable,
@@ -48,9 +48,9 @@ pub(crate) fn acquire(lease_ms: u64) -> Op {
 
 pub(crate) const EXTEND: Op = Op::Extend { extend_by_ms: 500 };
 
-impl Story {
+impl Scenario {
     pub(crate) fn new() -> Self {
-        let mut story = Self {
+        let mut scenario = Self {
             entries: Vec::new(),
             history: History::default(),
             table: LockTable::new(),
@@ -58,19 +58,19 @@ impl Story {
             sequence: 0,
             waiting: BTreeMap::new(),
         };
-        story.entries.push(EntryRecord {
+        scenario.entries.push(EntryRecord {
             term: 1,
             index: 0,
             payload: PayloadRecord::Blank,
         });
-        story.enter(
+        scenario.enter(
             None,
             Action::AddApiKey {
                 hash: KeyHash([1; 32]),
                 identity: IdentityId::new("team").unwrap(),
             },
         );
-        story
+        scenario
     }
 
     pub(crate) fn wait(&mut self, ms: u64) {
@@ -379,18 +379,18 @@ impl Story {
 }
 
 /// A holds the lock and extends it, B and C wait, A releases, and B's lease expires.
-pub(crate) fn queue_of_three() -> Story {
-    let mut story = Story::new();
-    story.request("k", "a", acquire(5_000));
-    story.request("k", "a", EXTEND);
-    story.request("k", "b", acquire(300));
-    story.request("k", "c", acquire(5_000));
-    story.wait(100);
-    story.request("k", "a", Op::Release);
-    story.wait(400);
-    story.tick();
-    story.request("k", "c", Op::Release);
-    story.request("k", "c", Op::Release);
-    story.end();
-    story
+pub(crate) fn queue_of_three() -> Scenario {
+    let mut scenario = Scenario::new();
+    scenario.request("k", "a", acquire(5_000));
+    scenario.request("k", "a", EXTEND);
+    scenario.request("k", "b", acquire(300));
+    scenario.request("k", "c", acquire(5_000));
+    scenario.wait(100);
+    scenario.request("k", "a", Op::Release);
+    scenario.wait(400);
+    scenario.tick();
+    scenario.request("k", "c", Op::Release);
+    scenario.request("k", "c", Op::Release);
+    scenario.end();
+    scenario
 }
