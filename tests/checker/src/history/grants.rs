@@ -12,7 +12,8 @@ use crate::history::{Forced, History, Moment, Op, Record, Reply};
 
 /// One grant as its holder saw it: a lock, a uuid and a token.
 ///
-/// A uuid may be granted the lock again after its release, with another token. That is a second grant.
+/// A uuid may be granted the lock again after its release, with another token. That is a second
+/// grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Grant<'a> {
     /// The lock key.

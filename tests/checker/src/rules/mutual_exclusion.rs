@@ -6,7 +6,8 @@ use crate::history::grants::Grant;
 use crate::history::mode::Mode;
 use crate::verdict::Violation;
 
-/// `grants` in the order of [`crate::history::grants::grants`]: by key, then by the time of the reply.
+/// `grants` in the order of [`crate::history::grants::grants`]: by key, then by the time of the
+/// reply.
 ///
 /// Two tokens for one uuid at the same time are two grants, and just as wrong.
 pub(super) fn check(grants: &[Grant<'_>]) -> Vec<Violation> {

@@ -8,11 +8,12 @@ use crate::history::clocks::ClockBound;
 use crate::history::{Moment, Op, Record, Reply};
 use crate::verdict::Violation;
 
-/// Checks the order against the log. Only uuids with one request are compared: a client that asks again may
-/// have been passed over in between.
+/// Checks the order against the log. Only uuids with one request are compared: a client that asks
+/// again may have been passed over in between.
 ///
-/// `entry_index` returns the first log entry of an acquire. It returns `None` where that is not known, and
-/// for a waiter that was detached for a while (its node was unreachable): it may have been passed over too.
+/// `entry_index` returns the first log entry of an acquire. It returns `None` where that is not
+/// known, and for a waiter that was detached for a while (its node was unreachable): it may have
+/// been passed over too.
 pub(super) fn by_entries(records: &[Record], entry_index: super::EntryIndex<'_>) -> Vec<Violation> {
     let mut queue: Vec<(&str, u64, &Record)> = with_one_request(records)
         .filter_map(|record| Some((record.key.as_str(), entry_index(record)?, record)))

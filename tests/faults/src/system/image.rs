@@ -1,7 +1,7 @@
 //! Disks that can lose power: an ext4 file system per node, on a loop device.
 //!
-//! The power cut is ext4's forced shutdown (`EXT4_IOC_SHUTDOWN` without a journal flush): nothing reaches the
-//! device afterwards, and the unmount discards everything that was not synced.
+//! The power cut is ext4's forced shutdown (`EXT4_IOC_SHUTDOWN` without a journal flush): nothing
+//! reaches the device afterwards, and the unmount discards everything that was not synced.
 
 use std::fs;
 use std::path::{Path, PathBuf};

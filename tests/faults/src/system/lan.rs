@@ -1,6 +1,6 @@
-//! The network between the nodes. Each node has its own network namespace and reaches its peers through a
-//! TUN device. This process forwards the packets between these devices, and so can drop, delay or reset them
-//! by direction.
+//! The network between the nodes. Each node has its own network namespace and reaches its peers
+//! through a TUN device. This process forwards the packets between these devices, and so can drop,
+//! delay or reset them by direction.
 //!
 //! Clients reach each node through a pair of virtual ethernet devices, which have no faults.
 

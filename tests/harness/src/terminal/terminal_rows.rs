@@ -1,7 +1,9 @@
-//! The rows at an interactive terminal. `$RUN` is the prefix, and `say` prints the output that is compared.
+//! The rows at an interactive terminal. `$RUN` is the prefix, and `say` prints the output that is
+//! compared.
 //!
-//! A command that counts signals exits one second after the first one. A command that is stopped must not
-//! start processes: a shell that is stopped while it starts one never gets into the state `T`.
+//! A command that counts signals exits one second after the first one. A command that is stopped
+//! must not start processes: a shell that is stopped while it starts one never gets into the state
+//! `T`.
 
 use super::Play::Terminal;
 use super::Row;

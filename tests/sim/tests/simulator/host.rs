@@ -1,7 +1,7 @@
 //! The time of a simulated machine: pauses, fast and slow clocks, and kills.
 //!
-//! A timer that is due at the end of a tick fires at the beginning of the next one, so the tests check
-//! one tick later.
+//! A timer that is due at the end of a tick fires at the beginning of the next one, so the tests
+//! check one tick later.
 
 use std::future::pending;
 use std::sync::{Arc, Mutex};
