@@ -154,10 +154,10 @@ describe('the console', () => {
       .filter({ hasText: `token ${ben.fencingToken} has lost the lock` })
       .waitFor();
     expect(await operator.getByRole('button', { name: 'Release', exact: true }).isDisabled()).toBe(true);
-    await operator.getByRole('button', { name: 'Choose the present one' }).click();
+    await operator.getByRole('button', { name: 'Select the current holder' }).click();
     await operator.getByLabel('To confirm').fill('nightly-report');
     await operator.getByRole('button', { name: 'Release', exact: true }).click();
-    await operator.getByText('Nobody holds it').waitFor();
+    await operator.getByText('The lock is free').waitFor();
     await Promise.all([team.context().close(), operator.context().close()]);
   });
 
@@ -165,7 +165,7 @@ describe('the console', () => {
     const { apiKey, licenceKey } = cluster.announcement;
     const page = await open(await follower(), apiKey);
     await page.getByRole('link', { name: 'Licences and keys' }).click();
-    await page.getByRole('table', { name: 'What waiting for locks has cost' }).waitFor();
+    await page.getByRole('table', { name: 'Cost of waits at this node' }).waitFor();
     await page.getByRole('table', { name: 'Locks whose settings do not fit their use' }).waitFor();
     await page.getByLabel('Licence key').fill('evl_nobody-has-this');
     await page.getByRole('button', { name: 'Create' }).click();
@@ -189,12 +189,12 @@ describe('the console', () => {
       if (!own || !other) throw new Error('three nodes have two followers');
       const page = await open(own, doomed.announcement.adminToken);
       await page.getByRole('link', { name: 'Cluster' }).click();
-      await page.getByText(`Node ${leader.id} leads`).waitFor();
+      await page.getByText(`Node ${leader.id} is the leader`).waitFor();
       process.kill(leader.pid, 'SIGKILL');
-      await page.getByText(new RegExp(`Node [${own.id}${other.id}] leads`)).waitFor();
+      await page.getByText(new RegExp(`Node [${own.id}${other.id}] is the leader`)).waitFor();
       await picture(page, 'cluster');
       process.kill(own.pid, 'SIGKILL');
-      await page.getByText('This node does not respond').waitFor();
+      await page.getByText('This node is not responding').waitFor();
       const link = page.getByRole('alert').getByRole('link', { name: other.http });
       expect(await link.getAttribute('href')).toBe(`${other.http}/console/`);
       await link.click();

@@ -1,4 +1,5 @@
-// Requests to this node. The browser adds the cookie of the log-in, and the header shows that the console sends them.
+// Requests to this node. The browser adds the session cookie, and the header marks them as coming
+// from the console.
 
 const HEADERS = { 'X-Evermind-Console': '1' };
 
@@ -11,7 +12,7 @@ export class Failure extends Error {
   }
 }
 
-/** Called after each request: whether the node responds, and whether it knows the log-in. */
+/** Called after each request with two flags: the node responded, and the log-in is still valid. */
 let onAnswer = () => undefined;
 
 export function watchNode(callback) {
@@ -31,7 +32,7 @@ async function send(method, path, { body, headers, signal } = {}) {
   } catch (error) {
     if (signal?.aborted) throw error;
     onAnswer(false, true);
-    throw new Failure(0, { detail: 'this node does not respond' });
+    throw new Failure(0, { detail: 'this node is not responding' });
   }
   const problem = response.ok ? undefined : await response.json().catch(() => undefined);
   // A wrong licence key is 401 too.
@@ -48,7 +49,7 @@ export async function call(method, path, body, headers) {
 
 export const get = (path) => call('GET', path);
 
-/** Yields what happens to locks, until the signal is aborted or the stream ends. */
+/** Yields lock events until the signal is aborted or the stream closes. */
 export async function* events(path, signal) {
   const response = await send('GET', path, { headers: { Accept: 'application/x-ndjson' }, signal });
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();

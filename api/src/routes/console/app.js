@@ -1,4 +1,4 @@
-// The page: the log-in, the views, and what to do when this node is gone.
+// The page: log-in, navigation, and handling of an unreachable node.
 
 import { call, get, watchNode } from './api.js';
 import { Audit } from './audit.js';
@@ -9,7 +9,7 @@ import { Locks } from './locks.js';
 import { Trouble, html } from './parts.js';
 import { Component, render } from './preact.js';
 
-/** By their part of the address. */
+/** The views, by URL fragment. */
 const VIEWS = {
   locks: ['Locks', Locks],
   cluster: ['Cluster', Cluster],
@@ -18,7 +18,7 @@ const VIEWS = {
   audit: ['Audit log', Audit],
 };
 
-/** How often to look whether a node that is gone responds again, in ms. */
+/** Interval between checks whether an unreachable node has recovered, in ms. */
 const RETRY = 2000;
 
 class App extends Component {
@@ -40,7 +40,7 @@ class App extends Component {
     await this.start();
   }
 
-  /** Finds out who has logged in, and where the other nodes are. */
+  /** Loads the logged-in user and the addresses of the other nodes. */
   async start() {
     const visitor = await get('/console/session').catch(() => null);
     this.setState({ visitor });
@@ -56,7 +56,7 @@ class App extends Component {
     setTimeout(async () => {
       await get('/livez').catch(() => undefined);
       if (!this.state.isUp) this.retry();
-      // A node that was restarted knows no log-in.
+      // A restarted node has lost its log-ins.
       else await this.start();
     }, RETRY);
   }
@@ -82,9 +82,9 @@ class App extends Component {
     const { others } = this.state;
     return html`
       <div role="alert" class="gone">
-        <p>This node does not respond. The cluster may go on without it. What is shown below is old.</p>
+        <p>This node is not responding. The cluster may still be available. The data below is stale.</p>
         ${others.length > 0 &&
-        html`<p>Go on at ${others.map((http) => html`<a key=${http} href=${`${http}/console/`}>${http}</a> `)}</p>`}
+        html`<p>Continue at ${others.map((http) => html`<a key=${http} href=${`${http}/console/`}>${http}</a> `)}</p>`}
       </div>
     `;
   }

@@ -1,4 +1,4 @@
-// Who changed what.
+// The audit log view.
 
 import { get } from './api.js';
 import { Live, Table, Trouble, date, html } from './parts.js';
@@ -25,9 +25,9 @@ export class Audit extends Live {
       ${events &&
       html`<${Table}
         caption="The newest 200 changes"
-        head=${['Time', 'Who', 'What', 'Details', 'Outcome', 'From']}
+        head=${['Time', 'Actor', 'Action', 'Details', 'Outcome', 'Address']}
         rows=${events.map(this.row).reverse()}
-        empty="Nobody has changed anything yet."
+        empty="The audit log is empty."
       />`}
     `;
   }

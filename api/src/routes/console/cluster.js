@@ -1,22 +1,22 @@
-// Who leads, and who follows.
+// The cluster view: leader, members and failure tolerance.
 
 import { call, get } from './api.js';
 import { Live, Table, Trouble, duration, html } from './parts.js';
 
-/** A member that was silent for longer does not count. */
+/** A member that has been silent for longer than this, in ms, counts as down. */
 const SILENCE_MAX = 3000;
 
-/** How many of the voting nodes are there, as far as the leader knows. */
+/** Describes the leader and, on the leader, the number of voters that may still fail. */
 function tolerance({ members, id, leader }) {
   const voters = members.filter((member) => member.voter);
   const majority = Math.floor(voters.length / 2) + 1;
-  if (!leader) return `No node leads, as far as node ${id} knows: no lock is granted.`;
-  if (leader !== id) return `Node ${leader} leads. Its console shows which nodes respond.`;
+  if (!leader) return `Node ${id} reports no leader: locks cannot be granted.`;
+  if (leader !== id) return `Node ${leader} is the leader. Its console shows which nodes respond.`;
   const there = voters.filter(({ id: other, silenceMs }) => other === id || (silenceMs ?? Infinity) < SILENCE_MAX);
   const spare = there.length - majority;
-  const nodes = `Node ${id} leads. ${there.length} of ${voters.length} voting nodes respond`;
-  if (spare < 0) return `${nodes}: no lock is granted.`;
-  return spare > 0 ? `${nodes}: ${spare} more may fail.` : `${nodes}: the failure of one more is an outage.`;
+  const nodes = `Node ${id} is the leader. ${there.length} of ${voters.length} voters are responding`;
+  if (spare < 0) return `${nodes}: locks cannot be granted.`;
+  return spare > 0 ? `${nodes}: ${spare} more may fail.` : `${nodes}: one more failure causes an outage.`;
 }
 
 export class Cluster extends Live {
@@ -56,19 +56,19 @@ export class Cluster extends Live {
       <p class="status">${tolerance(cluster)}</p>
       <${Trouble} error=${failed ?? error} />
       <${Table}
-        caption=${`Members, as node ${cluster.id} knows them`}
-        head=${['Node', 'Role', 'Address', 'Version', 'Region', 'Entries behind', 'Last heard', 'Actions']}
+        caption=${`Members, as reported by node ${cluster.id}`}
+        head=${['Node', 'Role', 'Address', 'Version', 'Region', 'Lag (entries)', 'Last contact', 'Actions']}
         rows=${cluster.members.map(this.row)}
-        empty="This node knows no members yet."
+        empty="This node has no member list yet."
       />
       <dl>
         <dt>Term</dt><dd>${cluster.term}</dd>
         <dt>Applied log entries</dt><dd>${cluster.appliedIndex.toLocaleString()}</dd>
-        <dt>Level</dt><dd>${cluster.level}</dd>
+        <dt>Cluster version</dt><dd>${cluster.level}</dd>
       </dl>
       ${visitor.operator && html`<button onClick=${() => this.act(token)}>Create a join token</button>`}
       ${done?.token &&
-      html`<p role="status">Start a new node with this token, which is shown only now: <code>${done.token}</code></p>`}
+      html`<p role="status">Start a new node with this token, which is shown only once: <code>${done.token}</code></p>`}
     `;
   }
 }

@@ -1,4 +1,4 @@
-// What happens to locks, as it happens.
+// The live view of lock events.
 
 import { Component } from './preact.js';
 import { Table, follow, html } from './parts.js';
@@ -34,10 +34,10 @@ export class Events extends Component {
 
   render(_, { events }) {
     return html`<${Table}
-      caption="Events since this view was opened, the newest first"
-      head=${['Time', 'What', 'Lock', 'Who', 'Token', 'Ticket']}
+      caption="Events since this view was opened, newest first"
+      head=${['Time', 'Event', 'Lock', 'Owner', 'Token', 'Ticket']}
       rows=${events.map(this.row)}
-      empty="Nothing has happened yet."
+      empty="No events yet."
     />`;
   }
 }

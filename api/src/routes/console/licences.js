@@ -1,4 +1,4 @@
-// Licences with their usage, what waiting costs, and new API keys.
+// The licences view: usage, retry costs, advice, and creation of API keys.
 
 import { call, get } from './api.js';
 import { Live, Table, Trouble, date, html } from './parts.js';
@@ -6,7 +6,7 @@ import { Live, Table, Trouble, date, html } from './parts.js';
 export class Licences extends Live {
   async read() {
     if (!this.props.visitor.operator) {
-      // A key for some locks only may not see the costs of all.
+      // An API key with a prefix may not read the costs of all locks.
       const read = Promise.all([get('/v1/optimize?goal=cost'), get('/v1/stats/keys?limit=1000')]);
       return read
         .then(([{ settings }, { keys }]) => ({ settings, keys }))
@@ -51,7 +51,7 @@ export class Licences extends Live {
 
   cost = ({ retryAttempts, retryDelay, retryJitter, waits, refused, attempts, advised }) => html`
     <tr key=${`${retryAttempts} ${retryDelay} ${retryJitter}`}>
-      <th scope="row">${retryAttempts} × ${retryDelay} ms${retryJitter > 0 && ` and up to ${retryJitter} ms`}</th>
+      <th scope="row">${retryAttempts} × ${retryDelay} ms${retryJitter > 0 && ` + up to ${retryJitter} ms jitter`}</th>
       <td class="number">${waits.toLocaleString()}</td>
       <td class="number">${refused.toLocaleString()}</td>
       <td class="number">${attempts.toLocaleString()}</td>
@@ -66,8 +66,8 @@ export class Licences extends Live {
         <tr key=${`${setting} ${key}`}>
           <th scope="row">${key}</th>
           <td>${setting}</td>
-          <td>${{ lease: `${lease} ms`, window: `${window} ms` }[setting] ?? 'one'}</td>
-          <td>${value === null ? 'several' : `${value} ms`}</td>
+          <td>${{ lease: `${lease} ms`, window: `${window} ms` }[setting] ?? 'one key'}</td>
+          <td>${value === null ? 'several keys' : `${value} ms`}</td>
           <td>${confidence}</td>
           <td>${why}</td>
         </tr>
@@ -95,39 +95,39 @@ export class Licences extends Live {
       licences &&
       html`<${Table}
         caption="Licences"
-        head=${['Name', 'Identity', 'Status', 'Attempts in this period', 'Expected at its end', 'Expires', 'API keys']}
+        head=${['Name', 'Identity', 'Status', 'Attempts in this period', 'Forecast for this period', 'Expires', 'API keys']}
         rows=${licences.map(this.row)}
         empty="There are no licences."
       />`}
       ${hasMore && html`<p>There are more: <code>evermind licences list</code> shows them all.</p>`}
       ${settings &&
       html`<${Table}
-        caption="What waiting for locks has cost at this node, and would have cost with fewer, longer retries"
-        head=${['Retries', 'Waits', 'Refused', 'Attempts charged', 'As long', 'Would have been']}
+        caption="Cost of waits at this node, compared with fewer, longer retries"
+        head=${['Retries', 'Waits', 'Refused', 'Attempts charged', 'Recommended retries', 'Estimated attempts']}
         rows=${settings.map(this.cost)}
         empty="No request has waited in the last hour."
       />`}
       ${keys &&
       html`<${Table}
         caption="Locks whose settings do not fit their use"
-        head=${['Lock', 'Change', 'Now', 'Better', 'Confidence', 'Why']}
+        head=${['Lock', 'Setting', 'Current', 'Recommended', 'Confidence', 'Reason']}
         rows=${keys.flatMap(this.advice)}
-        empty="There is no advice. It needs 200 acquires of a lock in a quarter of an hour."
+        empty="No advice yet. Advice needs 200 acquires of a lock within 15 minutes."
       />`}
       ${keys &&
       html`<${Table}
         caption="Holds and waits of the 20 busiest locks"
-        head=${['Lock', 'Acquires', 'Hold, median', 'Hold, 99 %', 'Wait, median', 'Wait, 99 %']}
+        head=${['Lock', 'Acquires', 'Hold, median', 'Hold, p99', 'Wait, median', 'Wait, p99']}
         rows=${keys.slice(0, 20).map(this.use)}
-        empty="No lock was used in the last quarter of an hour."
+        empty="No lock was used in the last 15 minutes."
       />`}
       <form onSubmit=${this.create}>
         <h2>Create an API key</h2>
         <label>Licence key <input name="licence" type="password" required autocomplete="off" /></label>
-        <label>Name, for people <input name="name" maxlength="128" /></label>
+        <label>Display name <input name="name" maxlength="128" /></label>
         <button>Create</button>
       </form>
-      ${done?.apiKey && html`<p role="status">The new key, which is shown only now: <code>${done.apiKey}</code></p>`}
+      ${done?.apiKey && html`<p role="status">The new key, which is shown only once: <code>${done.apiKey}</code></p>`}
     `;
   }
 }

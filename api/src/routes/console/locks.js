@@ -1,9 +1,9 @@
-// Who holds which lock, who waits for it, and how to end that.
+// The locks view: holders, waiters, forced release and eviction.
 
 import { call, get } from './api.js';
 import { Live, Table, Trouble, duration, follow, html } from './parts.js';
 
-/** Where the locks of the visitor are. An operator chooses whose. */
+/** Returns the API path of the visitor's locks. An operator selects the identity. */
 const base = (visitor, identity) =>
   visitor.operator ? `/admin/locks/${encodeURIComponent(identity)}` : '/v1/locks';
 
@@ -21,7 +21,7 @@ class Lock extends Live {
   async read() {
     const { visitor, identity, name } = this.props;
     if (name === '.' || name === '..') {
-      throw new Error('A browser cannot ask for a lock of this name: use `evermind lock break`.');
+      throw new Error('A browser cannot request a lock with this name: use `evermind lock break`.');
     }
     const path = at(visitor, identity, name);
     const waiting = get(`${path}/waiters?limit=100`);
@@ -41,7 +41,9 @@ class Lock extends Live {
     void this.act(() => call('DELETE', `${at(visitor, identity, name)}?${query}`));
   };
 
-  /** Keeps the holder that the form showed at the first input: meanwhile another client may get the lock. */
+  /**
+   * Pins the holder shown at the first input, because another client may get the lock meanwhile.
+   */
   input = ({ target, currentTarget }) => {
     if (target.name === 'token' || this.state.token === undefined) {
       this.setState({ token: Number(currentTarget.elements.token.value) });
@@ -64,7 +66,7 @@ class Lock extends Live {
 
   holder = (holder, token) => html`
     <option key=${holder.fencingToken} value=${holder.fencingToken} selected=${holder.fencingToken === token}>
-      ${`\u2068${holder.owner ?? 'a client without a name'}\u2069, token ${holder.fencingToken}`}
+      ${`\u2068${holder.owner ?? 'an unnamed client'}\u2069, token ${holder.fencingToken}`}
     </option>
   `;
 
@@ -80,34 +82,34 @@ class Lock extends Live {
         ${lock
           ? html`
               <p>
-                Held by <bdi>${lock.owner ?? 'a client without a name'}</bdi>, ${share(lock)}, for another
+                Held by <bdi>${lock.owner ?? 'an unnamed client'}</bdi>, ${share(lock)}, for another
                 ${' '}${duration(lock.expiresIn)} unless it is extended.
               </p>
               ${lock.keys && html`<p>Held together: ${lock.keys.map((key, at) => html`${at > 0 && ', '}<bdi>${key}</bdi>`)}</p>`}
               ${lock.metadata && html`<pre>${JSON.stringify(lock.metadata, null, 2)}</pre>`}
             `
-          : waiters && html`<p>Nobody holds it.</p>`}
+          : waiters && html`<p>The lock is free.</p>`}
         ${waiters &&
         html`<${Table}
           caption="Queue"
-          head=${['Who', 'Waited', 'Wants', 'Connected', 'Actions']}
+          head=${['Owner', 'Waited', 'Mode', 'Connected', 'Actions']}
           rows=${waiters.map(this.waiter)}
-          empty="Nobody waits."
+          empty="No waiters."
         />`}
         ${holders.length > 0 &&
         html`
           <form onSubmit=${this.release} onInput=${this.input}>
-            <h3>Release it by force</h3>
-            <p>The holder may go on with its work until it notices. Stop it first.</p>
+            <h3>Force release</h3>
+            <p>The holder may keep working until it detects the release. Stop the holder first.</p>
             <label>Holder <select name="token" disabled=${isGone}>
               ${holders.map((one) => this.holder(one, token ?? lock.fencingToken))}
             </select></label>
             ${isGone &&
             html`<p role="alert" class="trouble">
               The holder with token ${token} has lost the lock.
-              ${' '}<button type="button" onClick=${() => this.setState({ token: lock.fencingToken })}>Choose the present one</button>
+              ${' '}<button type="button" onClick=${() => this.setState({ token: lock.fencingToken })}>Select the current holder</button>
             </p>`}
-            <label>Reason, which the holder sees <input name="reason" required maxlength="200" /></label>
+            <label>Reason (shown to the holder) <input name="reason" required maxlength="200" /></label>
             <label>To confirm, type the name of the lock
               <input name="name" required pattern=${pattern} autocomplete="off" title="The name of the lock" />
             </label>
@@ -173,7 +175,7 @@ export class Locks extends Live {
             ${identities?.map((one) => html`<option value=${one}>${one}</option>`)}
           </select>
         </label>`}
-        <label>Names that start with
+        <label>Name prefix
           <input value=${prefix} onInput=${(event) => this.choose({ prefix: event.target.value })} />
         </label>
       </form>
@@ -181,11 +183,11 @@ export class Locks extends Live {
       ${locks &&
       html`<${Table}
         caption="Held locks"
-        head=${['Lock', 'Holder', 'How', 'Lease left', 'Waiting', 'Token']}
+        head=${['Lock', 'Holder', 'Mode', 'Lease left', 'Waiting', 'Token']}
         rows=${locks.map(this.row)}
-        empty="Nobody holds a lock here."
+        empty="No locks are held."
       />`}
-      ${hasMore && html`<p>There are more. Type how their names start.</p>`}
+      ${hasMore && html`<p>More locks are held. Enter a name prefix to narrow the list.</p>`}
       ${open &&
       html`<${Lock}
         key=${`${identity} ${open}`}

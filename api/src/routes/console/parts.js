@@ -1,4 +1,4 @@
-// What several views use.
+// Components and helpers shared by the views.
 
 import htm from './htm.js';
 import { Component, h } from './preact.js';
@@ -6,7 +6,7 @@ import { events } from './api.js';
 
 export const html = htm.bind(h);
 
-/** A duration for people: "850 ms", "12 s", "3 min 5 s", "2 h 10 min". */
+/** Formats a duration: "850 ms", "12 s", "3 min 5 s", "2 h 10 min". */
 export function duration(ms) {
   if (ms < 1000) return `${Math.max(0, Math.round(ms))} ms`;
   const s = Math.floor(ms / 1000);
@@ -15,7 +15,7 @@ export function duration(ms) {
   return `${Math.floor(s / 3600)} h ${Math.floor((s % 3600) / 60)} min`;
 }
 
-/** A date of the API for people, in their own time zone. */
+/** Formats an API timestamp in the browser's time zone. */
 export const date = (text) => (text ? new Date(text).toLocaleString() : '–');
 
 /** A table. Each row has a `key`. */
@@ -31,11 +31,11 @@ export const Table = ({ caption, head, rows, empty }) => html`
   </div>
 `;
 
-/** A failed request, for people and for screen readers. That the node is gone is told above all views. */
+/** Shows a request error, also to screen readers. An unreachable node has its own banner. */
 export const Trouble = ({ error }) =>
   html`<p role="alert" class="trouble">${error?.status === 0 ? undefined : error?.message}</p>`;
 
-/** A view that reads something again and again. A subclass has `read()`, which returns the next state. */
+/** A view that polls. A subclass implements `read()`, which returns the next state. */
 export class Live extends Component {
   every = 5000;
   #timer;
@@ -64,7 +64,7 @@ export class Live extends Component {
     this.#soon ??= setTimeout(read, Math.max(0, this.#last + 500 - Date.now()));
   };
 
-  /** Reads now, and once more if something happens meanwhile. */
+  /** Reads now, and once more if it is called again during the read. */
   refresh = async () => {
     if (this.#isReading) {
       this.#again = true;
@@ -97,7 +97,10 @@ export class Live extends Component {
   };
 }
 
-/** Calls `onEvent` for each event of the visitor's locks, and goes on after a failure where it was. Returns a function that ends it. */
+/**
+ * Calls `onEvent` for each event of the visitor's locks, and resumes after the last cursor on a
+ * failure. Returns a function that stops the stream.
+ */
 export function follow(visitor, onEvent) {
   const path = visitor.operator ? '/admin/events' : '/v1/events';
   const end = new AbortController();
@@ -110,7 +113,8 @@ export function follow(visitor, onEvent) {
           onEvent(event);
         }
       } catch (error) {
-        // The node is gone, or an election takes place, or the node was restarted and has no older events.
+        // The node is down, an election is in progress, or the node restarted and lost older
+        // events.
         if (error.code === 'cursor_gone') after = undefined;
       }
       await new Promise((resolve) => setTimeout(resolve, 1000));
