@@ -1,5 +1,5 @@
-//! `evermind-sim`: runs seeds, and prints the result of each as a line of JSON. Run it with `cargo
-//! xtask sim`.
+//! `evermind-sim`: runs seeds, and prints the result of each as a line of JSON. Run it with
+//! `cargo xtask sim`.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};

@@ -12,8 +12,8 @@ use evermind_harness::cluster::NODES;
 use crate::system::cleanup;
 use crate::system::tool;
 
-/// `ioctl(EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH)` from linux/fs/ext4: `_IOR('X', 125,
-/// u32)` and 2. Perl is part of every Debian, and this crate forbids unsafe code.
+/// `ioctl(EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH)` from linux/fs/ext4:
+/// `_IOR('X', 125, u32)` and 2. Perl is part of every Debian, and this crate forbids unsafe code.
 const SHUT_DOWN: &str = "open(my $d, '<', $ARGV[0]) or die \"$!\"; my $flags = pack('L', 2); \
                          ioctl($d, 0x8004587d, $flags) or die \"$!\";";
 /// Marker files, one synced and one not: a power cut must remove only the second.
