@@ -19,7 +19,6 @@ use crate::cli::file_owner::FileOwner;
 use crate::cli::output;
 use crate::cli::stderr::say;
 
-/// The summary of a restore.
 pub(super) struct Report {
     node: NodeId,
     cluster: String,
@@ -50,7 +49,6 @@ impl Report {
         }
     }
 
-    /// Returns the event for the audit log of the new cluster.
     pub(super) fn event(&self, action: &str) -> AuditEvent {
         let text = |text: &str| AuditText::new(text).expect("short ASCII");
         let (cluster, made, index) = (&self.old_cluster, date(self.made_ms), self.log_index);

@@ -24,7 +24,6 @@ pub(super) struct Retention {
 }
 
 impl Retention {
-    /// Returns the path for a new backup.
     pub(super) fn path(&self, now: SystemTime) -> PathBuf {
         let time = humantime::format_rfc3339_seconds(now).to_string();
         let time = time.replace([':', '-'], "");

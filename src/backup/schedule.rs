@@ -23,7 +23,6 @@ const KEEP: u32 = 48;
 const FIRST_AFTER: Duration = Duration::from_mins(1);
 /// Timeout of one backup, unless the backup interval is shorter.
 const SAVE_TIMEOUT: Duration = Duration::from_mins(10);
-/// Timeout for finding the newest backup at startup.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The backup interval: at least 60 s.

@@ -27,7 +27,6 @@ pub(super) struct HttpResponse<'a> {
     pub(super) closes: bool,
 }
 
-/// The parsed status line and headers.
 #[derive(Debug, PartialEq, Eq)]
 struct Head {
     status: u16,

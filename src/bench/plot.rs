@@ -18,7 +18,6 @@ const COLORS: [RGBColor; 5] = [
 /// Plot up to the 99.99th percentile: a short run has too few samples beyond it.
 const TAIL_MAX: f64 = 1e4;
 
-/// The data to plot.
 pub(super) struct Picture<'a> {
     pub(super) title: &'a str,
     /// Seconds since the start, and cycles per second.

@@ -142,13 +142,11 @@ impl Results {
         self.errors.values().sum()
     }
 
-    /// Returns the most frequent error.
     pub(super) fn main_error(&self) -> Option<&str> {
         let most = self.errors.iter().max_by_key(|(_, count)| **count);
         most.map(|(why, _)| why.as_str())
     }
 
-    /// Returns the text for the progress bar.
     pub(super) fn progress(&self, now: Instant) -> String {
         let cycles = self.cycles.len();
         let failed = self.failures();

@@ -12,7 +12,6 @@ use tokio_rustls::TlsConnector;
 
 use super::http1::HttpConnection;
 
-/// A plain or TLS stream.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}

@@ -18,7 +18,6 @@ const LEASE_MS: u64 = 10_000;
 /// Keep-alive interval of a session.
 const ALIVE_EVERY: Duration = Duration::from_secs(1);
 
-/// The parameters that all clients share.
 pub(super) struct Benchmark {
     pub(super) targets: Vec<Target>,
     pub(super) api_key: String,
@@ -27,7 +26,6 @@ pub(super) struct Benchmark {
     pub(super) keys: u64,
     /// A random number that makes the uuids of this run unique.
     pub(super) run: u64,
-    /// True to spread the clients over the nodes.
     pub(super) spread: bool,
     pub(super) once: Once,
     pub(super) duration: Duration,
@@ -157,7 +155,6 @@ impl Worker {
         self.benchmark.workload == Workload::Hold && self.cycles >= self.own_keys()
     }
 
-    /// Selects the lock and the uuid of a cycle.
     fn choose(&mut self, turn: u64) {
         match self.benchmark.workload {
             Workload::Contended | Workload::Fifo => {

@@ -6,7 +6,6 @@ use evermind_client::Client;
 
 use super::stderr::say;
 
-/// Delay before the first progress message.
 const FIRST_MESSAGE_AFTER: Duration = Duration::from_secs(2);
 /// Interval at which the cause of the delay is checked again.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

@@ -14,7 +14,6 @@ use crate::cli::exit::{Failure, UNAVAILABLE};
 const ATTEMPTS_MAX: usize = 32;
 /// After this many responses from only one node, an address is assumed not to be a load balancer.
 const SAME_NODE_MAX: usize = 8;
-/// Total timeout of the repeated queries.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 /// The response of one node.

@@ -12,7 +12,6 @@ use crate::cli::stderr::say;
 
 const QUERY_EVERY: Duration = Duration::from_millis(250);
 
-/// The state that a command waits for.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Goal {
     /// Every member is up and has its role.

@@ -38,7 +38,6 @@ struct AnnouncedNode<'a> {
     command: &'a [String],
 }
 
-/// Formats the cluster's details as one line of JSON.
 pub(super) fn json(
     nodes: &[(Node, u32)],
     credentials: &Credentials,

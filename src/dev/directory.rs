@@ -20,12 +20,10 @@ pub(super) struct Directory {
     path: PathBuf,
     /// Set if the directory is deleted on exit.
     temporary: Option<TempDir>,
-    /// The CA certificate, if the nodes use TLS.
     ca_file: Option<PathBuf>,
 }
 
 impl Directory {
-    /// Opens the given directory, or creates a temporary one.
     pub(super) fn open(kept: Option<&Path>) -> Result<Self, Failure> {
         let failed = |path: &Path, error: std::io::Error| {
             Failure::new(format!("cannot store data in {}: {error}", path.display()))
@@ -129,7 +127,6 @@ impl Directory {
         self.ca_file.as_deref()
     }
 
-    /// Configures `client` to trust the cluster's CA.
     pub(super) fn trusted_by(&self, client: Client) -> Result<Client, Failure> {
         let Some(file) = &self.ca_file else {
             return Ok(client);

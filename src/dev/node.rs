@@ -18,12 +18,9 @@ use crate::cli::stderr::say;
 use crate::serve::RateLimit;
 
 pub(super) const COUNT: u16 = 3;
-/// Offset of a node's peer port from its HTTP port.
 const PEER_OFFSET: u16 = 10;
-/// Log lines to print when a node exits.
 const LOG_TAIL_LINES: usize = 25;
 
-/// The stop request for the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
     None,
@@ -176,7 +173,6 @@ impl Node {
 }
 
 impl NodeExit {
-    /// Returns the error for a node that exited during startup.
     pub(super) fn before_ready(&self, nodes: &[(Node, u32)]) -> Failure {
         let (what, node) = self.describe(nodes);
         let log = node.map(Node::log_tail).unwrap_or_default();
@@ -218,7 +214,6 @@ impl NodeExit {
     }
 }
 
-/// Waits for the process to exit, and stops it on request.
 async fn exit(id: u16, mut child: Child, mut stop: watch::Receiver<Stop>) -> NodeExit {
     // `Child::wait` closes the pipe, which would stop the node.
     let pipe = child.stdin.take();

@@ -29,13 +29,10 @@ impl Severity {
     }
 }
 
-/// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
     pub(super) severity: Severity,
-    /// The name of the check.
     pub(super) check: &'static str,
-    /// The observed state.
     pub(super) message: String,
     /// The suggested fix.
     #[serde(skip_serializing_if = "Option::is_none")]

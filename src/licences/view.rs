@@ -6,7 +6,6 @@ use evermind_client::{ApiKeyInfo, LicenceInfo, UsageInfo};
 
 use crate::cli::{escape, table};
 
-/// Shown for a missing value.
 const NONE: &str = "-";
 
 pub(super) fn list(licences: &[LicenceInfo]) -> String {

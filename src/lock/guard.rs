@@ -17,7 +17,6 @@ use super::watchdog::{
 use crate::cli::exit::{self, Failure};
 use crate::cli::stderr::say;
 
-/// Delay before retrying a failed extension.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Maximum sleep. The runtime's timers stop while the machine is suspended, but leases do not.
 const TICK: Duration = Duration::from_millis(200);
@@ -28,7 +27,6 @@ const NO_RESPONSE: &str = "no response in time";
 
 type Extension<'a> = Pin<Box<dyn Future<Output = Result<Response<Extended>, Error>> + 'a>>;
 
-/// The exit status of the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Exit {
     Code(i32),

@@ -61,7 +61,6 @@ impl HeldLease {
         self.deadline.minus(self.term_grace())
     }
 
-    /// Returns the time to send SIGKILL.
     pub(super) fn kill_at(&self) -> Moment {
         self.deadline.minus(KILL_GRACE_MAX.min(self.lease / 20))
     }

@@ -30,7 +30,6 @@ fn holders(lock: &LockInfo) -> String {
     format!("{key}: {how}, holders {holders}, waiting {waiting}\n{rows}")
 }
 
-/// Describes the lock mode.
 fn share(lock: &LockInfo) -> String {
     match (lock.permits, lock.limit) {
         (Some(permits), Some(limit)) => format!("{permits} of {limit} permits"),
@@ -48,7 +47,6 @@ pub(crate) fn owners(lock: &LockInfo) -> String {
     }
 }
 
-/// Formats one row per lock.
 pub(super) fn table(locks: &[LockInfo]) -> String {
     // Show the mode column only if some lock is shared.
     let has_shares = locks.iter().any(|lock| !lock.holders.is_empty());

@@ -10,7 +10,6 @@ use nix::sys::signal::{SigSet, Signal, raise};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use tokio::sync::mpsc;
 
-/// A signal and its origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Received {
     pub(super) signal: Signal,
@@ -33,7 +32,6 @@ impl Received {
     }
 }
 
-/// The stream of signals that this process receives.
 pub(super) struct Signals {
     received: mpsc::UnboundedReceiver<Received>,
     /// Signals that were blocked at startup. The command inherits this mask.

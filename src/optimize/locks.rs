@@ -30,7 +30,6 @@ pub(super) fn one<'a>(
     })
 }
 
-/// Formats the locks that have recommendations.
 pub(super) fn table(statistics: &LockStatistics) -> String {
     let since = duration::show(statistics.since_ms);
     let advised = statistics
@@ -90,7 +89,6 @@ fn rows(lock: &KeyStatistics) -> Vec<Vec<String>> {
     lock.advice.iter().map(row).collect()
 }
 
-/// Formats the statistics and recommendations for one lock.
 pub(super) fn describe(lock: &KeyStatistics, since_ms: u64) -> String {
     let show = |ms: Option<u64>| ms.map_or_else(|| "?".to_owned(), duration::show);
     let row = |what: &str, times: &Times| {

@@ -14,7 +14,6 @@ use super::{ask_all, locks};
 use crate::cli::exit::Failure;
 use crate::cli::table;
 
-/// The settings to override in the replay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Changes {
     lease_ms: Option<u32>,

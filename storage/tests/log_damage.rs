@@ -224,7 +224,6 @@ fn a_log_whose_oldest_segment_is_missing_is_refused_before_anything_is_written()
     });
 }
 
-/// Returns all files of a disk with their contents.
 fn contents(disk: &SimDisk) -> Vec<(std::path::PathBuf, Vec<u8>)> {
     let files = disk.files().into_iter();
     files

@@ -30,12 +30,10 @@ impl KillSchedule {
         }
     }
 
-    /// Returns the time to send SIGTERM.
     pub(in crate::lock) fn term_at(self) -> Moment {
         Moment::at_since_boot(self.term_at)
     }
 
-    /// Returns the time to send SIGKILL.
     pub(in crate::lock) fn kill_at(self) -> Moment {
         Moment::at_since_boot(self.kill_at)
     }
@@ -49,27 +47,22 @@ pub(in crate::lock) enum Request {
         words: Vec<Vec<u8>>,
         /// The guard's process group, if the watchdog has its own.
         group: Option<i32>,
-        /// Signal numbers to block in the command.
         blocked: Vec<i32>,
         schedule: KillSchedule,
     },
     /// The lock was extended, or it was lost and the command must be terminated sooner.
     Reschedule(KillSchedule),
-    /// Send this signal to the command.
     Signal(i32),
-    /// Continue the command if it is stopped.
     Continue,
 }
 
 /// From the watchdog to the guard.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::lock) enum Event {
-    /// The command has this process id.
     Started(i32),
     NotStarted(String),
     /// The command was not started, because the lease was about to expire.
     Late,
-    /// The command was stopped by this signal.
     Stopped(i32),
     /// The lease was not extended in time: SIGTERM was sent to the command and its descendants.
     Terminating,
@@ -123,7 +116,6 @@ pub(in crate::lock) fn send_descriptor(socket: impl AsFd, descriptor: impl AsFd)
     Ok(())
 }
 
-/// Receives the file descriptor sent by [`send_descriptor`].
 pub(in crate::lock) fn receive_descriptor(socket: impl AsFd) -> io::Result<OwnedFd> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = RecvAncillaryBuffer::new(&mut space);

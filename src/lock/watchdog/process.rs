@@ -61,11 +61,9 @@ struct Supervisor {
     /// The session of the command. A descendant in another session is a daemon.
     session: Pid,
     schedule: KillSchedule,
-    /// True once the command has been reaped.
     has_exited: bool,
     /// True if the guard has died or the lock is lost. All descendants must exit, even daemons.
     is_lost: bool,
-    /// The time to kill processes that the command left running.
     kill_leftovers_at: Option<Moment>,
     /// The time to stop waiting for killed processes.
     give_up_at: Option<Moment>,

@@ -255,7 +255,6 @@ impl DataDir {
     }
 }
 
-/// Creates the subdirectories durably.
 fn create(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
     for dir in REQUIRED_DIRS.map(|name| path.join(name)) {
         // Data without a node file means that the file was lost. A new one would forget the votes.

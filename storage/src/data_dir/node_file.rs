@@ -33,7 +33,6 @@ pub(super) struct NodeFile {
 }
 
 impl NodeFile {
-    /// Reads the file. Returns `None` if it does not exist.
     pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, DataDirError> {
         FILE.read(disk, dir)
     }

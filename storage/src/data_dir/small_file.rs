@@ -23,7 +23,6 @@ pub(super) struct SmallFile {
 }
 
 impl SmallFile {
-    /// Reads the file. Returns `None` if it does not exist.
     pub(super) fn read<T: DeserializeOwned>(
         &self,
         disk: &dyn Disk,

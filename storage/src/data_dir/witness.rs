@@ -46,7 +46,6 @@ pub enum Contradiction {
     OlderCopy,
 }
 
-/// The last known start of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Known {
     disk: u128,

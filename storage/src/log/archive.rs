@@ -97,7 +97,6 @@ pub fn read(
     Ok(range)
 }
 
-/// Parses the segment number at the start of a file name.
 fn number(name: &str) -> Option<u64> {
     const NAME_BYTES: usize = 20;
     segment::number(name.get(..NAME_BYTES)?)
@@ -131,7 +130,6 @@ fn contents(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, LogOpenError> {
     Ok(bytes)
 }
 
-/// Returns the sequence number of the first frame.
 fn first_sequence(bytes: &[u8]) -> Option<u64> {
     match frame::read_header(bytes.get(..SECTOR_BYTES)?) {
         HeaderSector::Intact(header) => Some(header.sequence),

@@ -33,7 +33,6 @@ impl Cache {
         }
     }
 
-    /// Removes the entries below `index`.
     pub(super) fn purge_below(&mut self, index: u64) {
         self.pop_while(|first, _| first < index);
     }

@@ -43,7 +43,6 @@ pub(super) struct Files {
     leftovers: Vec<PathBuf>,
 }
 
-/// Lists the segments and the unfinished files.
 pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Files, LogOpenError> {
     let mut files = Files {
         segments: Vec::new(),
@@ -69,7 +68,6 @@ impl Files {
     }
 }
 
-/// Creates the first segment of a new log.
 pub(super) fn create_first_segment(
     disk: &dyn Disk,
     dir: &Path,

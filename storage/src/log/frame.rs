@@ -97,7 +97,6 @@ pub(super) fn is_zero(sector: &[u8]) -> bool {
     sector == &ZERO[..sector.len()]
 }
 
-/// Reads the header in the first sector of a frame.
 pub(super) fn read_header(sector: &[u8]) -> HeaderSector {
     if is_zero(&sector[..SECTOR_BYTES]) {
         return HeaderSector::Zero;

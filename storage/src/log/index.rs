@@ -43,7 +43,6 @@ impl Effect {
             .map(|(first, last)| (first, last.min(index - 1)));
     }
 
-    /// Removes the entries below `index`.
     pub(super) fn purge_below(&mut self, index: u64) {
         self.range = self
             .range
@@ -82,7 +81,6 @@ impl FrameIndex {
         }
     }
 
-    /// Removes the entries below `index`.
     pub(super) fn purge_below(&mut self, index: u64) {
         while let Some(front) = self.frames.front_mut()
             && front.first < index

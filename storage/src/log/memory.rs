@@ -14,7 +14,6 @@ use super::segment::{Blank, Segment};
 use crate::entry::{LogIdRecord, VoteRecord};
 use crate::types::{Entry, TypeConfig};
 
-/// The party to notify once a batch is on disk.
 pub(super) enum Completion {
     /// openraft, after an append.
     Append(IOFlushed<TypeConfig>),
@@ -48,7 +47,6 @@ pub(super) enum Spare {
     Ready(Blank),
 }
 
-/// The result of [`Memory::find`].
 #[derive(Default)]
 pub(super) struct EntryLocations {
     pub(super) on_disk: Vec<(Segment, FrameRef)>,
@@ -74,7 +72,6 @@ pub(super) struct Memory {
     pub(super) failure: Option<LogFailure>,
     /// Set by [`super::shared::SharedLog::close`]: no more records are accepted.
     pub(super) closing: bool,
-    /// True once the writer has exited.
     pub(super) ended: bool,
     pub(super) payload_bytes_max: usize,
     pub(super) cache_bytes_max: usize,
@@ -101,7 +98,6 @@ impl Memory {
         self.queue.back_mut().expect("pushed above if it was empty")
     }
 
-    /// Returns the maximum length of a record.
     pub(super) fn record_bytes_max(&self) -> usize {
         self.payload_bytes_max - record::SMALL_RECORD_BYTES_MAX
     }

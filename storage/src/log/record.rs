@@ -77,7 +77,6 @@ impl State {
 pub(super) struct Head {
     /// The number in the segment's file name.
     pub(super) segment: u64,
-    /// The length of the segment.
     pub(super) segment_bytes: u64,
     /// Total bytes of frames in all earlier segments.
     pub(super) position: u64,

@@ -26,7 +26,6 @@ use super::segment::{self, Segment};
 use crate::disk::{self, Disk};
 use crate::entry::LogIdRecord;
 
-/// The state of a recovered log.
 pub(super) struct Recovered {
     pub(super) state: State,
     pub(super) cache: Cache,
@@ -35,7 +34,6 @@ pub(super) struct Recovered {
     pub(super) segments: VecDeque<Segment>,
     /// The position of the next frame in the last segment.
     pub(super) offset: u64,
-    /// The sequence number of the next frame.
     pub(super) sequence: u64,
     /// The [`FrameRef::position`] of the next frame.
     pub(super) position: u64,

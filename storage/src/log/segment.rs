@@ -29,7 +29,6 @@ pub(super) struct Segment {
     pub(super) number: u64,
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
-    /// The length of the file.
     pub(super) bytes: u64,
 }
 
@@ -44,7 +43,6 @@ pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:016x}{SUFFIX}"))
 }
 
-/// Parses the number in a segment's file name.
 pub(super) fn number(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(SUFFIX)?;
     (digits.len() == 16).then_some(())?;
@@ -112,7 +110,6 @@ pub(super) fn install(
     })
 }
 
-/// A frame that cannot be read, and the reason.
 pub(super) struct UnreadableFrame {
     pub(super) what: &'static str,
     /// True if the frame was provably torn by a crash. Only possible in the last segment.

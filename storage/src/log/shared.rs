@@ -26,7 +26,6 @@ pub(super) struct SharedLog {
     memory: Mutex<Memory>,
     /// Notified whenever the queue becomes shorter or the log stops.
     pub(super) drained: Notify,
-    /// Notified whenever records are queued.
     pub(super) queued: Notify,
     pub(super) failed: watch::Sender<Option<LogFailure>>,
     pub(super) last_synced: watch::Sender<Option<LogId>>,
@@ -91,7 +90,6 @@ impl SharedLog {
         }
     }
 
-    /// Wakes the writer after records were queued.
     pub(super) fn start_write(&self) {
         self.signal.notify();
         self.queued.notify_one();
@@ -123,7 +121,6 @@ impl SharedLog {
         self.signal.notify();
     }
 
-    /// Prepares the next segment in the background.
     pub(super) fn make_spare(self: &Arc<Self>) {
         self.lock().spare = Spare::Making;
         let shared = Arc::clone(self);

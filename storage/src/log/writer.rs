@@ -21,13 +21,11 @@ pub(super) struct LogWriter {
     pub(super) segment: Segment,
     /// The position of the next frame in the segment.
     pub(super) offset: u64,
-    /// The sequence number of the next frame.
     pub(super) sequence: u64,
     /// The [`FrameRef::position`] of the next frame.
     pub(super) position: u64,
     /// The state of the log on disk.
     pub(super) state: State,
-    /// The buffer in which frames are encoded.
     pub(super) frame: Vec<u8>,
 }
 

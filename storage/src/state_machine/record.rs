@@ -46,7 +46,6 @@ pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<(RecordKey, Record), Co
 pub(super) struct Digest(u128);
 
 impl Digest {
-    /// Returns the value to store.
     pub(super) fn sum(self) -> u128 {
         self.0
     }

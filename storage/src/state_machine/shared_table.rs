@@ -11,7 +11,6 @@ use super::meta::StateMeta;
 use super::observer::Progress;
 use crate::types::{LogId, StoredMembership};
 
-/// The table and its position in the log.
 pub(super) struct TableState {
     pub(super) table: LockTable,
     pub(super) last_applied: Option<LogId>,
@@ -118,7 +117,6 @@ impl SharedTable {
         }
     }
 
-    /// Replaces the table by one from a snapshot.
     pub(super) fn replace(&self, table: LockTable, meta: &StateMeta) -> Progress {
         let mut state = self.write();
         let old = std::mem::replace(&mut state.table, table);

@@ -14,7 +14,6 @@ use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use tokio::sync::oneshot;
 
-/// The directory of the log.
 pub(crate) fn dir() -> PathBuf {
     PathBuf::from("/data/log")
 }
@@ -88,12 +87,10 @@ pub(crate) async fn append(
     Ok(ack)
 }
 
-/// Appends entries and waits until they are on disk.
 pub(crate) async fn append_synced(log: &mut LogStore, entries: Vec<Entry>) -> std::io::Result<()> {
     append(log, entries).await?.await.unwrap()
 }
 
-/// Returns all entries of a log.
 pub(crate) async fn entries(log: &mut LogStore) -> std::io::Result<Vec<Entry>> {
     log.get_log_reader().await.try_get_log_entries(..).await
 }

@@ -12,7 +12,6 @@ use tokio::sync::oneshot;
 
 use crate::log_support::{Rng, append, entries, entry, id, open};
 
-/// The state of a log.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Model {
     pub(crate) vote: Option<Vote>,
@@ -20,7 +19,6 @@ pub(crate) struct Model {
     pub(crate) entries: Vec<Entry>,
 }
 
-/// A change of the log.
 #[derive(Debug, Clone)]
 pub(crate) enum Op {
     Append(Entry),
@@ -63,7 +61,6 @@ impl Model {
     }
 }
 
-/// The kind of crash that ends a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Crash {
     Kill,
@@ -248,7 +245,6 @@ impl History {
         Ok(())
     }
 
-    /// Receives acknowledgements, which must come in order.
     fn receive_acknowledgements(&mut self) -> Result<(), String> {
         let mut silent = false;
         let mut still = Vec::new();

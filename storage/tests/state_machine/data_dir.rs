@@ -9,7 +9,6 @@ use evermind_storage::disk::{Disk, DiskFile, RealDisk};
 
 const CLUSTER: Enrolment = Enrolment::Member([7; 16]);
 
-/// Opens the directory of node 1.
 fn open(path: &Path) -> Result<DataDir, DataDirError> {
     DataDir::open(&RealDisk, path, Some(1), 42, 1, None)
 }

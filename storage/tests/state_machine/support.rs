@@ -181,7 +181,6 @@ impl Log {
     }
 }
 
-/// Records all notifications.
 #[derive(Default)]
 pub(crate) struct RecordingObserver(pub(crate) Mutex<Vec<Notification>>);
 
@@ -263,12 +262,10 @@ impl Place {
         self.path.join("snapshot")
     }
 
-    /// Returns the file names in the snapshot directory.
     pub(crate) fn snapshots(&self) -> Vec<String> {
         self.disk.list(&self.snapshot()).unwrap()
     }
 
-    /// Returns the path of the only snapshot.
     pub(crate) fn the_snapshot(&self) -> PathBuf {
         let names = self.snapshots();
         assert_eq!(names.len(), 1, "{names:?}");

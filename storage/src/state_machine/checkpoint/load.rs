@@ -17,7 +17,6 @@ use crate::state_machine::record::{self, Digest};
 use crate::state_machine::table::{Scan, TableEngine, TableError, TableStore};
 use crate::types::LogId;
 
-/// A lock table that was read from disk.
 pub(in crate::state_machine) struct RestoredTable {
     pub(in crate::state_machine) table: LockTable,
     pub(in crate::state_machine) meta: StateMeta,

@@ -19,7 +19,6 @@ const META_KEY: &[u8] = b"\0checkpoint";
 /// checkpoint cannot be loaded, but it still proves how far the log once was on disk.
 const UNFINISHED_KEY: &[u8] = b"\0unfinished";
 
-/// The header of a checkpoint.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct CheckpointMeta {
     state: StateMeta,

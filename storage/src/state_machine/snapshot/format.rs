@@ -23,9 +23,7 @@ use crate::disk::{DiskFile, read_exact_at, write_all_at};
 use crate::state_machine::meta::StateMeta;
 use crate::state_machine::record::{Digest, RawRecord};
 
-/// The first bytes of a snapshot.
 pub(super) const SNAPSHOT: Magic = *b"EVMSNAP\x01";
-/// The first bytes of a backup.
 pub(super) const BACKUP: Magic = *b"EVMBACK\x01";
 
 pub(super) type Magic = [u8; 8];
@@ -72,7 +70,6 @@ pub enum SnapshotError {
     Io(#[from] io::Error),
 }
 
-/// An encoded key and its encoded record.
 pub(super) type RawRef<'a> = (&'a [u8], &'a [u8]);
 
 /// A file that is written sequentially, with periodic syncs.

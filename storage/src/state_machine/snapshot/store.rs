@@ -23,7 +23,6 @@ use crate::types::LogId;
 /// Limits a snapshot build to 25 % of a CPU core. With less, the log could outgrow compaction.
 const BUILD_SLOWDOWN: u32 = 4;
 
-/// The origin of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::state_machine) enum SnapshotOrigin {
     /// Built from this node's own table: its log had all entries.
@@ -78,9 +77,7 @@ impl SnapshotName {
 /// Records written between two throttle calls: 1 to 2 ms of work.
 const THROTTLE_EVERY_RECORDS: usize = 256;
 
-/// The contents of the directory at startup.
 pub(in crate::state_machine) struct SnapshotsOnDisk {
-    /// The newest intact snapshot.
     pub(in crate::state_machine) newest: Option<(SnapshotName, SnapshotFile)>,
     /// Damaged snapshots newer than `newest`.
     pub(in crate::state_machine) damaged: Vec<(SnapshotName, PathBuf, SnapshotError)>,

@@ -31,7 +31,6 @@ pub(super) struct World {
     pub(super) hook: Option<Hook>,
 }
 
-/// The contents of a file.
 #[derive(Clone, Default)]
 pub(super) struct Content {
     pub(super) live: Vec<u8>,
@@ -143,7 +142,6 @@ impl World {
         self.paths.retain(|id, _| reachable.contains(id));
     }
 
-    /// Makes all changes of a directory durable.
     pub(super) fn sync_dir(&mut self, dir: &Path) {
         for change in std::mem::take(&mut self.changes) {
             if change.dir == dir {
