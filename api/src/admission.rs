@@ -8,6 +8,7 @@ pub(crate) mod retry_costs;
 pub(crate) mod shares;
 pub(crate) mod slots;
 pub(crate) mod time_shares;
+pub(crate) mod unknown_keys;
 
 /// The purpose of a request. A licence has separate limits for each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,23 +4,32 @@
 //! second implementation of the contract, written from the specification, predicts the response.
 //! Every response must have the documented form, and every command must be within its limits.
 
-mod backend;
+mod calls;
 mod contract;
+#[allow(dead_code, reason = "the HTTP tests use the rest")]
+#[path = "../../api/tests/http/fake.rs"]
+mod fake;
+#[allow(dead_code, reason = "the HTTP tests use the rest")]
+#[path = "../../api/tests/http/fixtures.rs"]
+mod fixtures;
 
 use std::net::IpAddr;
 
 use arbitrary::{Arbitrary, Unstructured};
 use axum::body::Body;
 use evermind_api::{Access, AdminTokens, App, Limits};
+use evermind_lock::command::Action;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::BodyExt;
 use serde_json::Value;
 
-use self::backend::{API_KEY, Backend, LICENCE_KEY, Seen};
 use self::contract::{Expected, key_text};
+use self::fake::{Answer, Fake};
 use crate::memory::Memory;
 use crate::{nested_json, runtime};
 
+const API_KEY: &str = "evk_the-right-one";
+const LICENCE_KEY: &str = "evl_the-right-one";
 const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
 /// Values next to which a field becomes invalid.
 const BOUNDS: [u64; 8] = [0, 1, 1_000, 60_000, 600_000, 86_400_000, 1 << 53, u64::MAX];
@@ -319,41 +328,48 @@ fn check(input: &Input<'_>, length: usize) {
     let sent = [body.as_slice(), request.uri().to_string().as_bytes()].concat();
     let may_repeat = String::from_utf8_lossy(&sent).into_owned();
 
-    let backend = Backend::default();
+    let backend = Fake::empty(Answer::Grant);
+    backend.add_accounts(API_KEY, LICENCE_KEY);
+    if let Route::Lock(key) = input.route
+        && key_text(key)
+    {
+        backend.claim(fixtures::TESTS, key, "u");
+    }
     let memory = Memory::watch();
     let (status, headers, answer) = runtime::block_on(ask(&backend, request));
     memory.at_most(ANSWERING_BYTES + 8 * (length + body.len()));
-    let seen = backend.seen();
+    let state = backend.state.borrow();
+    let seen = &state.proposed;
 
     check_form(status, &headers, &answer);
     check_secrets(input.route, &may_repeat, &answer);
-    for command in &seen {
-        command.check();
-    }
+    seen.iter().for_each(calls::check_limits);
+    state.listings.iter().for_each(calls::check_listing);
     if !is_right && needs_key(input.route) {
         assert_eq!(status, StatusCode::UNAUTHORIZED, "{input:?}");
     }
     if status.is_client_error() {
         assert!(
-            seen.is_empty(),
-            "{status} of what was carried out: {input:?}"
+            seen.is_empty() && state.listings.is_empty(),
+            "{status} although the request was executed: {input:?}"
         );
     }
     if let Route::Lock(key) = input.route
         && is_right
     {
         if key_text(key) {
-            assert_eq!(seen, [Seen::Look(key.into())]);
+            let lock: Value = serde_json::from_slice(&answer).expect("JSON");
+            assert_eq!(lock["key"], key);
         } else {
             // An empty segment is another path.
-            assert!(status.is_client_error() && seen.is_empty());
+            assert!(status.is_client_error() && state.linearizable_reads == 0);
         }
     }
     if let Some(fields) = input.route.fields()
         && is_right
         && is_json
     {
-        check_prediction(fields, &body, idempotency.as_ref(), status, &answer, &seen);
+        check_prediction(fields, &body, idempotency.as_ref(), status, &answer, seen);
     }
 }
 
@@ -414,7 +430,7 @@ fn is_authorised(input: &Input<'_>, headers: &HeaderMap) -> bool {
         && &value[7..] == secret.as_bytes()
 }
 
-async fn ask(backend: &Backend, request: Request<Body>) -> (StatusCode, HeaderMap, Vec<u8>) {
+async fn ask(backend: &Fake, request: Request<Body>) -> (StatusCode, HeaderMap, Vec<u8>) {
     let access = Access {
         admin: AdminTokens::parse(ADMIN_TOKEN).ok(),
         ..Access::default()
@@ -479,7 +495,7 @@ fn check_prediction(
     idempotency: Option<&HeaderValue>,
     status: StatusCode,
     answer: &[u8],
-    seen: &[Seen],
+    seen: &[Action],
 ) {
     let expected = contract::expected(fields, body, idempotency);
     match expected {
@@ -503,7 +519,7 @@ fn check_prediction(
             let [seen] = seen else {
                 panic!("{seen:?} of one request");
             };
-            seen.check_against(&values);
+            calls::check_against(seen, &values);
         }
     }
 }

@@ -2,28 +2,8 @@
 
 use std::time::Duration;
 
-use evermind_lock::command::{KeyId, LicenceId, NodeId};
-use evermind_lock::key_terms::KeyTerms;
-use evermind_lock::licence::LicenceStatus;
+use evermind_lock::command::NodeId;
 pub use evermind_lock::member::Role as WantedRole;
-use evermind_lock::names::IdentityId;
-use evermind_lock::outcome::Refusal;
-
-/// A client whose API key exists in applied state. The state machine checks the key again.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Caller {
-    /// The number of its API key.
-    pub key: KeyId,
-    /// The licence of the key; a built-in one if the operator configured the key.
-    pub licence: LicenceId,
-    /// The namespace of its locks.
-    pub identity: IdentityId,
-    /// The status of the licence. An inactive one never becomes active again, so nothing needs to
-    /// be proposed for its clients.
-    pub status: LicenceStatus,
-    /// What the API key may do, if that is less than its licence allows.
-    pub terms: Option<KeyTerms>,
-}
 
 /// The consistency of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -195,15 +175,4 @@ impl NodeError {
             retry_after: Duration::from_secs(1),
         }
     }
-}
-
-/// Why a read of locks has no result.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ReadError {
-    /// The node cannot answer.
-    #[error(transparent)]
-    Node(#[from] NodeError),
-    /// The API key is no longer valid, as of this read.
-    #[error("refused: {0:?}")]
-    Refused(Refusal),
 }

@@ -16,12 +16,12 @@ use crate::routes::state::AppState;
 pub(crate) fn page<B: Backend>(state: &AppState<B>) -> Page {
     let mut page = Page::default();
     let status = state.backend.status();
-    write_cluster(&mut page, &status, state.backend.is_ready());
-    write_node(&mut page, state.backend.metrics());
+    write_cluster(&mut page, &status.cluster, status.is_ready);
+    write_node(&mut page, status.metrics);
     state.http_metrics.write(&mut page);
     state.gauges.write(&mut page);
     process::write(&mut page);
-    let labels = [env!("CARGO_PKG_VERSION"), &status.level.to_string()];
+    let labels = [env!("CARGO_PKG_VERSION"), &status.cluster.level.to_string()];
     page.count(BUILD_INFO, &labels, 1);
     page
 }

@@ -13,6 +13,7 @@ use evermind_lock::command::{Action, AuditEntry, AuditId, CreateLimitedKey, KeyI
 use evermind_lock::limits::AUDIT_TEXT_BYTES_MAX;
 use evermind_lock::names::AuditText;
 use evermind_lock::outcome::Outcome;
+use evermind_raft::api::Consistency::Linearizable;
 use evermind_raft::api::NodeError;
 use http::request::Parts;
 use http::{HeaderValue, Response};
@@ -253,8 +254,7 @@ impl Record {
                 Some(Err(NodeError::NotUpgraded)) if is_current => return Ok(None),
                 // Unless this node does not know yet that the cluster was upgraded.
                 Some(Err(NodeError::NotUpgraded)) => {
-                    let read = state.backend.audit_events(None, 0);
-                    respond::read(state.limits.answer_margin, read).await?;
+                    respond::read_table(state, Linearizable, |_| ()).await?;
                     is_current = true;
                 }
                 Some(Err(NodeError::Unknown)) | None => {
@@ -288,7 +288,7 @@ impl Record {
     /// A line for the file. `outcome`: `None` before the change.
     fn line<B: Backend>(&self, state: &AppState<B>, outcome: Option<&str>) -> String {
         let line = json!({
-            "time": dates::format(state.backend.wall_ms()),
+            "time": dates::format(state.wall_ms()),
             "by": self.by.name(), "address": self.sender.address, "requestId": self.request_id(),
             "action": self.action, "details": joined(&self.details), "outcome": outcome,
         });
@@ -353,11 +353,14 @@ pub(crate) async fn list<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(AuditQuery { after, limit }): Query<AuditQuery>,
 ) -> Result<Response<Body>, Problem> {
-    let read = state.backend.audit_events(after, limit);
-    let (oldest, events) = respond::read(state.limits.answer_margin, read).await?;
+    let read = |after, limit| {
+        respond::read_table(&state, Linearizable, move |table| {
+            table.audit_events(after, limit)
+        })
+    };
+    let (oldest, events) = read(after, limit).await?;
     if events.is_empty() && after.is_some_and(|after| after > 0) {
-        let read = state.backend.audit_events(None, 1);
-        let (_, newest) = respond::read(state.limits.answer_margin, read).await?;
+        let (_, newest) = read(None, 1).await?;
         let newest = newest.last().map_or(0, |(AuditId(newest), _)| *newest);
         if after > Some(newest) {
             return Err(Problem::invalid(format!(

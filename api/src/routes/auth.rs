@@ -5,8 +5,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use evermind_lock::command::{KeyHash, KeyId};
+use evermind_lock::licence::FoundKey;
 use evermind_lock::outcome::Refusal;
-use evermind_raft::api::{Caller, NodeError};
+use evermind_lock::table::LockTable;
+use evermind_raft::api::{Consistency, NodeError};
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 
@@ -15,6 +18,7 @@ use super::state::AppState;
 use super::timeout::poll_or_timeout;
 use crate::admission::Purpose;
 use crate::admission::shares::Share;
+use crate::admission::unknown_keys::UnknownKeys;
 use crate::backend::Backend;
 use crate::contract::code::Code;
 use crate::contract::problem::Problem;
@@ -22,7 +26,7 @@ use crate::contract::secrets::{SecretKind, hash, is_secret};
 
 /// A caller whose request is being served. Counts towards its licence's share until this is dropped.
 pub(crate) struct Admitted {
-    pub(crate) caller: Caller,
+    pub(crate) caller: FoundKey,
     _share: Share,
 }
 
@@ -57,7 +61,12 @@ pub(crate) async fn authenticate<B: Backend>(
         return Err(Problem::new(Code::Unauthorized, fault));
     }
     // 2. Look the key up. This proposes nothing, so the outcome is never unknown.
-    let lookup = pin!(state.backend.authenticate(hash(key)));
+    let lookup = pin!(find_key(
+        state,
+        &state.unknown_api_keys,
+        hash(key),
+        LockTable::api_key
+    ));
     let caller = match poll_or_timeout(state.limits.answer_margin, lookup).await {
         Some(Ok(Some(caller))) => caller,
         Some(Ok(None)) => {
@@ -79,7 +88,7 @@ pub(crate) async fn authenticate<B: Backend>(
     if let Some(rate) = &state.licence_rate {
         rate.check(caller.licence, purpose).inspect_err(note)?;
     }
-    let now_ms = state.backend.wall_ms();
+    let now_ms = state.wall_ms();
     if caller
         .terms
         .as_ref()
@@ -97,6 +106,38 @@ pub(crate) async fn authenticate<B: Backend>(
         caller,
         _share: share,
     }))
+}
+
+/// Looks up an API key or a licence key. This is only a filter: the state machine checks the key
+/// again when it applies a command. `Ok(None)` means that a linearizable read within the last second
+/// did not find the key.
+pub(crate) async fn find_key<B: Backend, T>(
+    state: &AppState<B>,
+    unknown: &UnknownKeys,
+    hash: KeyHash,
+    find: impl Fn(&LockTable, &KeyHash) -> Option<T> + Send + Sync,
+) -> Result<Option<T>, NodeError> {
+    let find = |table: &LockTable| find(table, &hash);
+    // 1. Nearly every key that clients use is in the local table.
+    if let Some(found) = state.find_local(find) {
+        return Ok(Some(found));
+    }
+    // 2. A client that repeats a wrong key must not cause a linearizable read each time.
+    if unknown.contains(&hash) {
+        return Ok(None);
+    }
+    // 3. The key may have just been created through another node.
+    let found = state.backend.read(Consistency::Linearizable, find).await?;
+    if found.is_none() {
+        unknown.insert(hash);
+    }
+    Ok(found)
+}
+
+/// Fails if an API key has been deleted or has expired, or if its licence is no longer active.
+pub(crate) fn check_key<B: Backend>(state: &AppState<B>, key: KeyId) -> Result<(), Problem> {
+    let checked = state.find_local(|table| Some(table.check_key(key)));
+    Ok(checked.unwrap_or(Err(Refusal::Unauthorized))?)
 }
 
 /// Checks the admin token of a request, and returns its name.

@@ -13,6 +13,7 @@ use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::view::{GrantView, LockView, PageSize};
+use evermind_raft::api::Consistency;
 use evermind_raft::node::{
     EventBatch, EventFilter, EventPosition, EventsLost, SUBSCRIBERS_MAX,
     SUBSCRIBERS_PER_IDENTITY_MAX, Subscription,
@@ -22,6 +23,7 @@ use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use tokio::time::{Instant, sleep_until};
 
+use super::auth::check_key;
 use super::extract::{Operator, Overseer, Query, Reader};
 use super::read::check_terms;
 use super::respond;
@@ -188,7 +190,7 @@ async fn answer<B: Backend>(
         query.after = Some(EventCursor::parse(last.to_str().unwrap_or_default())?);
         query.snapshot = false;
     }
-    let cluster = state.backend.cluster_id();
+    let cluster = state.events.cluster_id;
     let after = query.after.take();
     if after.as_ref().is_some_and(|after| !after.is_of(&cluster)) {
         let detail = "this cursor is of another cluster, or of this one before it was restored from a backup: read the present locks, and go on from now";
@@ -206,7 +208,13 @@ async fn answer<B: Backend>(
         let room = state.pages.reserve(identity)?;
         // The lock with the whole key comes before those whose keys begin with it.
         let size = PageSize::snapshot(if query.is_exact { 1 } else { usize::MAX });
-        let snapshot = (state.backend).lock_snapshot(identity, &query.prefix, None, size);
+        let snapshot = (state.backend).list(
+            Consistency::Linearizable,
+            identity,
+            &query.prefix,
+            None,
+            size,
+        );
         let (mut page, position) = respond::read(state.limits.answer_margin, snapshot).await?;
         if page.next_after.is_some() && !query.is_exact {
             let detail = "the held locks take more than 4 MiB: choose a longer prefix, or read them page by page after a first request with wait=0, whose cursor is for after";
@@ -221,7 +229,7 @@ async fn answer<B: Backend>(
         is_exact: query.is_exact,
         has_optional: OPTIONAL_TYPES.iter().any(|kind| query.has(kind)),
     };
-    let subscription = Subscription::new(state.backend.lock_events(), filter, after);
+    let subscription = Subscription::new(&state.events.log, filter, after);
     let subscription = subscription.map_err(|lost| problem(lost, &cluster))?;
     let mut feed = Feed {
         known: subscription.position(),
@@ -274,14 +282,14 @@ fn problem(lost: EventsLost, cluster: &[u8; 16]) -> Problem {
 
 impl<B: Backend> Feed<B> {
     fn cursor(&self, position: EventPosition) -> String {
-        EventCursor::new(&self.state.backend.cluster_id(), position).text()
+        EventCursor::new(&self.state.events.cluster_id, position).text()
     }
 
     fn reply<'a>(&self, at: EventPosition, event: &'a LockEvent) -> EventReply<'a> {
         EventReply::new(
             event,
             self.cursor(at),
-            self.state.backend.lock_events().held_ms(event),
+            self.state.events.log.held_ms(event),
             matches!(self.who, Overseer::Operator(_)),
         )
     }
@@ -296,7 +304,7 @@ impl<B: Backend> Feed<B> {
             ));
         }
         if let Overseer::Key(admitted) = &self.who {
-            self.state.backend.check_key(admitted.caller.key)?;
+            check_key(&self.state, admitted.caller.id)?;
         }
         Ok(())
     }
@@ -326,7 +334,7 @@ impl<B: Backend> Feed<B> {
     /// Returns a response with the next events, or `None` if the request should keep waiting.
     fn respond(&mut self, is_last: bool) -> Result<Option<Response<Body>>, Problem> {
         let batch = self.read();
-        let batch = batch.map_err(|lost| problem(lost, &self.state.backend.cluster_id()))?;
+        let batch = batch.map_err(|lost| problem(lost, &self.state.events.cluster_id))?;
         self.check()?;
         Ok((is_last || !batch.events.is_empty()).then(|| {
             let events = batch.events.iter();
@@ -344,7 +352,7 @@ impl<B: Backend> Feed<B> {
     /// Whether the node has been without a leader for so long that the client should go on at another one.
     fn is_alone(&mut self) -> bool {
         let now = Instant::now();
-        if self.state.backend.is_ready() {
+        if self.state.backend.status().is_ready {
             self.led = now;
         }
         now - self.led >= ALONE_MAX

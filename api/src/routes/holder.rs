@@ -4,14 +4,15 @@ use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_lock::view::Standing;
 
+use super::state::AppState;
 use crate::backend::Backend;
 use crate::contract::lock_replies::Config;
 use crate::contract::problem::{Facts, Problem};
 
 /// Adds which of several keys the holder has, what it says about itself, and its lock delay. The log entry of the refusal
 /// does not have these, so they are missing if the grant has ended just now.
-pub(super) fn describe_holder(
-    backend: &impl Backend,
+pub(super) fn describe_holder<B: Backend>(
+    state: &AppState<B>,
     identity: &IdentityId,
     config: &Config,
     outcome: &Outcome,
@@ -29,22 +30,24 @@ pub(super) fn describe_holder(
         identity: identity.clone(),
         key: key.clone(),
     };
-    let is_delayed = |resource: &Resource| backend.standing(resource, token) == Standing::Delayed;
-    let held = match &config.keys {
-        None => Some(resource(&config.key)),
-        Some(keys) => keys
-            .iter()
-            .map(resource)
-            .find(|one| backend.fence_from(one, token).is_some() || is_delayed(one)),
-    };
-    let Some(held) = held else { return problem };
-    let delay = is_delayed(&held).then_some(current.expires_in_ms);
-    let description = backend.description(&held, token);
-    let key = config.keys.is_some().then_some(held.key);
-    problem.facts(Facts {
-        key,
-        description,
-        delay,
-        ..Facts::default()
-    })
+    let facts = state.find_local(|table| {
+        let is_delayed = |resource: &Resource| table.standing(resource, token) == Standing::Delayed;
+        let held = match &config.keys {
+            None => resource(&config.key),
+            Some(keys) => keys
+                .iter()
+                .map(resource)
+                .find(|one| table.fence_from(one, token).is_some() || is_delayed(one))?,
+        };
+        Some(Facts {
+            delay: is_delayed(&held).then_some(current.expires_in_ms),
+            description: table.description(&held, token),
+            key: config.keys.is_some().then_some(held.key),
+            ..Facts::default()
+        })
+    });
+    match facts {
+        Some(facts) => problem.facts(facts),
+        None => problem,
+    }
 }

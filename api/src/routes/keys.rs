@@ -9,6 +9,7 @@ use bytes::Bytes;
 use evermind_lock::command::{Action, CreateLimitedKey, KeyHash, LicenceId};
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::outcome::{Outcome, Refusal};
+use evermind_lock::table::LockTable;
 use http::{HeaderMap, Request, Response};
 
 use super::audit::{Actor, Record, Sender};
@@ -31,7 +32,7 @@ pub(crate) async fn create<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = open(&state, &connection, request).await?;
-    let wanted = ApiKeyBody::read(&bytes, state.backend.wall_ms())?;
+    let wanted = ApiKeyBody::read(&bytes, state.wall_ms())?;
     let created = async {
         let (id, licence) = find_licence(&state, &wanted.licence_key).await?;
         let secret = Secret::new(SecretKind::ApiKey)?;
@@ -94,11 +95,11 @@ pub(crate) async fn delete<B: Backend>(
         let (id, licence) = find_licence(&state, &wanted.licence_key).await?;
         let hash = hash(wanted.api_key.as_bytes());
         // Only for the audit log: the deletion leaves no way from the key to its id.
-        let found = state.backend.authenticate(hash);
+        let found = auth::find_key(&state, &state.unknown_api_keys, hash, LockTable::api_key);
         let found = respond::read(state.limits.answer_margin, found).await?;
         let action = Action::DeleteApiKey { licence, hash };
         let record = Record::new(sender, Actor::Licence(id), &action);
-        let record = record.with_any("api_key", found.map(|found| key_id(found.key)));
+        let record = record.with_any("api_key", found.map(|found| key_id(found.id)));
         record.decide(&state, action, respond::done).await
     };
     deleted
@@ -125,7 +126,12 @@ async fn find_licence<B: Backend>(
         return Err(Problem::new(Code::LicenceUnknown, fault));
     }
     let hash = hash(key.as_bytes());
-    let lookup = state.backend.licence_key(hash);
+    let lookup = auth::find_key(
+        state,
+        &state.unknown_licence_keys,
+        hash,
+        LockTable::licence_key,
+    );
     match respond::read(state.limits.answer_margin, lookup).await? {
         Some(found) if found.status.is_active() => Ok((found.id, hash)),
         Some(_) => Err(Refusal::LicenceInactive.into()),

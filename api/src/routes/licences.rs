@@ -8,6 +8,8 @@ use evermind_lock::command::{Action, CreateLicence, LicenceId, UpdateLicence};
 use evermind_lock::licence::{ApiKeyView, LicenceView};
 use evermind_lock::names::IdentityId;
 use evermind_lock::outcome::{Outcome, Refusal};
+use evermind_lock::table::LockTable;
+use evermind_raft::api::Consistency::Linearizable;
 use http::{Request, Response, StatusCode};
 
 use super::audit::{Actor, Record, Sender, change, quoted};
@@ -32,7 +34,7 @@ pub(crate) async fn create<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted = CreateLicenceBody::read(&bytes, state.backend.wall_ms())?;
+    let wanted = CreateLicenceBody::read(&bytes, state.wall_ms())?;
     let soft_fail = wanted.soft_fail;
     let created = create_licence(&state, (operator, sender), wanted).await;
     created.map_err(|problem| problem.soften(soft_fail))
@@ -77,9 +79,10 @@ pub(crate) async fn list<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(LicencesQuery { after, limit }): Query<LicencesQuery>,
 ) -> Result<Response<Body>, Problem> {
+    let wall_ms = state.wall_ms();
     // One more than requested shows whether there is another page.
-    let read = state.backend.licences(after, limit + 1);
-    let mut licences = respond::read(state.limits.answer_margin, read).await?;
+    let read = |table: &LockTable| table.licences(after, limit + 1, wall_ms);
+    let mut licences = respond::read_table(&state, Linearizable, read).await?;
     let more = licences.len() > limit;
     licences.truncate(limit);
     let last = licences.last().filter(|_| more);
@@ -112,8 +115,9 @@ pub(super) async fn find<B: Backend>(
     state: &AppState<B>,
     id: LicenceId,
 ) -> Result<(LicenceView, Vec<ApiKeyView>), Problem> {
-    let read = state.backend.licence(id);
-    let found = respond::read(state.limits.answer_margin, read).await?;
+    let wall_ms = state.wall_ms();
+    let read = |table: &LockTable| Some((table.licence(id, wall_ms)?, table.api_keys_of(id)));
+    let found = respond::read_table(state, Linearizable, read).await?;
     Ok(found.ok_or(Refusal::LicenceNotFound)?)
 }
 
@@ -125,7 +129,7 @@ pub(crate) async fn update<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted = UpdateLicenceBody::read(&bytes, state.backend.wall_ms())?;
+    let wanted = UpdateLicenceBody::read(&bytes, state.wall_ms())?;
     let action = Action::UpdateLicence(UpdateLicence {
         licence,
         name: wanted.name,

@@ -15,11 +15,11 @@ use evermind_lock::command::{
     Acquire, Action, Description, Extend, Idempotency, OfSeveral, Release,
 };
 use evermind_lock::key_set::KeySet;
+use evermind_lock::licence::FoundKey;
 use evermind_lock::mutant;
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 use evermind_lock::outcome::{Decision, HeldReason, Outcome, Refusal};
 use evermind_lock::view::Standing;
-use evermind_raft::api::Caller;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use uuid::{NoContext, Timestamp, Uuid};
 
@@ -106,7 +106,7 @@ pub(crate) async fn acquire<B: Backend>(
     let (headers, caller, bytes) = open(&state, &connection, request, Purpose::Acquire).await?;
     let (wanted, idempotency) = read_body(&bytes, &AcquireBody::FIELDS, |fields| {
         let wanted = AcquireBody::read(fields)?;
-        let received_ms = || state.backend.cluster_ms();
+        let received_ms = || state.cluster_ms();
         let idempotency = idempotency(&headers, || wanted.fingerprint(), received_ms)?;
         Ok((wanted, idempotency))
     })?;
@@ -154,7 +154,7 @@ async fn wait_for_grant<B: Backend>(
     let terms = wanted.terms();
     let share = terms.share;
     let acquire = Acquire {
-        caller: caller.key,
+        caller: caller.id,
         key: wanted.key,
         holder: config.uuid.clone(),
         lease_ms: wanted.lease_ms,
@@ -189,8 +189,7 @@ async fn wait_for_grant<B: Backend>(
                 note_wait(state, caller, config, (window_ms, None), *attempts);
             }
             let problem = refused(state, log_index, other.clone());
-            let problem =
-                describe_holder(&state.backend, &caller.identity, config, &other, problem);
+            let problem = describe_holder(state, &caller.identity, config, &other, problem);
             state.refusal_log.note(caller.licence, &problem);
             if !problem.is_unknown() {
                 // The wait ended without a grant: there is nothing to release.
@@ -209,7 +208,7 @@ async fn wait_for_grant<B: Backend>(
     config.uuid = granted.holder;
     let fence_from = wanted.mode.and_then(|_| {
         fence_from(
-            &state.backend,
+            state,
             &resource(&caller.identity, &config.key),
             share,
             granted.fencing_token,
@@ -268,8 +267,8 @@ fn resource(identity: &IdentityId, key: &Key) -> Resource {
 
 /// Names a lease that suits the use of this lock better, if it differs much from what its clients ask for.
 fn advise<B: Backend>(state: &AppState<B>, resource: &Resource, headers: &mut HeaderMap) {
-    let now_ms = state.backend.cluster_ms();
-    if let Some(lease_ms) = (state.backend.statistics()).better_lease_ms(resource, now_ms)
+    let now_ms = state.cluster_ms();
+    if let Some(lease_ms) = state.events.statistics.better_lease_ms(resource, now_ms)
         && let Ok(advice) = HeaderValue::from_str(&format!("lease={lease_ms}"))
     {
         headers.insert(ADVICE, advice);
@@ -279,7 +278,8 @@ fn advise<B: Backend>(state: &AppState<B>, resource: &Resource, headers: &mut He
 /// Shows the limit that a semaphore has, if someone has set one. The request may have another.
 fn show_limit<B: Backend>(state: &AppState<B>, identity: &IdentityId, config: &mut Config) {
     if config.share.limit.is_some() {
-        let pinned = (state.backend).pinned_limit(&resource(identity, &config.key));
+        let resource = resource(identity, &config.key);
+        let pinned = state.find_local(|table| table.pinned_limit(&resource));
         config.share.limit = pinned.or(config.share.limit);
     }
 }
@@ -287,7 +287,7 @@ fn show_limit<B: Backend>(state: &AppState<B>, identity: &IdentityId, config: &m
 /// Notes what a wait has cost, for [`super::statistics::optimize`].
 fn note_wait<B: Backend>(
     state: &AppState<B>,
-    caller: &Caller,
+    caller: &FoundKey,
     config: &Config,
     (window_ms, waited_ms): (u64, Option<u64>),
     attempts: u32,
@@ -315,7 +315,7 @@ pub(crate) async fn extend<B: Backend>(
     let (headers, caller, bytes) = open(&state, &connection, request, Purpose::Keep).await?;
     let (wanted, idempotency) = read_body(&bytes, &ExtendBody::FIELDS, |fields| {
         let wanted = ExtendBody::read(fields)?;
-        let received_ms = || state.backend.cluster_ms();
+        let received_ms = || state.cluster_ms();
         let idempotency = idempotency(&headers, || wanted.fingerprint(), received_ms)?;
         Ok((wanted, idempotency))
     })?;
@@ -324,7 +324,7 @@ pub(crate) async fn extend<B: Backend>(
         let Admitted { caller, .. } = &caller.admitted()?;
         let resource = resource(&caller.identity, &wanted.key);
         let extend = Extend {
-            caller: caller.key,
+            caller: caller.id,
             key: wanted.key,
             holder: wanted.uuid,
             extend_by_ms: wanted.extend_by_ms,
@@ -347,10 +347,10 @@ pub(crate) async fn extend<B: Backend>(
                 message: (),
                 expires_in: expires_in_ms,
                 fencing_token,
-                waiting: match state.backend.standing(&resource, fencing_token) {
+                waiting: state.find_local(|table| match table.standing(&resource, fencing_token) {
                     Standing::Sharing { waiting } => Some(waiting),
                     Standing::Plain | Standing::Delayed => None,
-                },
+                }),
             })),
             other => Err(other),
         };
@@ -369,7 +369,7 @@ pub(crate) async fn release<B: Backend>(
     let (headers, caller, bytes) = open(&state, &connection, request, Purpose::Keep).await?;
     let (wanted, idempotency) = read_body(&bytes, &ReleaseBody::FIELDS, |fields| {
         let wanted = ReleaseBody::read(fields)?;
-        let received_ms = || state.backend.cluster_ms();
+        let received_ms = || state.cluster_ms();
         let idempotency = idempotency(&headers, || wanted.fingerprint(), received_ms)?;
         Ok((wanted, idempotency))
     })?;
@@ -377,7 +377,7 @@ pub(crate) async fn release<B: Backend>(
     let released = async {
         let Admitted { caller, .. } = &caller.admitted()?;
         let release = Release {
-            caller: caller.key,
+            caller: caller.id,
             key: wanted.key,
             holder: wanted.uuid,
             idempotency,
@@ -405,8 +405,8 @@ pub(crate) async fn release<B: Backend>(
 }
 
 /// The lowest token that a store is to accept from now on. The tokens of a semaphore have no order.
-fn fence_from(
-    backend: &impl Backend,
+fn fence_from<B: Backend>(
+    state: &AppState<B>,
     resource: &Resource,
     share: Share,
     token: u64,
@@ -417,7 +417,8 @@ fn fence_from(
             mutant!(ReaderFencesReaders: return Some(token));
             mutant!(WriterNotFenced: return Some(1));
             // The grant may have ended since. Then it must not fence out the readers that remain.
-            Some(backend.fence_from(resource, token).unwrap_or(0))
+            let from = state.find_local(|table| table.fence_from(resource, token));
+            Some(from.unwrap_or(0))
         }
         Share::Permits { .. } => None,
     }

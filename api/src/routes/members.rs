@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::{Action, ChangeMember, NodeId};
+use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::Role;
 use evermind_lock::outcome::{MemberRefusal, Refusal};
 use evermind_raft::api::ClusterStatus;
@@ -28,8 +29,8 @@ pub(crate) async fn show<B: Backend>(
     _: Operator,
     State(state): State<Arc<AppState<B>>>,
 ) -> Response<Body> {
-    let backend = &state.backend;
-    json(&ClusterReply::new(&backend.status(), backend.cluster_id()))
+    let status = state.backend.status().cluster;
+    json(&ClusterReply::new(&status, state.events.cluster_id))
 }
 
 pub(crate) async fn token<B: Backend>(
@@ -47,14 +48,8 @@ pub(crate) async fn token<B: Backend>(
         .with_any("replaces", wanted.replaces)
         .with_any("no_replace", wanted.no_replace.then_some(true));
     let create = move |state: Arc<AppState<B>>| async move {
-        let is_member = |node| {
-            state
-                .backend
-                .status()
-                .members
-                .iter()
-                .any(|member| member.id == node)
-        };
+        let members = state.backend.status().cluster.members;
+        let is_member = |node| members.iter().any(|member| member.id == node);
         let replaces = match wanted.replaces {
             Some(old) if is_member(old) => Replaces::Node(old),
             Some(old) => return Err(Refusal::Member(MemberRefusal::Unknown(old)).into()),
@@ -89,7 +84,7 @@ pub(crate) async fn change<B: Backend>(
         role: wanted.role,
         replaces: wanted.replaces,
     });
-    let status = state.backend.status();
+    let status = state.backend.status().cluster;
     let gives_up =
         |old: &_| wanted.role != Role::Voter || wanted.replaces.is_some_and(|other| other != *old);
     let itself = status
@@ -173,6 +168,11 @@ pub(crate) async fn raise_level<B: Backend>(
     sender: Sender,
     State(state): State<Arc<AppState<B>>>,
 ) -> Result<Response<Body>, Problem> {
-    let level = state.backend.next_level();
+    let supported = state.find_local(|table| {
+        let lowest = table.members().map(|member| member.info.level).min();
+        lowest.filter(|lowest| *lowest > table.level())
+    });
+    // Without a higher version that all members support, the refusal names an outdated member.
+    let level = supported.unwrap_or(LEVEL_MAX);
     audit::change(&state, (operator, sender), Action::RaiseLevel(level)).await
 }

@@ -9,7 +9,9 @@ use evermind_lock::command::{Action, EvictWaiter, ForceRelease, KeyId, SetLimit}
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::Owner;
 use evermind_lock::outcome::Outcome;
+use evermind_lock::table::LockTable;
 use evermind_lock::view::PageSize;
+use evermind_raft::api::Consistency::Linearizable;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 
@@ -30,14 +32,14 @@ impl Overseer {
     /// The API key, if it is one.
     fn key(&self) -> Option<KeyId> {
         match self {
-            Self::Key(admitted) => Some(admitted.caller.key),
+            Self::Key(admitted) => Some(admitted.caller.id),
             Self::Operator(_) => None,
         }
     }
 
     fn actor(&self) -> Actor {
         match self {
-            Self::Key(admitted) => Actor::ApiKey(admitted.caller.key),
+            Self::Key(admitted) => Actor::ApiKey(admitted.caller.id),
             Self::Operator(name) => Actor::AdminToken(Arc::clone(name)),
         }
     }
@@ -58,8 +60,7 @@ pub(crate) async fn lock<B: Backend>(
     Overseen(_, resource): Overseen,
     State(state): State<Arc<AppState<B>>>,
 ) -> Result<Response<Body>, Problem> {
-    let read = state.backend.lock_of(&resource);
-    match respond::read(state.limits.answer_margin, read).await? {
+    match respond::read_table(&state, Linearizable, |table| table.lock(&resource)).await? {
         Some(view) => Ok(json(&LockReply::from(&view))),
         None => Err(Problem::new(Code::LockNotFound, "the lock is free")),
     }
@@ -82,8 +83,8 @@ pub(crate) async fn locks<B: Backend>(
         return Err(Problem::invalid("for one lock, add its name to the path"));
     };
     let room = state.pages.reserve(&identity)?;
-    let read =
-        (state.backend).lock_snapshot(&identity, &prefix, after.as_ref(), PageSize::listing(limit));
+    let size = PageSize::listing(limit);
+    let read = (state.backend).list(Linearizable, &identity, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     let cursor = page.next_after.as_ref().map(cursor);
     let encode = || json_bytes(&LocksReply::new(&page, cursor));
@@ -105,8 +106,11 @@ pub(crate) async fn waiters<B: Backend>(
         limit,
         consistency,
     } = query;
-    let read = (state.backend).waiters(who.key(), &resource, after, limit, consistency);
-    let page = respond::read(state.limits.answer_margin, read).await?;
+    let read = |table: &LockTable| {
+        let checked = who.key().map_or(Ok(()), |key| table.check_key(key));
+        checked.map(|()| table.waiters(&resource, after, limit))
+    };
+    let page = respond::read_table(&state, consistency, read).await??;
     let encode = || json_bytes(&WaitersReply::from(&page));
     let payer = who.key().map(|_| &resource.identity);
     let bytes = state.time_shares.run(payer, encode).await;

@@ -5,12 +5,16 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::key_terms::Permission;
+use evermind_lock::licence::FoundKey;
 use evermind_lock::mutant;
-use evermind_lock::names::Key;
+use evermind_lock::names::{Key, Resource};
 use evermind_lock::outcome::{Missing, Refusal};
-use evermind_raft::api::{Caller, Consistency};
+use evermind_lock::table::LockTable;
+use evermind_lock::view::PageSize;
+use evermind_raft::api::Consistency;
 use http::Response;
 
+use super::auth::check_key;
 use super::extract::{LockPath, Query, Reader};
 use super::respond;
 use super::state::AppState;
@@ -36,14 +40,18 @@ pub(crate) async fn lock<B: Backend>(
 
 async fn one<B: Backend>(
     state: &AppState<B>,
-    caller: &Caller,
+    caller: &FoundKey,
     key: &Key,
     consistency: Consistency,
 ) -> Result<Response<Body>, Problem> {
     check_terms(caller, Permission::Read, key.as_str())?;
     mutant!(LocalRead: let consistency = Consistency::Stale);
-    let read = state.backend.lock(caller, key, consistency);
-    match respond::read(state.limits.answer_margin, read).await? {
+    let resource = Resource {
+        identity: caller.identity.clone(),
+        key: key.clone(),
+    };
+    let read = |table: &LockTable| table.check_key(caller.id).map(|()| table.lock(&resource));
+    match respond::read_table(state, consistency, read).await?? {
         Some(view) if view.grants.len() <= FEW_HOLDERS => Ok(json(&LockReply::from(&view))),
         Some(view) => {
             let encode = || json(&LockReply::from(&view));
@@ -55,7 +63,7 @@ async fn one<B: Backend>(
 
 /// Reads are not in the log, so this is where the terms of an API key apply to them.
 pub(super) fn check_terms(
-    caller: &Caller,
+    caller: &FoundKey,
     permission: Permission,
     key: &str,
 ) -> Result<(), Problem> {
@@ -83,8 +91,11 @@ pub(crate) async fn locks<B: Backend>(
     };
     check_terms(caller, Permission::Read, &prefix)?;
     let room = state.pages.reserve(&caller.identity)?;
-    let read = (state.backend).locks(caller, &prefix, after.as_ref(), limit, consistency);
-    let page = respond::read(state.limits.answer_margin, read).await?;
+    let size = PageSize::listing(limit);
+    let read = (state.backend).list(consistency, &caller.identity, &prefix, after.as_ref(), size);
+    let (page, _) = respond::read(state.limits.answer_margin, read).await?;
+    // Checked after the listing, so that a deleted key never sees later state.
+    check_key(&state, caller.id)?;
     let cursor = page.next_after.as_ref().map(cursor);
     let encode = || json_bytes(&LocksReply::new(&page, cursor));
     let bytes = state.time_shares.run(Some(&caller.identity), encode).await;
@@ -95,8 +106,8 @@ pub(crate) async fn cluster<B: Backend>(
     _: Reader,
     State(state): State<Arc<AppState<B>>>,
 ) -> Response<Body> {
-    let backend = &state.backend;
-    json(&ClusterReply::new(&backend.status(), backend.cluster_id()))
+    let status = state.backend.status().cluster;
+    json(&ClusterReply::new(&status, state.events.cluster_id))
 }
 
 /// Says nothing about the cluster: restarting a node does not bring back a majority.

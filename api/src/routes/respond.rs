@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use evermind_lock::outcome::{Decision, Outcome, Refusal};
-use evermind_raft::api::{NodeError, ReadError};
+use evermind_lock::table::LockTable;
+use evermind_raft::api::{Consistency, NodeError};
 use http::{HeaderValue, Response, StatusCode};
 
 use super::state::AppState;
@@ -18,32 +19,39 @@ use crate::contract::lock_replies::LOG_INDEX;
 use crate::contract::problem::Problem;
 
 /// Waits for a read. Nothing is proposed, so a timeout is 503 and never an unknown outcome.
-pub(crate) async fn read<T, E: Into<ReadError>>(
+pub(crate) async fn read<T>(
     bound: Duration,
-    read: impl Future<Output = Result<T, E>>,
+    read: impl Future<Output = Result<T, NodeError>>,
 ) -> Result<T, Problem> {
-    let read = poll_or_timeout(bound, read).await;
-    match read.map(|read| read.map_err(Into::into)) {
-        Some(Ok(found)) => Ok(found),
-        Some(Err(ReadError::Node(NodeError::Unknown))) | None => Err(Problem::new(
+    match poll_or_timeout(bound, read).await {
+        Some(Err(NodeError::Unknown)) | None => Err(Problem::new(
             Code::NoLeader,
             "the cluster did not answer this read in time",
         )),
-        Some(Err(ReadError::Node(error))) => Err(error.into()),
-        Some(Err(ReadError::Refused(refusal))) => Err(refusal.into()),
+        Some(read) => Ok(read?),
     }
+}
+
+/// Runs `query` on the lock table. Fails as [`read`] does.
+pub(crate) async fn read_table<B: Backend, T>(
+    state: &AppState<B>,
+    consistency: Consistency,
+    query: impl FnOnce(&LockTable) -> T + Send,
+) -> Result<T, Problem> {
+    let reading = state.backend.read(consistency, query);
+    read(state.limits.answer_margin, reading).await
 }
 
 /// Refuses a request that this node cannot serve yet, or no longer.
 pub(crate) fn check_ready<B: Backend>(state: &AppState<B>) -> Result<(), Problem> {
-    if state.backend.is_ready() {
+    let status = state.backend.status();
+    if status.is_ready {
         return Ok(());
     }
-    let status = state.backend.status();
-    if status.disk_stalled {
+    if status.cluster.disk_stalled {
         let detail = format!(
             "this node is not ready: the disk of node {} is stalled",
-            status.id
+            status.cluster.id
         );
         return Err(Problem::new(Code::NotReady, detail));
     }
@@ -107,7 +115,7 @@ pub(crate) fn refused<B: Backend>(
         let Some(renewed_ms) = renewed_ms else {
             return problem;
         };
-        let wait_ms = renewed_ms.saturating_sub(state.backend.wall_ms());
+        let wait_ms = renewed_ms.saturating_sub(state.wall_ms());
         return problem.retry_after(Duration::from_millis(wait_ms));
     }
     // A node never returns these. Nothing can be concluded from one, so the outcome counts as unknown.

@@ -31,8 +31,8 @@ pub(crate) async fn open<B: Backend>(
     getrandom::fill(&mut id.0)?;
     let idempotency = idempotency(
         &headers,
-        || wanted.fingerprint(keeper.0.caller.key),
-        || state.backend.cluster_ms(),
+        || wanted.fingerprint(keeper.0.caller.id),
+        || state.cluster_ms(),
     )?;
     let step = SessionStep::open(ttl_ms, wanted.description(), idempotency);
     let opened = decide(&state, &keeper, id, step).await;
@@ -91,7 +91,7 @@ async fn decide<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let is_keep_alive = step == SessionStep::KeepAlive;
     let command = Action::Session(Box::new(SessionCommand {
-        caller: admitted.caller.key,
+        caller: admitted.caller.id,
         id,
         step,
     }));

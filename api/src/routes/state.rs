@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use evermind_lock::table::LockTable;
+use evermind_raft::api::Consistency;
+use futures_util::FutureExt as _;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::access::{Access, MetricsAccess};
@@ -13,7 +16,9 @@ use crate::admission::refusal_log::RefusalLog;
 use crate::admission::retry_costs::RetryCosts;
 use crate::admission::shares::Shares;
 use crate::admission::time_shares::TimeShares;
+use crate::admission::unknown_keys::UnknownKeys;
 use crate::audit_file::AuditFile;
+use crate::backend::{Backend, Clock, Events};
 use crate::contract::admin_tokens::AdminTokens;
 use crate::limits::Limits;
 use crate::metrics::gauges::Gauges;
@@ -21,6 +26,9 @@ use crate::metrics::http::HttpMetrics;
 
 pub(crate) struct AppState<B> {
     pub(crate) backend: B,
+    pub(crate) events: Events,
+    pub(crate) unknown_api_keys: UnknownKeys,
+    pub(crate) unknown_licence_keys: UnknownKeys,
     pub(crate) limits: Limits,
     /// `None`: the admin routes are off.
     pub(crate) admin_tokens: Option<AdminTokens>,
@@ -66,10 +74,13 @@ impl StopSignal {
     }
 }
 
-impl<B> AppState<B> {
+impl<B: Backend> AppState<B> {
     pub(crate) fn new(backend: B, limits: Limits, access: Access) -> Self {
         Self {
+            events: backend.events(),
             backend,
+            unknown_api_keys: UnknownKeys::default(),
+            unknown_licence_keys: UnknownKeys::default(),
             admin_tokens: access.admin,
             audit_file: access.audit_file,
             http_metrics: Arc::default(),
@@ -89,5 +100,25 @@ impl<B> AppState<B> {
             backups: Arc::new(Semaphore::new(1)),
             limits,
         }
+    }
+
+    /// Looks something up in this node's lock table, which may lag behind the leader's.
+    #[inline]
+    pub(crate) fn find_local<T>(
+        &self,
+        find: impl FnOnce(&LockTable) -> Option<T> + Send,
+    ) -> Option<T> {
+        let read = self.backend.read(Consistency::Stale, find);
+        read.now_or_never()?.ok()?
+    }
+
+    /// Returns Unix time, in ms.
+    pub(crate) fn wall_ms(&self) -> u64 {
+        self.backend.now_ms(Clock::Wall)
+    }
+
+    /// Returns cluster time, in ms.
+    pub(crate) fn cluster_ms(&self) -> u64 {
+        self.backend.now_ms(Clock::Cluster)
     }
 }

@@ -65,8 +65,8 @@ async fn summaries<B: Backend>(
     identity: &IdentityId,
     prefix: &str,
 ) -> (u64, Vec<LockSummary>) {
-    let statistics = state.backend.statistics();
-    let now_ms = state.backend.cluster_ms();
+    let statistics = &state.events.statistics;
+    let now_ms = state.cluster_ms();
     let (since_ms, count) = statistics.reach(now_ms);
     let mut locks = Vec::new();
     for first in (0..count).step_by(SUMMARIES_AT_ONCE) {
@@ -91,7 +91,7 @@ pub(crate) async fn arrivals<B: Backend>(
     let resource = Resource { identity, key };
     let encode = || {
         json_bytes(&ArrivalsReply::new(
-            &state.backend.statistics().arrivals(&resource),
+            &state.events.statistics.arrivals(&resource),
         ))
     };
     let bytes = state

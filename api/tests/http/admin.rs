@@ -5,7 +5,9 @@ use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_raft::api::NodeError;
 use serde_json::json;
 
-use crate::fake::{API_KEY, Answer};
+use crate::fake::Answer;
+use crate::fixtures::ACME;
+use crate::script::API_KEY;
 use crate::server::{ADMIN_TOKEN, Reply, Server};
 
 async fn admin(server: &Server, method: &str, path: &str, body: Option<&str>) -> Reply {
@@ -107,15 +109,18 @@ async fn a_page_of_licences_leads_to_the_next() {
 #[tokio::test]
 async fn one_licence_its_keys_and_its_usage() {
     let server = Server::start(Answer::Grant).await;
+    for key in 0..10 {
+        server.fake.claim(ACME, &key.to_string(), "u");
+    }
     let shown = admin(&server, "GET", "/admin/licences/lic_3", None).await;
     assert_eq!(
         shown.json(),
         json!({
             "id": "lic_3", "name": "acme team", "identity": "acme", "status": "active",
-            "builtIn": false, "limit": 1000, "period": "month", "used": 310,
-            "periodStart": "1970-01-01T00:00:00Z", "created": "1970-01-01T00:00:00Z",
+            "builtIn": false, "limit": 1000, "period": "month", "used": 10,
+            "periodStart": "2033-05-01T00:00:00Z", "created": "2033-05-18T03:33:20Z",
             "expires": null, "revoked": null, "apiKeys": 1,
-            "keys": [{"id": "key_12", "created": "1970-01-01T00:00:00Z", "lastUsed": "1970-01-02T00:00:00Z",
+            "keys": [{"id": "key_2", "created": "2033-05-18T03:33:20Z", "lastUsed": "2033-05-18T03:33:20Z",
                 "name": null, "expires": null, "prefix": null, "permissions": ["acquire", "read"]}]
         })
     );
@@ -123,8 +128,8 @@ async fn one_licence_its_keys_and_its_usage() {
     assert_eq!(
         usage.json(),
         json!({
-            "used": 310, "limit": 1000, "periodStart": "1970-01-01T00:00:00Z",
-            "periodEnd": "1970-02-01T00:00:00Z", "forecast": 961, "previous": []
+            "used": 10, "limit": 1000, "periodStart": "2033-05-01T00:00:00Z",
+            "periodEnd": "2033-06-01T00:00:00Z", "forecast": 18, "previous": []
         })
     );
     for path in ["lic_9", "lic_9/usage", "3", "lic_03"] {
@@ -240,7 +245,7 @@ async fn a_backup_is_sent_as_it_is() {
     // In the chunks of RFC 9112, section 7.1, as its length is not known before.
     let chunks = "3\r\nthe\r\n7\r\n backup\r\n0\r\n\r\n";
     assert_eq!((reply.status, &*reply.body), (200, chunks));
-    let stopping = Answer::Inability(NodeError::Stopping);
+    let stopping = Answer::Error(NodeError::Stopping);
     server.fake.answer(stopping);
     let reply = admin(&server, "GET", "/admin/backup", None).await;
     assert_eq!((reply.status, &*reply.code()), (503, "stopping"));
@@ -265,8 +270,8 @@ async fn only_the_admin_token_opens_these_routes() {
             assert_eq!(reply.header("www-authenticate"), Some("Bearer"));
         }
     }
-    // It is not an API key.
+    assert!(server.fake.linearizable_reads() == 0 && server.fake.commands().is_empty());
+    // The admin token is not an API key.
     let reply = server.call("GET", "/v1/cluster", ADMIN_TOKEN, None).await;
     assert_eq!(reply.status, 401);
-    assert!(server.fake.looks().is_empty() && server.fake.commands().is_empty());
 }

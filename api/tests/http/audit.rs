@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use evermind_api::{AuditFile, Limits};
+use evermind_lock::command::Action;
+use evermind_lock::limits::AUDIT_EVENTS_MAX;
 use evermind_lock::outcome::{Outcome, Refusal};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -13,7 +15,9 @@ use tokio::io::AsyncWriteExt as _;
 use tracing::Dispatch;
 use tracing::subscriber::DefaultGuard;
 
-use crate::fake::{Answer, LICENCE_KEY};
+use crate::fake::Answer;
+use crate::fixtures::TESTS;
+use crate::script::LICENCE_KEY;
 use crate::server::{ADMIN_TOKEN, BODY, Server, read_to_close, within};
 
 /// The log of this thread, which runs the server too.
@@ -310,10 +314,10 @@ async fn every_change_is_an_event_of_the_cluster_and_lines_of_a_file() {
     }
 
     let page = server
-        .call("GET", "/admin/audit?after=2", ADMIN_TOKEN, None)
+        .call("GET", "/admin/audit?after=0", ADMIN_TOKEN, None)
         .await;
     let expected = json!({
-        "id": 3, "time": "2033-05-18T03:33:20Z", "by": "admin", "address": "127.0.0.1",
+        "id": 1, "time": "2033-05-18T03:33:20Z", "by": "admin", "address": "127.0.0.1",
         "requestId": done.header("x-request-id"), "action": "update-licence",
         "details": "licence=lic_3 limit=5 before=limit=1000,expires=none,name=\"acme team\"", "outcome": "done",
     });
@@ -335,7 +339,13 @@ async fn every_change_is_an_event_of_the_cluster_and_lines_of_a_file() {
         .await;
     assert_eq!((ahead.status, &*ahead.code()), (400, "invalid_request"));
 
-    // The fake has dropped events 1 and 2.
+    // Fill the log until events 1 and 2 are dropped. A table with many locks is faster, because it
+    // skips the invariant check after each entry.
+    (0..64).for_each(|key| server.fake.claim(TESTS, &key.to_string(), "u"));
+    let entry = server.fake.audited().remove(0).entry;
+    for _ in 3..AUDIT_EVENTS_MAX + 2 {
+        server.fake.apply(Action::BeginAudit(entry.clone()));
+    }
     let dropped = server
         .call("GET", "/admin/audit?after=1", ADMIN_TOKEN, None)
         .await;

@@ -3,7 +3,8 @@
 use evermind_lock::command::{ClientId, RequestName};
 use evermind_lock::names::IdempotencyKey;
 
-use crate::fake::{API_KEY, Answer};
+use crate::fake::Answer;
+use crate::script::API_KEY;
 use crate::server::{Server, right_headers};
 
 const BODY: &str = r#"{"key":"k","softFail":true}"#;

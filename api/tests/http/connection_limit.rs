@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use evermind_api::Limits;
-use evermind_lock::licence::LicenceStatus;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::fake::{API_KEY, Answer, LICENCE_KEY};
+use crate::fake::Answer;
+use crate::script::{API_KEY, LICENCE_KEY};
 use crate::server::{
     BODY, Reply, Server, head, post, read_one, read_to_close, right_headers, within,
 };
@@ -310,7 +310,7 @@ async fn a_connection_loses_its_key_by_a_softened_refusal_too() {
     };
     let server = Server::with(Answer::Grant, limits).await;
     let mut revoked = with_key(&server).await;
-    server.fake.set_licence_status(LicenceStatus::Revoked);
+    server.fake.revoke_licences();
     let body = r#"{"key":"k","softFail":true}"#;
     let request = head(&format!("host: t\r\ncontent-length: {}", body.len())) + body;
     revoked.write_all(request.as_bytes()).await.unwrap();

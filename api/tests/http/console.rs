@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::fake::{API_KEY, Answer};
+use crate::fake::Answer;
+use crate::script::API_KEY;
 use crate::server::{ADMIN_TOKEN, Server};
 
 /// The page sends it, and no other site can.

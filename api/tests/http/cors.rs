@@ -2,7 +2,8 @@
 
 use evermind_api::Limits;
 
-use crate::fake::{API_KEY, Answer};
+use crate::fake::Answer;
+use crate::script::API_KEY;
 use crate::server::{ADMIN_TOKEN, BODY, Reply, Server};
 
 const APP: &str = "https://app.example";

@@ -6,7 +6,8 @@ use std::sync::LazyLock;
 use evermind_api::{Access, App, Limits};
 use serde_json::{Value, json};
 
-use crate::fake::{API_KEY, Answer, Fake};
+use crate::fake::{Answer, Fake};
+use crate::script::API_KEY;
 use crate::server::{ADMIN_TOKEN, Reply, Server};
 
 pub(crate) const DOCUMENT: &str = include_str!("../../openapi.json");
@@ -273,7 +274,17 @@ async fn exactly_the_required_parameters_are_marked_required() {
 #[tokio::test]
 #[allow(clippy::too_many_lines, reason = "a table of requests")]
 async fn successful_responses_have_every_documented_property() {
-    let server = Server::start(Answer::Grant).await;
+    let server = Server::start(Answer::Apply).await;
+    for acquire in [
+        r#"{"key":"semaphore","limit":5}"#,
+        r#"{"key":"shared","uuid":"u","mode":"shared"}"#,
+        r#"{"key":"delayed","lease":1,"lockDelay":5000}"#,
+        r#"{"keys":["several","other"]}"#,
+        r#"{"keys":["l","m"],"uuid":"u"}"#,
+    ] {
+        assert_eq!(server.post("/lock/acquire", acquire).await.status, 200);
+    }
+    server.fake.advance(2);
     let licence = r#"{"name":"a"}"#;
     let mut seen: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for (method, path, bearer, body, name) in [
@@ -281,21 +292,21 @@ async fn successful_responses_have_every_documented_property() {
             "POST",
             "/lock/acquire",
             API_KEY,
-            Some(r#"{"key":"k","mode":"shared"}"#),
+            Some(r#"{"key":"shared","mode":"shared"}"#),
             "AcquireResponse",
         ),
         (
             "POST",
             "/lock/extend",
             API_KEY,
-            Some(r#"{"keys":["k","l"],"uuid":"u","extendBy":1}"#),
+            Some(r#"{"keys":["l","m"],"uuid":"u","extendBy":1}"#),
             "ExtendResponse",
         ),
         (
             "POST",
             "/lock/release",
             API_KEY,
-            Some(r#"{"keys":["k","l"],"uuid":"u"}"#),
+            Some(r#"{"keys":["l","m"],"uuid":"u"}"#),
             "ReleaseResponse",
         ),
         (
@@ -306,6 +317,7 @@ async fn successful_responses_have_every_documented_property() {
             "SessionResponse",
         ),
         ("GET", "/v1/locks", API_KEY, None, "LocksPage"),
+        ("GET", "/v1/locks/k", API_KEY, None, "LockView"),
         ("GET", "/v1/locks/semaphore", API_KEY, None, "LockView"),
         ("GET", "/v1/locks/shared", API_KEY, None, "LockView"),
         (
@@ -319,7 +331,7 @@ async fn successful_responses_have_every_documented_property() {
         ("GET", "/v1/locks/several", API_KEY, None, "LockView"),
         (
             "DELETE",
-            "/admin/locks/acme/k?fencingToken=42",
+            "/admin/locks/tests/k?fencingToken=1",
             ADMIN_TOKEN,
             None,
             "ForceReleaseResponse",

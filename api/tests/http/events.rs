@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use evermind_api::Limits;
 use evermind_lock::claim::Share;
-use evermind_lock::licence::LicenceStatus;
 use evermind_lock::lock_event::{Asked, LockChange, LockEvent, WaitEnd};
 use evermind_lock::names::{IdentityId, Key, Metadata, Owner, Resource};
 use evermind_lock::outcome::HeldReason;
@@ -13,7 +12,9 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::fake::{API_KEY, Answer, Fake};
+use crate::fake::{Answer, Fake};
+use crate::fixtures::TESTS;
+use crate::script::API_KEY;
 use crate::server::{ADMIN_TOKEN, Server, read_to_close, short, within};
 
 /// Appends an event of `tests`, the identity of [`API_KEY`].
@@ -38,7 +39,9 @@ fn happens_to(fake: &Fake, log_index: u64, identity: &str, key: &str, change: Lo
             .then(|| Box::new((description, Share::Exclusive))),
         asked: Asked::default(),
     };
-    fake.log().append(&mut vec![(log_index, event)], log_index);
+    fake.events
+        .log
+        .append(&mut vec![(log_index, event)], log_index);
 }
 
 async fn open(server: &Server, path: &str, lines: &str) -> TcpStream {
@@ -114,7 +117,8 @@ async fn a_browser_goes_on_behind_the_last_event() {
 #[tokio::test]
 async fn a_snapshot_comes_before_the_changes() {
     let server = Server::start(Answer::Grant).await;
-    happens(&server.fake, 10, "a", LockChange::Granted(50, None));
+    server.fake.claim(TESTS, "k/b", "u");
+    happens(&server.fake, 10, "k", LockChange::Granted(50, None));
     let mut stream = open(&server, "/v1/events?snapshot=true", "").await;
     let text = read_until(&mut stream, "progress").await;
     let types: Vec<_> = text
@@ -124,17 +128,17 @@ async fn a_snapshot_comes_before_the_changes() {
         .collect();
     // The snapshot is as of entry 9.
     assert_eq!(types, ["held", "held", "granted", "progress"]);
-    let mut one = open(&server, "/v1/events?snapshot=true&key=a", "").await;
+    let mut one = open(&server, "/v1/events?snapshot=true&key=k", "").await;
     let text = read_until(&mut one, "progress").await;
     assert_eq!(text.matches("held").count(), 1, "{text}");
+    // More than 4 MiB of locks.
+    (0..7_000).for_each(|key| server.fake.claim(TESTS, &format!("many{key:500}"), "u"));
     let many = server.get("/v1/events?snapshot=true&prefix=many").await;
     assert_eq!((many.status, many.code().as_str()), (429, "limit_reached"));
-    let looks = [
-        format!("snapshot of tests  {}", usize::MAX),
-        "snapshot of tests a 1".to_owned(),
-        format!("snapshot of tests many {}", usize::MAX),
-    ];
-    assert_eq!(server.fake.looks(), looks);
+    let state = server.fake.state.borrow();
+    let limits: Vec<_> = state.listings.iter().map(|listing| listing.limit).collect();
+    assert_eq!(limits, [usize::MAX, 1, usize::MAX]);
+    assert_eq!(state.linearizable_reads, 3);
 }
 
 #[tokio::test]
@@ -194,7 +198,7 @@ async fn a_stream_ends_with_its_api_key() {
     let server = Server::start(Answer::Grant).await;
     let mut stream = open(&server, "/v1/events", "").await;
     read_until(&mut stream, "progress").await;
-    server.fake.set_licence_status(LicenceStatus::Revoked);
+    server.fake.revoke_licences();
     happens(&server.fake, 10, "k", LockChange::Granted(4, None));
     // The last chunk is empty, and the connection can be used again.
     let rest = read_until(&mut stream, "0\r\n\r\n").await;
@@ -283,7 +287,7 @@ async fn a_node_without_a_leader_sends_its_clients_away() {
     let server = Server::start(Answer::Grant).await;
     let mut stream = open(&server, "/v1/events", "").await;
     read_until(&mut stream, "progress").await;
-    server.fake.answer(Answer::Inability(NodeError::Unknown));
+    server.fake.answer(Answer::Error(NodeError::Unknown));
     let reply = server.get("/v1/events?wait=60000").await;
     assert_eq!((reply.status, reply.code().as_str()), (503, "not_ready"));
     read_until(&mut stream, "0\r\n\r\n").await;

@@ -3,11 +3,11 @@
 use std::num::NonZeroU32;
 
 use evermind_api::{Limits, SecretKind};
-use evermind_lock::licence::LicenceStatus;
 use evermind_lock::outcome::{Limit, Outcome, Refusal};
 use serde_json::json;
 
-use crate::fake::{Answer, LICENCE_KEY};
+use crate::fake::{Answer, Fake};
+use crate::script::LICENCE_KEY;
 use crate::server::{Reply, Server};
 
 const RIGHT: &str = r#"{"licenceKey":"evl_right"}"#;
@@ -62,8 +62,8 @@ async fn an_unknown_licence_proposes_nothing() {
         assert!(reply.message().contains(words), "{}", reply.message());
         assert!(!reply.body.contains(key), "a key is never repeated");
     }
-    for status in [LicenceStatus::Expired, LicenceStatus::Revoked] {
-        server.fake.set_licence_status(status);
+    for deactivate in [Fake::expire_licences, Fake::revoke_licences] {
+        deactivate(&server.fake);
         let reply = create(&server, RIGHT).await;
         assert_eq!((reply.status, &*reply.code()), (403, "licence_inactive"));
     }
@@ -215,7 +215,7 @@ async fn each_licence_has_the_configured_rate() {
 #[tokio::test]
 async fn an_inactive_licence_is_reported_after_the_body_and_can_be_softened() {
     let server = Server::start(Answer::Grant).await;
-    server.fake.set_licence_status(LicenceStatus::Revoked);
+    server.fake.revoke_licences();
     let reply = server.post("/lock/acquire", r#"{"key":"k"}"#).await;
     assert_eq!((reply.status, &*reply.code()), (403, "licence_inactive"));
     assert_eq!(reply.json()["acquired"], false);

@@ -12,8 +12,8 @@ mod disconnects;
 mod docs;
 mod documented;
 mod events;
-mod examples;
 mod fake;
+mod fixtures;
 mod keys;
 mod metrics;
 #[path = "../../../fuzz/src/nested_json.rs"]
@@ -24,6 +24,7 @@ mod patience;
 mod raw_http;
 mod read;
 mod regions;
+mod script;
 mod server;
 mod sessions;
 mod sharing;

@@ -5,7 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use evermind_api::{Access, AdminTokens, Gauges, Limits, MetricsAccess};
 
-use crate::fake::{API_KEY, Answer};
+use crate::fake::Answer;
+use crate::script::API_KEY;
 use crate::server::{ADMIN_TOKEN, Reply, Server};
 
 const TOKEN: &str = "fedcba9876543210fedcba9876543210";

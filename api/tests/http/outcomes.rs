@@ -9,7 +9,7 @@ use evermind_lock::outcome::{
 use evermind_raft::api::NodeError;
 use serde_json::{Value, json};
 
-use crate::fake::{Answer, UNDECIDED_KEY, WALL_MS};
+use crate::fake::{Answer, WALL_MS};
 use crate::server::{Reply, Server, right_headers};
 
 const ACQUIRE: (&str, &str) = (
@@ -190,10 +190,10 @@ fn rows() -> Vec<Row> {
         (refused(Refusal::LimitReached(Limit::ClientOperations)), 429, "limit_reached", false, Some("1"), "at most 1024 operations"),
         (refused(Refusal::GrantEnded { attempts: 0 }), 409, "grant_ended", true, None, "has ended"),
         (refused(Refusal::Restoring { left_ms: 1_500_000 }), 503, "restoring", true, Some("1500"), "restored from a backup"),
-        (Answer::Inability(no_leader), 503, "no_leader", true, Some("2"), ""),
-        (Answer::Inability(NodeError::Stopping), 503, "stopping", true, Some("1"), ""),
-        (Answer::Inability(NodeError::TooManyOperations), 429, "rate_limited", false, Some("1"), ""),
-        (Answer::Inability(NodeError::Unknown), 504, "outcome_unknown", false, None, ""),
+        (Answer::Error(no_leader), 503, "no_leader", true, Some("2"), ""),
+        (Answer::Error(NodeError::Stopping), 503, "stopping", true, Some("1"), ""),
+        (Answer::Error(NodeError::TooManyOperations), 429, "rate_limited", false, Some("1"), ""),
+        (Answer::Error(NodeError::Unknown), 504, "outcome_unknown", false, None, ""),
         // A node never returns these, so the outcome counts as unknown.
         (Answer::Outcome(Outcome::Stale), 504, "outcome_unknown", false, None, ""),
         (Answer::Outcome(Outcome::Queued), 504, "outcome_unknown", false, None, ""),
@@ -205,7 +205,7 @@ async fn every_failure_of_every_operation() {
     let server = Server::start(Answer::Grant).await;
     for (answer, status, code, softens, retry_after, words) in rows() {
         let error = match &answer {
-            Answer::Inability(error) => Some(error.to_string()),
+            Answer::Error(error) => Some(error.to_string()),
             _ => None,
         };
         server.fake.answer(answer);
@@ -267,7 +267,7 @@ async fn every_failure_of_every_operation() {
     let ends = server.fake.ends();
     let abandoned = 2 * rows()
         .iter()
-        .filter(|row| matches!(row.0, Answer::Inability(_)) || row.1 == 504)
+        .filter(|row| matches!(row.0, Answer::Error(_)) || row.1 == 504)
         .count();
     assert_eq!(
         (ends.abandoned, ends.delivered),
@@ -331,9 +331,10 @@ async fn held_by_another_client() {
 
 #[tokio::test]
 async fn a_key_that_cannot_be_looked_up_is_503_and_can_be_softened() {
-    let server = Server::start(Answer::Grant).await;
+    let retry_after = Duration::from_millis(1_200);
+    let server = Server::start(Answer::Error(NodeError::NoLeader { retry_after })).await;
     let headers = [
-        format!("authorization: Bearer {UNDECIDED_KEY}"),
+        "authorization: Bearer evk_unknown".into(),
         "content-type: application/json".into(),
     ];
     let hard = server
@@ -345,6 +346,7 @@ async fn a_key_that_cannot_be_looked_up_is_503_and_can_be_softened() {
         .await;
     assert_eq!((soft.status, soft.code().as_str()), (200, "no_leader"));
     assert_eq!(soft.json()["config"]["key"], "k");
+    assert!(server.fake.acquires().is_empty());
 }
 
 #[tokio::test]

@@ -3,7 +3,9 @@
 use evermind_lock::outcome::{CurrentGrant, HeldReason, Outcome, Refusal};
 use serde_json::json;
 
-use crate::fake::{API_KEY, Answer};
+use crate::fake::Answer;
+use crate::fixtures::ACME;
+use crate::script::API_KEY;
 use crate::server::{ADMIN_TOKEN, Server};
 
 #[tokio::test]
@@ -12,7 +14,7 @@ async fn a_refused_client_learns_who_holds_the_lock() {
         reason: HeldReason::NoWait,
         attempts: 1,
         current: Some(CurrentGrant {
-            fencing_token: 40,
+            fencing_token: 1,
             expires_in_ms: 900,
             waiting: 2,
         }),
@@ -20,7 +22,7 @@ async fn a_refused_client_learns_who_holds_the_lock() {
     let server = Server::start(Answer::Outcome(Outcome::Refused(refusal))).await;
     let reply = server.post("/lock/acquire", r#"{"key":"k"}"#).await;
     let holder = json!({
-        "expiresIn": 900, "fencingToken": 40, "waiting": 2, "owner": "bob", "metadata": { "job": 7 },
+        "expiresIn": 900, "fencingToken": 1, "waiting": 2, "owner": "ann@desk:12", "metadata": { "job": 7 },
     });
     assert_eq!((reply.status, &reply.json()["holder"]), (423, &holder));
 }
@@ -58,17 +60,21 @@ async fn a_client_says_who_it_is() {
 #[tokio::test]
 async fn the_operator_sees_and_ends_the_locks_of_every_identity() {
     let server = Server::start(Answer::Grant).await;
+    for holder in ["holder", "first", "second"] {
+        server.fake.claim(ACME, "a/b", holder);
+    }
+    server.fake.advance(1_500);
     let lock = "/admin/locks/acme/a%2Fb";
     assert_eq!(
         server.call("GET", lock, ADMIN_TOKEN, None).await.json()["key"],
         "a/b"
     );
     let waiters = server
-        .call("GET", &format!("{lock}/waiters?limit=5"), ADMIN_TOKEN, None)
+        .call("GET", &format!("{lock}/waiters?limit=1"), ADMIN_TOKEN, None)
         .await;
     assert_eq!(
         waiters.body,
-        r#"{"waiters":[{"ticket":8,"waited":1500,"fifo":false,"connected":true}],"cursor":"8"}"#
+        r#"{"waiters":[{"ticket":1,"owner":"ann@desk:12","metadata":{"job":7},"waited":1500,"fifo":true,"connected":true}],"cursor":"1"}"#
     );
     let released = server
         .call(
@@ -165,7 +171,11 @@ async fn a_semaphore_gets_another_limit() {
 
 #[tokio::test]
 async fn a_client_learns_the_limit_that_counts() {
-    let server = Server::start(Answer::Grant).await;
+    let server = Server::start(Answer::Apply).await;
+    let limit = Some(r#"{"limit":8}"#);
+    server
+        .call("PATCH", "/admin/locks/tests/pinned", ADMIN_TOKEN, limit)
+        .await;
     for (key, limit) in [("pinned", 8), ("other", 3)] {
         let body = format!(r#"{{"key":"{key}","limit":3,"permits":2}}"#);
         let reply = server.post("/lock/acquire", &body).await;

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use evermind_api::Limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::fake::{API_KEY, Answer};
+use crate::fake::Answer;
+use crate::script::API_KEY;
 use crate::server::{
     BODY, Reply, Server, head, post, read_one, read_to_close, right_headers, short, within,
 };

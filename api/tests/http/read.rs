@@ -9,23 +9,26 @@ use evermind_raft::api::NodeError;
 use http::Request;
 use serde_json::json;
 
-use crate::fake::{API_KEY, Answer, Fake};
+use crate::fake::{Answer, Fake};
+use crate::fixtures::TESTS;
+use crate::script::API_KEY;
 use crate::server::{ADMIN_TOKEN, Reply, Server};
 
 #[tokio::test]
 async fn one_lock() {
     let server = Server::start(Answer::Grant).await;
+    for holder in ["holder", "first", "second"] {
+        server.fake.claim(TESTS, "a/b к+", holder);
+    }
     let reply = server.get("/v1/locks/a%2Fb%20%D0%BA+").await;
     assert_eq!(reply.status, 200);
     assert_eq!(
         reply.body,
-        r#"{"key":"a/b к+","fencingToken":42,"expiresIn":5000,"waiting":2,"fifo":true,"owner":"ann@desk:12","metadata":{"job":7}}"#
+        r#"{"key":"a/b к+","fencingToken":2,"expiresIn":5000,"waiting":2,"fifo":true,"owner":"ann@desk:12","metadata":{"job":7}}"#
     );
-    server.get("/v1/locks/k?consistency=stale").await;
-    assert_eq!(
-        server.fake.looks(),
-        ["lock a/b к+ Linearizable", "lock k Stale"]
-    );
+    assert_eq!(server.fake.linearizable_reads(), 1);
+    let stale = server.get("/v1/locks/k?consistency=stale").await;
+    assert_eq!((stale.status, server.fake.linearizable_reads()), (200, 1));
 
     let free = server.get("/v1/locks/free").await;
     assert_eq!((free.status, free.code().as_str()), (404, "lock_not_found"));
@@ -41,13 +44,13 @@ async fn one_lock_by_query_for_every_key() {
         ("%2E%2E", ".."),
         ("a%2F..%2Fb", "a/../b"),
     ] {
+        server.fake.claim(TESTS, key, "u");
         let reply = server.get(&format!("/v1/locks?key={query}")).await;
         assert_eq!((reply.status, &reply.json()["key"]), (200, &json!(key)));
     }
-    server.get("/v1/locks?consistency=stale&key=k").await;
-    let looks = server.fake.looks();
-    assert_eq!(looks.first().unwrap(), "lock a/b к+ Linearizable");
-    assert_eq!(looks.last().unwrap(), "lock k Stale");
+    assert_eq!(server.fake.linearizable_reads(), 5);
+    let stale = server.get("/v1/locks?consistency=stale&key=k").await;
+    assert_eq!((stale.status, server.fake.linearizable_reads()), (200, 5));
 
     let free = server.get("/v1/locks?key=free").await;
     assert_eq!((free.status, free.code().as_str()), (404, "lock_not_found"));
@@ -82,16 +85,17 @@ async fn unread_listings_are_limited() {
 #[tokio::test]
 async fn a_page_of_locks_leads_to_the_next() {
     let server = Server::start(Answer::Grant).await;
+    for key in ["a/ a", "a/ b1", "a/ b2"] {
+        server.fake.claim(TESTS, key, "u");
+    }
     let page = server.get("/v1/locks?prefix=a%2F+b&limit=1").await.json();
-    assert_eq!(page["locks"][0]["key"], "a/b");
+    assert_eq!(page["locks"][0]["key"], "a/ b1");
     let cursor = page["cursor"].as_str().unwrap();
-    server
-        .get(&format!("/v1/locks?cursor={cursor}&consistency=stale"))
-        .await;
-    assert_eq!(
-        server.fake.looks(),
-        ["locks a/ b - 1 Linearizable", "locks  a/b 100 Stale"]
-    );
+    let path = format!("/v1/locks?cursor={cursor}&consistency=stale");
+    assert_eq!(server.get(&path).await.json()["locks"][0]["key"], "a/ b2");
+    let state = server.fake.state.borrow();
+    let limits: Vec<_> = state.listings.iter().map(|listing| listing.limit).collect();
+    assert_eq!((limits, state.linearizable_reads), (vec![1, 100], 1));
 }
 
 #[tokio::test]
@@ -137,7 +141,7 @@ async fn an_invalid_parameter_is_400_and_named() {
             reply.message()
         );
     }
-    assert!(server.fake.looks().is_empty());
+    assert_eq!(server.fake.linearizable_reads(), 0);
 }
 
 #[tokio::test]
@@ -171,7 +175,7 @@ async fn reads_need_a_key_and_health_checks_do_not() {
         let reply = bare(&server, "GET", path).await;
         assert_eq!(reply.status, status, "{path}");
     }
-    server.fake.answer(Answer::Inability(NodeError::NoLeader {
+    server.fake.answer(Answer::Error(NodeError::NoLeader {
         retry_after: Duration::ZERO,
     }));
     assert_eq!(bare(&server, "GET", "/livez").await.status, 200);
@@ -185,7 +189,7 @@ async fn reads_need_a_key_and_health_checks_do_not() {
 
 #[tokio::test]
 async fn the_outcome_of_a_read_is_never_unknown() {
-    let server = Server::start(Answer::Inability(NodeError::Unknown)).await;
+    let server = Server::start(Answer::Error(NodeError::Unknown)).await;
     for (path, bearer) in [
         ("/v1/locks", API_KEY),
         ("/v1/locks/k", API_KEY),

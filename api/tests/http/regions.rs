@@ -4,7 +4,8 @@ use axum::body::Body;
 use evermind_api::{Access, App, Limits};
 use http::{Request, Response};
 
-use crate::fake::{API_KEY, Answer, Fake};
+use crate::fake::{Answer, Fake};
+use crate::script::API_KEY;
 use crate::server::BODY;
 
 /// Sends an acquire that prefers another region to a node with this label.

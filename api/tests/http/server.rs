@@ -13,7 +13,8 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::documented;
-use crate::fake::{API_KEY, Answer, Fake};
+use crate::fake::{Answer, Fake};
+use crate::script::API_KEY;
 
 /// The smallest acquire, 11 bytes.
 pub(crate) const BODY: &str = r#"{"key":"k"}"#;

@@ -2,7 +2,8 @@
 
 use evermind_lock::outcome::{Outcome, Refusal};
 
-use crate::fake::{API_KEY, Answer};
+use crate::fake::Answer;
+use crate::script::API_KEY;
 use crate::server::Server;
 
 const OPEN: &str = r#"{"ttl":5000,"owner":"ann"}"#;

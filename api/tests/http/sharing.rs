@@ -3,7 +3,7 @@
 use evermind_lock::outcome::{Outcome, Refusal};
 use serde_json::json;
 
-use crate::fake::{API_KEY, Answer};
+use crate::fake::Answer;
 use crate::server::Server;
 
 #[tokio::test]
@@ -90,17 +90,20 @@ async fn refusals_of_shared_locks_have_their_codes() {
 
 #[tokio::test]
 async fn a_semaphore_shows_its_holders() {
-    let server = Server::start(Answer::Grant).await;
-    let reply = server
-        .call("GET", "/v1/locks/semaphore", API_KEY, None)
-        .await;
+    let server = Server::start(Answer::Apply).await;
+    let acquire = json!({
+        "key": "semaphore", "limit": 5, "permits": 2, "lease": 5000, "fifo": true,
+        "owner": "ann@desk:12", "metadata": { "job": 7 },
+    });
+    server.post("/lock/acquire", acquire.to_string()).await;
+    let reply = server.get("/v1/locks/semaphore").await;
     let holder = json!({
-        "fencingToken": 42, "expiresIn": 5000, "permits": 2, "owner": "ann@desk:12", "metadata": { "job": 7 },
+        "fencingToken": 2, "expiresIn": 5000, "permits": 2, "owner": "ann@desk:12", "metadata": { "job": 7 },
     });
     assert_eq!(
         reply.json(),
         json!({
-            "key": "semaphore", "fencingToken": 42, "expiresIn": 5000, "waiting": 2, "fifo": true, "owner": "ann@desk:12",
+            "key": "semaphore", "fencingToken": 2, "expiresIn": 5000, "waiting": 0, "fifo": true, "owner": "ann@desk:12",
             "metadata": { "job": 7 }, "permits": 2, "limit": 5, "holders": [holder], "holderCount": 1,
         })
     );

@@ -29,7 +29,7 @@ fn used(fake: &Fake, identity: &str, key: &str, count: u64) {
                     ..Asked::default()
                 },
             };
-            fake.counted().count(&[(1, event)]);
+            fake.events.statistics.count(&[(1, event)]);
         };
         at(token * 50, LockChange::Granted(token, None));
         at(token * 50 + 20, LockChange::Released(token));

@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
-use evermind_lock::command::KeyId;
 use evermind_lock::names::{IdentityId, Key};
-use evermind_lock::outcome::Refusal;
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_storage::data_dir::ClusterId;
 
 use super::state::applied_index;
 use super::{EventPosition, LockEventLog, Node};
-use crate::api::{Consistency, NodeError};
+use crate::api::NodeError;
 use crate::statistics::SharedStatistics;
 
 impl Node {
@@ -30,20 +28,11 @@ impl Node {
         &self.inner.state.statistics
     }
 
-    /// Whether operations with this API key are accepted, as of the newest entry that this node has applied.
+    /// Lists an identity's locks whose keys start with `prefix` and sort after `after`, from this
+    /// node's table. Also returns the event position that the page corresponds to.
     ///
     /// # Errors
-    /// The refusal that they would get.
-    pub fn check_key(&self, key: KeyId) -> Result<(), Refusal> {
-        self.inner.state.table.read(|table| table.check_key(key))
-    }
-
-    /// Returns a page of the locks of an identity whose keys start with `prefix` and come after `after`, as
-    /// of a linearizable read, and the place where their later changes begin.
-    ///
-    /// # Errors
-    /// [`NodeError::NoLeader`] if the read could not be confirmed within 5 s, [`NodeError::TooManyListings`] if 16 listings
-    /// of this identity are waiting.
+    /// [`NodeError::TooManyListings`] if 16 listings of this identity are already waiting.
     pub async fn lock_snapshot(
         &self,
         identity: &IdentityId,
@@ -51,7 +40,6 @@ impl Node {
         after: Option<&Key>,
         size: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
-        self.wait_for(Consistency::Linearizable).await?;
         let (node, owner, prefix) = (self.clone(), identity.clone(), prefix.to_owned());
         let after = after.cloned();
         let list = move || {

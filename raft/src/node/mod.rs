@@ -13,7 +13,6 @@
 
 mod acquisition;
 mod admission;
-mod authenticator;
 mod backup;
 mod clock;
 mod cluster_clock;
@@ -63,13 +62,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use evermind_lock::claim::Details;
-use evermind_lock::command::{Acquire, Action, Description, KeyHash, KeyId, NodeId, SessionStep};
-use evermind_lock::level::{LEVEL_MAX, LEVEL_MIN};
-use evermind_lock::licence::FoundLicence;
-use evermind_lock::names::{IdentityId, Key, Resource};
+use evermind_lock::command::{Acquire, Action, NodeId, SessionStep};
+use evermind_lock::names::{IdentityId, Resource};
 use evermind_lock::outcome::{Decision, MemberRefusal, Outcome, Refusal};
 use evermind_lock::table::LockTable;
-use evermind_lock::view::{LockView, LocksPage, PageSize, Standing, WaitersPage};
 use evermind_storage::blocking::BlockingExecutor;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -86,7 +82,6 @@ pub use self::remembered::Remembered;
 pub use self::shutdown::StopReason;
 pub use evermind_storage::histogram::{BOUNDS_US, Distribution, Histogram};
 
-use self::authenticator::Authenticator;
 use self::consensus::Raft;
 use self::keep_alives::KeepAlives;
 use self::listings::ListingQueue;
@@ -95,7 +90,7 @@ use self::peer_witness::PeerWitness;
 use self::read_barrier::ReadBarrier;
 use self::shutdown::Resources;
 use self::state::NodeState;
-use crate::api::{Caller, Consistency, NodeError, ReadError};
+use crate::api::{Consistency, NodeError};
 use crate::peer::{JoinToken, PeerClient, Replaces};
 
 /// How long a stopping node tries to detach its waiting clients.
@@ -113,7 +108,6 @@ struct Inner {
     peers: PeerClient,
     witness: Arc<PeerWitness>,
     read_barrier: ReadBarrier,
-    authenticator: Authenticator,
     keep_alives: KeepAlives,
     /// A linearizable read has succeeded: everything that was committed at the start is applied.
     is_caught_up: Arc<AtomicBool>,
@@ -125,25 +119,6 @@ struct Inner {
 }
 
 impl Node {
-    /// Returns the caller of an API key; `Ok(None)` if there is no such key. If applied state does
-    /// not have the key, this waits for one linearizable read, which concurrent calls share. The
-    /// key is then remembered as unknown for a second.
-    ///
-    /// # Errors
-    /// [`NodeError::NoLeader`] if the read could not be confirmed within 5 s.
-    pub async fn authenticate(&self, hash: KeyHash) -> Result<Option<Caller>, NodeError> {
-        self.inner.authenticator.api_key(hash).await
-    }
-
-    /// Returns the licence of a licence key; `Ok(None)` if there is no such key. Reads as
-    /// [`authenticate`](Self::authenticate) does.
-    ///
-    /// # Errors
-    /// [`NodeError::NoLeader`] if no read could be confirmed within 5 s.
-    pub async fn licence_key(&self, hash: KeyHash) -> Result<Option<FoundLicence>, NodeError> {
-        self.inner.authenticator.licence_key(hash).await
-    }
-
     /// Submits an acquire. `identity` is that of its API key. Dropping the [`Acquisition`] before
     /// [`Acquisition::delivered`] abandons it.
     pub fn acquire(
@@ -202,107 +177,11 @@ impl Node {
         self.inner.state.clock.wall_ms()
     }
 
-    /// Reads the table for the operator, as of a linearizable read. `read` also gets the wall clock,
-    /// in ms since 1970. No entry is applied meanwhile, so it must be short.
-    ///
-    /// # Errors
-    /// [`NodeError::NoLeader`] if the read could not be confirmed within 5 s.
-    pub async fn read<T>(&self, read: impl FnOnce(&LockTable, u64) -> T) -> Result<T, NodeError> {
-        self.wait_for(Consistency::Linearizable).await?;
-        let wall_ms = self.wall_ms();
-        Ok(self.inner.state.table.read(|table| read(table, wall_ms)))
-    }
-
-    /// Returns a lock; `None` if it is free.
-    ///
-    /// # Errors
-    /// [`ReadError::Refused`] if the API key is no longer valid, as of the same read,
-    /// [`NodeError::NoLeader`] if a linearizable read could not be confirmed within 5 s.
-    pub async fn lock(
-        &self,
-        caller: &Caller,
-        key: &Key,
-        consistency: Consistency,
-    ) -> Result<Option<LockView>, ReadError> {
-        self.wait_for(consistency).await?;
-        let resource = Resource {
-            identity: caller.identity.clone(),
-            key: key.clone(),
-        };
-        self.inner.state.table.read(|table| {
-            table.check_key(caller.key).map_err(ReadError::Refused)?;
-            Ok(table.lock(&resource))
-        })
-    }
-
-    /// What the holder of a grant says about itself, as this node knows it; `None` if it says nothing, or the grant has
-    /// ended.
-    pub fn description(&self, resource: &Resource, fencing_token: u64) -> Option<Description> {
-        let table = &self.inner.state.table;
-        table.read(|table| table.description(resource, fencing_token))
-    }
-
-    /// What a store must compare with for this grant of a shared lock: see [`LockTable::fence_from`].
-    pub fn fence_from(&self, resource: &Resource, fencing_token: u64) -> Option<u64> {
-        let table = &self.inner.state.table;
-        table.read(|table| table.fence_from(resource, fencing_token))
-    }
-
-    /// See [`LockTable::standing`]. As this node knows it.
-    pub fn standing(&self, resource: &Resource, fencing_token: u64) -> Standing {
-        let table = &self.inner.state.table;
-        table.read(|table| table.standing(resource, fencing_token))
-    }
-
-    /// The limit of a semaphore that counts in place of those that requests name, as this node knows it.
-    pub fn pinned_limit(&self, resource: &Resource) -> Option<u32> {
-        let table = &self.inner.state.table;
-        table.read(|table| table.pinned_limit(resource))
-    }
-
-    /// Returns up to `limit` (1 to 1000) waiters for a lock with tickets above `after`. `key` is the API key of the
-    /// caller, `None` for the operator.
-    ///
-    /// # Errors
-    /// As [`lock`](Self::lock).
-    pub async fn waiters(
-        &self,
-        key: Option<KeyId>,
-        resource: &Resource,
-        after: u64,
-        limit: usize,
-        consistency: Consistency,
-    ) -> Result<WaitersPage, ReadError> {
-        self.wait_for(consistency).await?;
-        self.inner.state.table.read(|table| {
-            key.map_or(Ok(()), |key| table.check_key(key))
-                .map_err(ReadError::Refused)?;
-            Ok(table.waiters(resource, after, limit))
-        })
-    }
-
-    /// Returns up to `limit` (1 to 1000) of the caller's locks whose keys start with `prefix` and
-    /// come after `after`.
-    ///
-    /// # Errors
-    /// [`ReadError::Refused`] if the API key is no longer valid, as of the same read,
-    /// [`NodeError::NoLeader`] if a linearizable read could not be confirmed within 5 s,
-    /// [`NodeError::TooManyListings`] if 16 listings of this identity are waiting.
-    pub async fn locks(
-        &self,
-        caller: &Caller,
-        prefix: &str,
-        after: Option<&Key>,
-        limit: usize,
-        consistency: Consistency,
-    ) -> Result<LocksPage, ReadError> {
-        self.wait_for(consistency).await?;
-        let (node, caller) = (self.clone(), caller.clone());
-        let (prefix, after) = (prefix.to_owned(), after.cloned());
-        let identity = caller.identity.clone();
-        let list = move || node.list_here(&caller, &prefix, after.as_ref(), limit);
-        let page = self.run_listing(&identity, list).await?;
-        page.map_err(ReadError::Refused)
+    /// Runs `read` on this node's lock table, which may lag behind the leader's. No log entry is
+    /// applied meanwhile, so `read` must be short. For a linearizable read, first call
+    /// [`wait_for`](Self::wait_for).
+    pub fn read_local<T>(&self, read: impl FnOnce(&LockTable) -> T) -> T {
+        self.inner.state.table.read(read)
     }
 
     /// Runs a listing for this identity, not on the threads that serve consensus.
@@ -326,22 +205,11 @@ impl Node {
         page.await.map_err(|_| NodeError::Stopping)
     }
 
-    /// The same for local applied state, however old, on the calling thread. Takes milliseconds if
-    /// the table is large.
-    pub fn list_here(
-        &self,
-        caller: &Caller,
-        prefix: &str,
-        after: Option<&Key>,
-        limit: usize,
-    ) -> Result<LocksPage, Refusal> {
-        let table = &self.inner.state.table;
-        let view = table.read(|table| table.check_key(caller.key).map(|()| table.freeze()))?;
-        // The table is unlocked by now.
-        Ok(view.locks(&caller.identity, prefix, after, PageSize::listing(limit)))
-    }
-
-    async fn wait_for(&self, consistency: Consistency) -> Result<(), NodeError> {
+    /// Waits until this node's lock table is current enough for a read with this consistency.
+    ///
+    /// # Errors
+    /// [`NodeError::NoLeader`] if a linearizable read could not be confirmed within 5 s.
+    pub async fn wait_for(&self, consistency: Consistency) -> Result<(), NodeError> {
         match consistency {
             Consistency::Linearizable => self.inner.read_barrier.wait().await,
             Consistency::Stale => Ok(()),
@@ -372,17 +240,6 @@ impl Node {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         let expires_ms = self.wall_ms().saturating_add(ttl_ms);
         (endpoint.join_token(uses, expires_ms, replaces), expires_ms)
-    }
-
-    /// The level to which an operator can raise the cluster: the highest that every member knows. If that is the
-    /// present one, it is the highest of this program: the refusal then names a member that is too old. See
-    /// [`evermind_lock::level`].
-    pub fn next_level(&self) -> u8 {
-        let (known, present) = self.inner.state.table.read(|table| {
-            let known = table.members().map(|member| member.info.level).min();
-            (known.unwrap_or(LEVEL_MIN), table.level())
-        });
-        if known > present { known } else { LEVEL_MAX }
     }
 
     /// Returns whether this node can serve clients: it knows a leader, has applied everything

@@ -18,7 +18,6 @@ use openraft::base::BoxFuture;
 use parking_lot::Mutex;
 
 use super::admission::{NoMembers, PeerAdmission};
-use super::authenticator::Authenticator;
 use super::config::{Environment, NodeConfig, StartError, Timing};
 use super::consensus::{self, Raft, initialize};
 use super::enrolment::Newcomer;
@@ -144,7 +143,6 @@ impl Node {
 
         Ok(Node {
             inner: Arc::new(Inner {
-                authenticator: Authenticator::new(Arc::clone(&state), read_barrier.clone()),
                 keep_alives: KeepAlives::start(Arc::clone(&state)),
                 state,
                 raft,

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use evermind_api::Backend as _;
 use evermind_checker::history::LockView;
 use evermind_checker::log_checker::LiveView;
 use evermind_lock::command::LicenceId;
-use evermind_lock::licence::LicenceStatus;
 use evermind_lock::names::IdentityId;
-use evermind_raft::api::Caller;
+use evermind_lock::view::PageSize;
+use evermind_raft::api::Consistency;
 use evermind_raft::node::Node;
 
 use crate::net::HostId;
@@ -124,7 +123,9 @@ impl LiveTables {
 }
 
 async fn ask(node: Node, charged: Charged) {
-    if let Ok(licences) = node.licences(None, PAGE).await {
+    if node.wait_for(Consistency::Linearizable).await.is_ok() {
+        let wall_ms = node.wall_ms();
+        let licences = node.read_local(|table| table.licences(None, PAGE, wall_ms));
         let used = licences
             .iter()
             .map(|licence| (licence.id, licence.usage.used));
@@ -143,15 +144,14 @@ fn running(world: &World, id: HostId) -> Option<Node> {
 
 /// Returns `None` until the node has applied the API key.
 fn view(id: HostId, node: &Node) -> Option<LiveView> {
-    let caller = Caller {
-        key: LiveView::FIRST_KEY,
-        licence: LicenceId(1),
-        identity: IdentityId::new(IDENTITY).expect("a valid identity"),
-        status: LicenceStatus::Active,
-        terms: None,
-    };
+    let identity = IdentityId::new(IDENTITY).expect("a valid identity");
     let applied = node.applied_index();
-    let page = node.list_here(&caller, "", None, PAGE).ok()?;
+    let table = node.read_local(|table| {
+        table
+            .check_key(LiveView::FIRST_KEY)
+            .map(|()| table.freeze())
+    });
+    let page = (table.ok()?).locks(&identity, "", None, PageSize::listing(PAGE));
     assert!(page.next_after.is_none(), "more locks than a page holds");
     let held = page.locks.into_iter().map(|lock| {
         let grant = lock.oldest();

@@ -1,0 +1,142 @@
+//! Controls and inspects the fake node in the HTTP tests.
+
+use evermind_lock::audit::AuditEvent;
+use evermind_lock::command::{
+    Acquire, Action, CreateLicence, Extend, LicenceId, Release, UpdateLicence,
+};
+
+use crate::fake::{Answer, Ends, Fake, WALL_MS};
+use crate::fixtures::TESTS;
+
+/// The secret of the API key [`TESTS`].
+pub(crate) const API_KEY: &str = "evk_right";
+/// The secret of `lic_4`.
+pub(crate) const LICENCE_KEY: &str = "evl_right";
+
+/// The licences that [`API_KEY`] and [`LICENCE_KEY`] belong to.
+const LICENCES: [LicenceId; 2] = [LicenceId(1), LicenceId(4)];
+
+impl Fake {
+    /// Creates a node with accounts, where the lock `k` is held with fencing token 1.
+    pub(crate) fn new(answer: Answer) -> Self {
+        let fake = Self::empty(answer);
+        fake.add_accounts(API_KEY, LICENCE_KEY);
+        fake.claim(TESTS, "k", "ann");
+        fake
+    }
+
+    pub(crate) fn answer(&self, answer: Answer) {
+        self.state.send_modify(|state| state.answer = answer);
+    }
+
+    /// Advances cluster time.
+    pub(crate) fn advance(&self, ms: u64) {
+        self.state.send_modify(|state| state.cluster_ms += ms);
+        self.apply(Action::Expire);
+    }
+
+    pub(crate) fn expire_licences(&self) {
+        for licence in LICENCES {
+            self.apply(Action::UpdateLicence(UpdateLicence {
+                licence,
+                name: None,
+                limit: None,
+                expires_ms: Some(Some(WALL_MS)),
+            }));
+        }
+    }
+
+    pub(crate) fn revoke_licences(&self) {
+        for licence in LICENCES {
+            self.apply(Action::RevokeLicence(licence));
+        }
+    }
+
+    pub(crate) fn ends(&self) -> Ends {
+        self.state.borrow().ends
+    }
+
+    /// Waits until `reached` returns `true`.
+    pub(crate) async fn until(&self, mut reached: impl FnMut(&Ends) -> bool) {
+        let mut changes = self.state.subscribe();
+        changes
+            .wait_for(|state| reached(&state.ends))
+            .await
+            .unwrap();
+    }
+
+    pub(crate) fn linearizable_reads(&self) -> usize {
+        self.state.borrow().linearizable_reads
+    }
+
+    pub(crate) fn audited(&self) -> Vec<AuditEvent> {
+        let (_, events) = self.state.borrow().table.audit_events(Some(0), usize::MAX);
+        events.into_iter().map(|(_, event)| event).collect()
+    }
+
+    fn proposed<T>(&self, select: impl FnMut(&Action) -> Option<T>) -> Vec<T> {
+        self.state
+            .borrow()
+            .proposed
+            .iter()
+            .filter_map(select)
+            .collect()
+    }
+
+    pub(crate) fn acquires(&self) -> Vec<Acquire> {
+        self.proposed(|action| action.as_acquire().cloned())
+    }
+
+    pub(crate) fn extends(&self) -> Vec<Extend> {
+        self.proposed(|action| match action {
+            Action::Extend(extend) => Some(extend.clone()),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn releases(&self) -> Vec<Release> {
+        self.proposed(|action| match action {
+            Action::Release(release) => Some(release.clone()),
+            _ => None,
+        })
+    }
+
+    /// Describes each proposed action, except for plain acquires, extends and releases.
+    pub(crate) fn commands(&self) -> Vec<String> {
+        self.proposed(describe)
+    }
+}
+
+fn describe(action: &Action) -> Option<String> {
+    Some(match action {
+        Action::AcquireAs(all) if all.details.is_empty() => return None,
+        Action::Extend(_) | Action::Release(_) => return None,
+        Action::CreateLicence(CreateLicence {
+            name,
+            identity,
+            limit,
+            period,
+            expires_ms,
+            ..
+        }) => format!("create licence {name} {identity} {limit:?} {period:?} {expires_ms:?}"),
+        Action::UpdateLicence(update) => {
+            let name = update.name.as_ref().map(ToString::to_string);
+            let (id, limit, expires_ms) = (update.licence.0, update.limit, update.expires_ms);
+            format!("update {id} {name:?} {limit:?} {expires_ms:?}")
+        }
+        Action::RevokeLicence(id) => format!("revoke {}", id.0),
+        Action::CreateApiKey { .. } | Action::CreateLimitedKey(_) => "create key".into(),
+        Action::DeleteApiKey { .. } => "delete key".into(),
+        Action::DeleteApiKeyById { licence, key } => {
+            format!("delete key {} of {}", key.0, licence.0)
+        }
+        Action::ForceRelease(force) => format!(
+            "force {} {} by {:?}: {}",
+            force.resource.identity, force.fencing_token, force.caller, force.reason
+        ),
+        Action::EvictWaiter(evict) => format!("evict {} of {}", evict.ticket, evict.resource.key),
+        Action::SetLimit(set) => format!("limit {} of {}", set.limit, set.resource.key),
+        Action::Session(command) => format!("session {:?}", command.step),
+        other => format!("{other:?}"),
+    })
+}
