@@ -7,7 +7,6 @@ pub(crate) mod body;
 pub(crate) mod connection;
 pub(crate) mod console;
 pub(crate) mod delivery;
-pub(crate) mod docs;
 pub(crate) mod events;
 pub(crate) mod extract;
 mod holder;
@@ -17,13 +16,13 @@ pub(crate) mod locks;
 pub(crate) mod members;
 pub(crate) mod metrics;
 pub(crate) mod oversee;
+pub(crate) mod pages;
 pub(crate) mod read;
 pub(crate) mod respond;
 pub(crate) mod sessions;
 pub(crate) mod state;
 pub(crate) mod statistics;
 pub(crate) mod timeout;
-mod web_files;
 pub(crate) mod window;
 
 use std::sync::Arc;
@@ -129,17 +128,17 @@ pub(crate) fn routes<B: Backend>() -> Routes<Arc<AppState<B>>> {
         .at("/metrics", get(metrics::show::<B>))
         .at("/livez", get(read::livez))
         .at("/readyz", get(read::readyz::<B>))
-        .at("/openapi.json", get(docs::document))
-        .at("/console", get(docs::redirect))
-        .at("/console/", get(console::page))
+        .at("/openapi.json", get(pages::document))
+        .at("/console", get(pages::redirect))
+        .at("/console/", get(pages::page))
         .at(
             "/console/session",
             get(console::show::<B>)
                 .post(console::log_in::<B>)
                 .delete(console::log_out::<B>),
         )
-        .at("/console/{file}", get(console::asset))
-        .at("/docs", get(docs::redirect))
-        .at("/docs/", get(docs::page))
-        .at("/docs/{file}", get(docs::asset))
+        .at("/console/{file}", get(pages::file))
+        .at("/docs", get(pages::redirect))
+        .at("/docs/", get(pages::page))
+        .at("/docs/{file}", get(pages::file))
 }

@@ -87,7 +87,7 @@ fn try_out(workspace: &Workspace, dist: &Path, name: &str, tarball: &Path) -> Re
         "the binary in the tarball says {said:?} where {expected:?} was expected"
     );
     let crates = components::check(&trial.join(name))?;
-    eprintln!("the tarball lists {crates} crates");
+    eprintln!("the tarball lists {crates} components");
     remove_dir(&trial)
 }
 

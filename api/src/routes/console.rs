@@ -1,7 +1,6 @@
-//! `GET /console/`: a page that shows the cluster and its locks to people, and lets them act. Everything that it shows comes
-//! from the documented API.
+//! `/console/session`: logs a browser in to the console, and out.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Body;
@@ -11,10 +10,9 @@ use http::{HeaderMap, HeaderValue, Request, Response};
 use serde::Serialize;
 
 use super::auth::{authenticate, authenticate_operator, bearer};
+use super::body;
 use super::connection::ClientConnection;
-use super::respond::not_found;
 use super::state::AppState;
-use super::{body, web_files};
 use crate::admission::Purpose;
 use crate::admission::browsers::FROM_CONSOLE;
 use crate::backend::Backend;
@@ -22,59 +20,6 @@ use crate::contract::code::Code;
 use crate::contract::fields::{Fields, read_body};
 use crate::contract::lock_replies::json;
 use crate::contract::problem::Problem;
-
-const PAGE: &str = include_str!("console/page.html");
-
-const SCRIPT: &str = "text/javascript; charset=utf-8";
-
-/// The files that the page loads.
-const FILES: [(&str, &str, &str); 11] = [
-    ("api.js", SCRIPT, include_str!("console/api.js")),
-    ("app.js", SCRIPT, include_str!("console/app.js")),
-    ("audit.js", SCRIPT, include_str!("console/audit.js")),
-    ("cluster.js", SCRIPT, include_str!("console/cluster.js")),
-    ("events.js", SCRIPT, include_str!("console/events.js")),
-    ("htm.js", SCRIPT, include_str!("console/htm.js")),
-    ("licences.js", SCRIPT, include_str!("console/licences.js")),
-    ("locks.js", SCRIPT, include_str!("console/locks.js")),
-    ("parts.js", SCRIPT, include_str!("console/parts.js")),
-    ("preact.js", SCRIPT, include_str!("console/preact.js")),
-    (
-        "style.css",
-        "text/css; charset=utf-8",
-        include_str!("console/style.css"),
-    ),
-];
-
-/// Allows only the files above, and requests to this node.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
-    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
-
-/// The checksum of all files. The links to them contain it, so that a browser never mixes two versions.
-static VERSION: LazyLock<String> = LazyLock::new(|| {
-    let mut crc = crc32fast::Hasher::new();
-    for (_, _, text) in FILES {
-        crc.update(text.as_bytes());
-    }
-    format!("{:08x}", crc.finalize())
-});
-
-pub(crate) async fn page() -> Response<Body> {
-    web_files::page(PAGE, &VERSION, POLICY)
-}
-
-/// One of the files that the page loads.
-pub(crate) async fn asset(request: Request<Body>) -> Result<Response<Body>, Problem> {
-    let name = web_files::name(&request);
-    let file = FILES.iter().find(|(known, _, _)| *known == name);
-    let Some((_, media, text)) = file else {
-        return Err(not_found().await);
-    };
-    // The scripts import each other, so their links have the version too.
-    let text = text.replace(".js'", &format!(".js?{}'", *VERSION));
-    let file = web_files::file(text.into(), media);
-    Ok(web_files::cached(file, &request, &VERSION))
-}
 
 /// Who has logged in.
 #[derive(Serialize)]

@@ -16,6 +16,8 @@ pub(super) const LIST: &str = "evermind.cdx.json";
 const WRITTEN: &str = "_bin.cdx.json";
 /// The section of the binary that `cargo auditable` adds.
 const SECTION: &[u8] = b".dep-v0";
+/// The `CycloneDX` components of the vendored JavaScript libraries.
+const VENDORED: &str = "console/vendor/components.json";
 const TOOLS: [&str; 2] = ["cargo-auditable", "cargo-cyclonedx"];
 
 /// Fails if the programs are missing that this needs.
@@ -59,10 +61,19 @@ pub(super) fn write(workspace: &Workspace, date: &str, to: &Path) -> Result<()> 
     }
     // Where it was built is nobody's business, and would differ between builds.
     let written = written.replace(&format!("file://{}", root.display()), "file://.");
-    fs::write(to, written).with_context(|| format!("writing {}", to.display()))
+    // Cargo does not report the JavaScript libraries that the console embeds.
+    let mut list: Value = serde_json::from_str(&written).context("parsing the SBOM")?;
+    let vendored: Vec<Value> = serde_json::from_slice(&fs::read(root.join(VENDORED))?)
+        .with_context(|| format!("parsing {VENDORED}"))?;
+    let components = list["components"].as_array_mut();
+    components
+        .context("the SBOM has no components")?
+        .extend(vendored);
+    fs::write(to, serde_json::to_string_pretty(&list)?)
+        .with_context(|| format!("writing {}", to.display()))
 }
 
-/// Checks what a user would rely on. Returns the number of crates.
+/// Checks what a user would rely on. Returns the number of components.
 pub(super) fn check(folder: &Path) -> Result<usize> {
     let list: Value = serde_json::from_slice(&fs::read(folder.join(LIST))?)
         .with_context(|| format!("reading {LIST}"))?;
@@ -72,7 +83,7 @@ pub(super) fn check(folder: &Path) -> Result<usize> {
         crates.any(|component| component["name"] == name)
     };
     ensure!(
-        has("openraft") && has("evermind-lock") && !has("turmoil"),
+        has("openraft") && has("evermind-lock") && has("swagger-ui-dist") && !has("turmoil"),
         "{LIST} does not list what the binary is made of"
     );
     let binary = fs::read(folder.join("evermind"))?;

@@ -1,0 +1,135 @@
+//! The web pages that every node serves: the console, and the API reference.
+//!
+//! All files are embedded in the binary, and the pages load nothing from other servers. This crate
+//! has no HTTP code: `evermind-api` serves the files.
+
+use std::borrow::Cow;
+use std::sync::OnceLock;
+
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+/// Embeds a file. Its URL is the file name without the directory and without `.gz`.
+macro_rules! embed {
+    ($directory:literal, $name:literal, $media_type:expr) => {
+        (
+            $name,
+            $media_type,
+            Content::Text(include_str!(concat!("../", $directory, "/", $name))),
+        )
+    };
+    (gzip $directory:literal, $name:literal, $media_type:expr) => {
+        (
+            $name,
+            $media_type,
+            Content::Gzip(include_bytes!(concat!(
+                "../", $directory, "/", $name, ".gz"
+            ))),
+        )
+    };
+}
+
+/// The console, which shows the cluster and its locks. It only uses the documented HTTP API.
+pub static CONSOLE: Site = Site {
+    page: include_str!("../app/page.html"),
+    policy: "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
+        connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+    files: &[
+        embed!("app", "api.js", SCRIPT),
+        embed!("app", "app.js", SCRIPT),
+        embed!("app", "audit.js", SCRIPT),
+        embed!("app", "cluster.js", SCRIPT),
+        embed!("app", "events.js", SCRIPT),
+        embed!("app", "licences.js", SCRIPT),
+        embed!("app", "locks.js", SCRIPT),
+        embed!("app", "parts.js", SCRIPT),
+        embed!("app", "style.css", "text/css; charset=utf-8"),
+        embed!("vendor", "htm.js", SCRIPT),
+        embed!("vendor", "preact.js", SCRIPT),
+    ],
+    version: OnceLock::new(),
+};
+
+/// The API reference: Swagger UI, showing `/openapi.json`.
+pub static DOCS: Site = Site {
+    page: include_str!("../docs/page.html"),
+    // Swagger UI embeds its icons as `data:` URLs.
+    policy: "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; \
+        connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+    files: &[
+        embed!("docs", "start.js", SCRIPT),
+        embed!(gzip "vendor/swagger-ui", "favicon-32x32.png", "image/png"),
+        embed!(gzip "vendor/swagger-ui", "swagger-ui-bundle.js", "text/javascript"),
+        embed!(gzip "vendor/swagger-ui", "swagger-ui.css", "text/css"),
+    ],
+    version: OnceLock::new(),
+};
+
+enum Content {
+    Text(&'static str),
+    Gzip(&'static [u8]),
+}
+
+/// An HTML page and the files that it loads.
+pub struct Site {
+    page: &'static str,
+    /// The value of the page's `Content-Security-Policy` header.
+    pub policy: &'static str,
+    /// The name, media type and content of each file.
+    files: &'static [(&'static str, &'static str, Content)],
+    version: OnceLock<String>,
+}
+
+/// A file of a [`Site`], ready to be sent.
+pub struct Asset {
+    /// The response body.
+    pub bytes: Cow<'static, [u8]>,
+    /// The value of the `Content-Type` header.
+    pub media_type: &'static str,
+    /// True if `bytes` is compressed with gzip.
+    pub is_gzipped: bool,
+}
+
+impl Site {
+    /// Returns a checksum of all files. Every link has it as its query string, so a browser can
+    /// cache the files forever and never mixes two versions.
+    pub fn version(&self) -> &str {
+        self.version.get_or_init(|| {
+            let mut crc = crc32fast::Hasher::new();
+            for (_, _, content) in self.files {
+                crc.update(match content {
+                    Content::Text(text) => text.as_bytes(),
+                    Content::Gzip(bytes) => bytes,
+                });
+            }
+            format!("{:08x}", crc.finalize())
+        })
+    }
+
+    /// Returns the HTML page.
+    pub fn page(&self) -> Asset {
+        let text = self.page.replace("{version}", self.version());
+        Asset {
+            bytes: text.into_bytes().into(),
+            media_type: "text/html; charset=utf-8",
+            is_gzipped: false,
+        }
+    }
+
+    /// Returns the file with this name, or `None` if the site has no such file.
+    pub fn file(&self, name: &str) -> Option<Asset> {
+        let (_, media_type, content) = self.files.iter().find(|(known, ..)| *known == name)?;
+        let bytes = match content {
+            // Scripts import each other, so those links need the version too.
+            Content::Text(text) => {
+                let text = text.replace(".js'", &format!(".js?{}'", self.version()));
+                text.into_bytes().into()
+            }
+            Content::Gzip(bytes) => (*bytes).into(),
+        };
+        Some(Asset {
+            bytes,
+            media_type,
+            is_gzipped: matches!(content, Content::Gzip(_)),
+        })
+    }
+}
