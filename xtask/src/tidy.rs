@@ -4,7 +4,6 @@
 mod cycles;
 mod direction;
 mod features;
-mod lexer;
 mod mutants;
 mod sources;
 mod tree;

@@ -5,12 +5,10 @@
 //! also import what its parent defines, because the two are one module.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::path::Path;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 
-use super::sources::{is_test, read, rust_files, test_files};
-use crate::tidy::lexer::{Token, tokens, without_tests};
+use super::sources::{Name, Source, read_crate};
 use crate::workspace::Workspace;
 
 const SOURCES: [&str; 6] = [
@@ -22,10 +20,7 @@ const SOURCES: [&str; 6] = [
     "src",
 ];
 
-/// The path of a module, or of something in it, from the root of its crate.
-type Name = Vec<String>;
-
-/// What one file says about others.
+/// The imports and re-exports of one file, as paths from the root of its crate.
 #[derive(Debug, Default)]
 struct Module {
     imports: Vec<Name>,
@@ -37,7 +32,7 @@ struct Module {
 pub(super) fn check(workspace: &Workspace) -> Result<usize> {
     let mut edges = 0;
     for sources in SOURCES {
-        let modules = modules(&workspace.root().join(sources))?;
+        let modules = modules(&read_crate(&workspace.root().join(sources))?);
         let graph = graph(&modules);
         let count: usize = graph.values().map(BTreeSet::len).sum();
         ensure!(
@@ -61,125 +56,31 @@ fn shown(name: &Name) -> String {
     }
 }
 
-fn modules(root: &Path) -> Result<BTreeMap<Name, Module>> {
-    let files = rust_files(root)?;
-    let tests = test_files(&files)?;
-    let mut sources = BTreeMap::new();
-    for file in files.iter().filter(|file| !is_test(file, &tests)) {
-        let path = file.strip_prefix(root).context("a file below its folder")?;
-        let mut name: Name = path
-            .with_extension("")
-            .iter()
-            .map(|part| part.to_string_lossy().into_owned())
-            .collect();
-        if matches!(
-            name.last().map(String::as_str),
-            Some("lib" | "main" | "mod")
-        ) {
-            name.pop();
-        }
-        sources.insert(name, read(file)?);
-    }
-    Ok(parse(&sources))
-}
-
-fn parse(sources: &BTreeMap<Name, String>) -> BTreeMap<Name, Module> {
-    let module = |(name, source): (&Name, &String)| {
-        let (code, _) = without_tests(&tokens(source));
-        let mut module = Module::default();
-        let mut at = 0;
-        while at < code.len() {
-            let is_public = at > 0 && matches!(code[at - 1].text, "pub" | ")");
-            let mut paths = Vec::new();
-            // `impl Trait + use<'a>` is not an import.
-            let is_use =
-                code[at].text == "use" && code.get(at + 1).is_some_and(|token| token.text != "<");
-            if is_use {
-                at = use_tree(&code, at + 1, Vec::new(), &mut paths);
-            } else if matches!(code[at].text, "crate" | "super" | "self") && is_path(&code, at) {
-                at = path(&code, at, &mut paths);
-            } else {
-                at += 1;
-                continue;
-            }
-            for path in paths {
-                let Some(target) = absolute(name, &path, sources) else {
-                    continue;
-                };
-                match path.last() {
-                    Some(last) if is_use && is_public => {
-                        module.exports.insert((*last).to_owned(), target);
-                    }
-                    _ => module.imports.push(target),
-                }
-            }
-        }
+fn modules(sources: &BTreeMap<Name, Source>) -> BTreeMap<Name, Module> {
+    let module = |(name, source): (&Name, &Source)| {
+        let absolute = |path: &Name| absolute(name, path, sources);
+        let export = |path: &Name| Some((path.last()?.clone(), absolute(path)?));
+        let module = Module {
+            imports: source.imports.iter().filter_map(absolute).collect(),
+            exports: source.exports.iter().filter_map(export).collect(),
+        };
         (name.clone(), module)
     };
     sources.iter().map(module).collect()
 }
 
-/// Reads one branch of a `use`: every path that it names, and the token after it.
-fn use_tree<'a>(
-    code: &[Token<'a>],
-    mut at: usize,
-    mut path: Vec<&'a str>,
-    paths: &mut Vec<Vec<&'a str>>,
-) -> usize {
-    while let Some(token) = code.get(at) {
-        match token.text {
-            "," | "}" | ";" => break,
-            "{" => {
-                at += 1;
-                while code
-                    .get(at)
-                    .is_some_and(|token| !matches!(token.text, "}" | ";"))
-                {
-                    at = use_tree(code, at, path.clone(), paths);
-                    at += usize::from(code.get(at).is_some_and(|token| token.text == ","));
-                }
-                return at + 1;
-            }
-            "as" => at += 1,
-            ":" | "*" => {}
-            word => path.push(word),
-        }
-        at += 1;
-    }
-    paths.push(path);
-    at
-}
-
-fn is_path(code: &[Token<'_>], at: usize) -> bool {
-    let next = code.get(at + 1..at + 3).unwrap_or_default();
-    next.len() == 2 && next.iter().all(|token| token.text == ":")
-}
-
-/// Reads a path outside a `use`, and returns the token after it.
-fn path<'a>(code: &[Token<'a>], mut at: usize, paths: &mut Vec<Vec<&'a str>>) -> usize {
-    let mut path = vec![code[at].text];
-    while is_path(code, at) && at + 3 < code.len() {
-        at += 3;
-        path.push(code[at].text);
-    }
-    paths.push(path);
-    at + 1
-}
-
-/// A path from the root of the crate; `None` if it leads to another crate.
-fn absolute(module: &Name, path: &[&str], sources: &BTreeMap<Name, String>) -> Option<Name> {
-    let owned = |path: &[&str]| path.iter().map(|part| (*part).to_owned()).collect::<Name>();
-    let first = *path.first()?;
+/// Resolves a path from the root of the crate. Returns `None` if it leads to another crate.
+fn absolute(module: &Name, path: &Name, sources: &BTreeMap<Name, Source>) -> Option<Name> {
+    let first = path.first()?;
     if first == "crate" {
-        return Some(owned(&path[1..]));
+        return Some(path[1..].to_vec());
     }
-    let ups = path.iter().take_while(|part| **part == "super").count();
+    let ups = path.iter().take_while(|part| *part == "super").count();
     let rest = &path[ups.max(usize::from(first == "self"))..];
     let base = module.get(..module.len().checked_sub(ups)?)?;
-    let target = [base, &owned(rest)].concat();
     // Without `self` or `super`, the path begins with a child of this module, or with a crate.
-    let child = [base, &owned(&rest[..1.min(rest.len())])].concat();
-    (ups > 0 || first == "self" || sources.contains_key(&child)).then_some(target)
+    let child = [base, &path[..1]].concat();
+    (ups > 0 || first == "self" || sources.contains_key(&child)).then(|| [base, rest].concat())
 }
 
 /// The file that defines a name, through re-exports.
@@ -262,8 +163,8 @@ mod tests {
         };
         let sources = files
             .iter()
-            .map(|(path, text)| (name(path), (*text).to_owned()));
-        let modules = parse(&sources.collect());
+            .map(|(path, text)| (name(path), Source::parse(text).expect("valid tokens")));
+        let modules = modules(&sources.collect());
         let names = cycle(&graph(&modules))?;
         Some(
             names
