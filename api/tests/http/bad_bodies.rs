@@ -21,6 +21,7 @@ const NOT_AN_OBJECT: &[(&str, &[u8], &str)] = &[
     ("trailing comma", br#"{"key":"k","softFail":true,}"#, "JSON object"),
     ("byte order mark", b"\xef\xbb\xbf{\"key\":\"k\"}", "byte order mark"),
     ("invalid UTF-8", b"{\"key\":\"\xff\",\"softFail\":true}", "UTF-8"),
+    ("overlong UTF-8", b"{\"key\":\"\xc0\xaf\"}", "UTF-8"),
     ("UTF-16", b"\xff\xfe{\0}\0", "UTF-8"),
     ("comment", br#"{"key":"k" /* mine */}"#, "JSON object"),
     ("single quotes", b"{'key':'k'}", "JSON object"),
@@ -92,6 +93,8 @@ const FIELDS: &[(&str, &str, &str)] = &[
     (ACQUIRE, r#""key":"""#, "key must be 1 to 512 bytes"),
     (ACQUIRE, r#""key":"a\u0000b""#, "key must be 1 to 512 bytes"),
     (ACQUIRE, r#""key":"a\nb""#, "key must be 1 to 512 bytes"),
+    (ACQUIRE, r#""key":"a\u001fb""#, "key must be 1 to 512 bytes"),
+    (ACQUIRE, r#""key":"a\u007fb""#, "key must be 1 to 512 bytes"),
     (ACQUIRE, r#""key":"a\u0085b""#, "key must be 1 to 512 bytes"),
     (ACQUIRE, r#""key":"\ud800""#, "key must be a string"),
     (ACQUIRE, r#""key":"\udc00\ud800""#, "key must be a string"),
@@ -124,6 +127,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
     (ACQUIRE, r#""key":"k","uuid":7"#, "uuid must be a string"),
     (EXTEND, r#""key":"k","extendBy":1"#, "uuid is required"),
     (RELEASE, r#""key":"k""#, "uuid is required"),
+    (EXTEND, r#""key":"k","uuid":null,"extendBy":1"#, "uuid must be a string"),
     (RELEASE, r#""key":"k","uuid":null"#, "uuid must be a string"),
     // fifo
     (ACQUIRE, r#""key":"k","fifo":"true""#, "fifo must be true or false"),
@@ -141,6 +145,13 @@ async fn an_invalid_field_is_400_and_named() {
         .iter()
         .map(|(path, fields, named)| (*path, (*fields).to_owned(), *named))
         .collect();
+    let not_numbers =
+        r#"1e400 1e3 "1000" 1.5 1000.0 -1 -0 true [] {} 9223372036854775808 18446744073709551616"#;
+    for field in ["lease", "retryDelay", "retryJitter"] {
+        for value in not_numbers.split(' ') {
+            rows.push((ACQUIRE, format!(r#""key":"k","{field}":{value}"#), field));
+        }
+    }
     // Too long to write out.
     rows.push((
         ACQUIRE,
@@ -217,7 +228,7 @@ async fn the_bounds_themselves_are_allowed() {
         format!(r#"{{"key":"k","uuid":"{}"}}"#, "u".repeat(128)),
         r#"{"key":"a:b"}"#.to_owned(),
         r#"{"key":"\ud83d\udd12"}"#.to_owned(),
-        r#"{"key":"k","lease":1}"#.to_owned(),
+        r#"{"key":"k","lease":1,"retryDelay":0}"#.to_owned(),
         r#"{"key":"k","lease":86400000}"#.to_owned(),
         r#"{"key":"k","retryAttempts":1000,"retryDelay":600}"#.to_owned(),
         r#"{"key":"k","retryAttempts":0,"retryDelay":60000,"retryJitter":60000}"#.to_owned(),
