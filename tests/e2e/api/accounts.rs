@@ -229,11 +229,7 @@ fn no_key_makes_two_identities_share_a_lock() {
 
 #[test]
 fn no_key_is_written_to_disk_or_to_a_log() {
-    let cluster = TestCluster::prepare_with(&["--log-level", "debug", "--log-bytes-kept", "20000"]);
-    for id in NODES {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
+    let cluster = TestCluster::start_with(&["--log-level", "debug", "--log-bytes-kept", "20000"]);
     let mut secrets = vec![cluster.api_key.clone(), cluster.admin_token.clone()];
     let licence = cluster.licence("team", &json!({}));
     secrets.push(licence.key.clone());

@@ -8,11 +8,7 @@ use crate::harness::http::Request;
 
 #[test]
 fn the_most_verbose_log_has_no_secret() {
-    let cluster = TestCluster::prepare_with(&["--log-level", "trace"]);
-    for id in NODES {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
+    let cluster = TestCluster::start_with(&["--log-level", "trace"]);
     let node = cluster.followers()[0];
     let licence = cluster.licence("team", &json!({}));
     let api_key = cluster.make_key(node, &licence);

@@ -111,11 +111,7 @@ fn errors_have_hints() {
 
 #[test]
 fn failed_requests_are_reported_with_the_results() {
-    let cluster = TestCluster::prepare_with(&["--rate-limit", "2/s"]);
-    for id in 1..=3 {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
+    let cluster = TestCluster::start_with(&["--rate-limit", "2/s"]);
     let ended = bench(&cluster.urls(), &cluster.api_key, &["--duration", "1s"]);
     ended.failed(
         NOT_ACQUIRED,

@@ -1,6 +1,5 @@
 //! `evermind lock watch`, while nodes fail.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use evermind_client::{Acquire, Client};
@@ -9,18 +8,14 @@ use serde_json::{Value, json};
 
 use crate::harness::command::Running;
 use crate::harness::http::Request;
-use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
 
 const SOON: Duration = Duration::from_secs(30);
 
 fn watch(cluster: &TestCluster, words: &[&str]) -> Running {
-    let mut command: Command = evermind();
+    let mut command = cluster.command(&["lock", "watch", "--json"]);
     command
-        .args(["lock", "watch", "--json"])
         .args(words)
-        .env("EVERMIND_BASE_URL", cluster.urls())
-        .env("EVERMIND_API_KEY", &cluster.api_key)
         .env("EVERMIND_ADMIN_TOKEN", &cluster.admin_token);
     Running::start(command)
 }
@@ -133,12 +128,8 @@ fn the_operator_sees_the_locks_of_every_identity() {
 
 /// `evermind elect …` with the configured API key.
 fn elect(cluster: &TestCluster, words: &[&str]) -> Running {
-    let mut command = evermind();
-    command
-        .arg("elect")
-        .args(words)
-        .env("EVERMIND_BASE_URL", cluster.urls())
-        .env("EVERMIND_API_KEY", &cluster.api_key);
+    let mut command = cluster.command(&["elect"]);
+    command.args(words);
     Running::start(command)
 }
 

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use evermind_client::{Acquire, Client, Wait};
 
 use crate::harness::command::{Running, run};
-use crate::harness::process::evermind;
 use crate::harness::waiter::{Waiter, minute_long};
 use crate::harness::{TestCluster, until};
 
@@ -129,12 +128,8 @@ fn lock_run_releases_its_lock_past_a_frozen_node() {
     // Each command chooses a random node. With eight, some use the one that freezes.
     let keys: Vec<String> = (0..8).map(|number| format!("k{number}")).collect();
     let start = |key: &String| {
-        let mut command = evermind();
-        command
-            .args(["lock", "run", key, "--lease", "60s"])
-            .args(["--", "sh", "-c", &script])
-            .env("EVERMIND_BASE_URL", cluster.urls())
-            .env("EVERMIND_API_KEY", &cluster.api_key);
+        let mut command = cluster.command(&["lock", "run", key, "--lease", "60s"]);
+        command.args(["--", "sh", "-c", &script]);
         Running::start(command)
     };
     let all: Vec<Running> = keys.iter().map(start).collect();
@@ -163,11 +158,7 @@ fn a_lost_majority_is_named_within_seconds() {
     for id in cluster.followers() {
         cluster.kill(id);
     }
-    let mut command = evermind();
-    command
-        .args(["lock", "show", "k"])
-        .env("EVERMIND_BASE_URL", cluster.urls())
-        .env("EVERMIND_API_KEY", &cluster.api_key);
+    let command = cluster.command(&["lock", "show", "k"]);
     let start = Instant::now();
     let ended = run(command, Duration::from_mins(1));
     let took = start.elapsed();
@@ -179,14 +170,7 @@ fn a_lost_majority_is_named_within_seconds() {
 #[test]
 fn the_cluster_command_warns_before_the_majority_is_lost() {
     let cluster = TestCluster::start();
-    let look = || {
-        let mut command = evermind();
-        command
-            .arg("cluster")
-            .env("EVERMIND_BASE_URL", cluster.urls())
-            .env("EVERMIND_API_KEY", &cluster.api_key);
-        run(command, Duration::from_secs(30))
-    };
+    let look = || run(cluster.command(&["cluster"]), Duration::from_secs(30));
     let ended = look();
     assert!(
         ended.status.success() && ended.stderr.is_empty(),
@@ -211,12 +195,10 @@ fn the_cluster_command_warns_before_the_majority_is_lost() {
 fn a_command_may_wait_for_thirty_minutes_at_most() {
     let cluster = TestCluster::start();
     let lock = |wait: &str| {
-        let mut command = evermind();
-        command
-            .args(["lock", "acquire", "k", "--wait", wait])
-            .env("EVERMIND_BASE_URL", cluster.urls())
-            .env("EVERMIND_API_KEY", &cluster.api_key);
-        run(command, Duration::from_secs(30))
+        run(
+            cluster.command(&["lock", "acquire", "k", "--wait", wait]),
+            Duration::from_secs(30),
+        )
     };
     let ended = lock("31m");
     assert_eq!(ended.status.code(), Some(USAGE), "{ended:?}");

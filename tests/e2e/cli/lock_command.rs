@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::harness::command::{Running, run};
-use crate::harness::process::{evermind, has_ended};
+use crate::harness::process::has_ended;
 use crate::harness::{TestCluster, until};
 
 const ENDS_WITHIN: Duration = Duration::from_secs(40);
@@ -19,17 +19,8 @@ const LOST: i32 = 76;
 const REFUSED: i32 = 77;
 
 fn lock(cluster: &TestCluster, arguments: &[&str]) -> Command {
-    let mut command = asking(cluster, "lock");
+    let mut command = cluster.command(&["lock"]);
     command.args(arguments);
-    command
-}
-
-fn asking(cluster: &TestCluster, what: &str) -> Command {
-    let mut command = evermind();
-    command
-        .arg(what)
-        .env("EVERMIND_BASE_URL", cluster.urls())
-        .env("EVERMIND_API_KEY", &cluster.api_key);
     command
 }
 
@@ -135,9 +126,7 @@ fn the_command_and_its_children_are_killed_before_the_lease_expires() {
         .iter()
         .map(|pid| pid.parse().unwrap())
         .collect();
-    for id in [1, 2, 3] {
-        cluster.kill(id);
-    }
+    cluster.kill_all();
     // There are no extensions after this moment, so the lease expires within its duration.
     let lost = Instant::now();
     until("the command and its child are dead", lease, || {
@@ -207,13 +196,13 @@ fn a_shell_can_acquire_extend_show_and_release() {
 fn the_cluster_command_shows_a_node_that_is_down() {
     let cluster = TestCluster::start();
     cluster.kill(3);
-    let shown = run(asking(&cluster, "cluster"), ENDS_WITHIN);
+    let shown = run(cluster.command(&["cluster"]), ENDS_WITHIN);
     assert!(shown.status.success(), "{shown:?}");
     let down = cluster.node(3).http.to_string();
     let row = shown.stdout.lines().find(|line| line.contains(&down));
     assert!(row.is_some_and(|row| row.starts_with('?')), "{shown:?}");
 
-    let mut stranger = asking(&cluster, "cluster");
+    let mut stranger = cluster.command(&["cluster"]);
     stranger.env("EVERMIND_API_KEY", "evk_wrong");
     run(stranger, ENDS_WITHIN).failed(REFUSED, "");
 }

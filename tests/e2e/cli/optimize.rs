@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use crate::harness::TestCluster;
 use crate::harness::cluster::NODES;
 use crate::harness::command::{Ended, run};
-use crate::harness::process::evermind;
 
 struct Pool {
     locks: u64,
@@ -89,10 +88,8 @@ fn work(cluster: &TestCluster, pool: &Pool, retry_attempts: u64, retry_delay: u6
 }
 
 fn optimize(cluster: &TestCluster, arguments: &[&str]) -> Ended {
-    let mut command = evermind();
-    command.arg("optimize").args(arguments);
-    command.env("EVERMIND_BASE_URL", cluster.urls());
-    command.env("EVERMIND_API_KEY", &cluster.api_key);
+    let mut command = cluster.command(&["optimize"]);
+    command.args(arguments);
     let ended = run(command, Duration::from_secs(20));
     assert!(ended.status.success(), "{ended:?}");
     ended

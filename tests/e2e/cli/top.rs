@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use crate::harness::TestCluster;
-use crate::harness::process::evermind;
 use crate::harness::screen::Screen;
 
 /// The screen is redrawn every second, and a dead node is noticed at once.
@@ -12,10 +11,7 @@ const SOON: Duration = Duration::from_secs(10);
 fn shows_the_loss_of_nodes(width: u16, height: u16) {
     let cluster = TestCluster::start();
     cluster.client(1).take("nightly-report", "ann", 60_000);
-    let mut command = evermind();
-    command.arg("top");
-    command.env("EVERMIND_BASE_URL", cluster.urls());
-    command.env("EVERMIND_API_KEY", &cluster.api_key);
+    let command = cluster.command(&["top"]);
     let top = Screen::start(&command, width, height);
     top.see("3 of 3 voting nodes agree on a leader", SOON);
     top.see("nightly-report", SOON);

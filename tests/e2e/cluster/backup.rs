@@ -310,9 +310,7 @@ fn one_survivor_of_a_lost_majority_makes_a_new_cluster() {
     // Node 3 has the audit log once it has answered a linearizable read of it.
     cluster.licence("team", &json!({}));
     last_event(&cluster, &cluster.client(3));
-    for id in NODES {
-        cluster.kill(id);
-    }
+    cluster.kill_all();
     let data_dir = cluster.node(3).data_dir.clone();
     let owner = give_away(&data_dir);
     let before = tree(cluster.dir());
@@ -382,21 +380,17 @@ fn one_survivor_of_a_lost_majority_makes_a_new_cluster() {
 #[test]
 fn disks_that_were_put_back_grant_no_token_twice() {
     let cluster = TestCluster::start();
-    let kill_all = || NODES.map(|id| cluster.kill(id));
     cluster.client(1).take("k", "first", 1_000);
-    kill_all();
+    cluster.kill_all();
     let data_dir = &cluster.node(1).data_dir;
     let copy = cluster.dir().join("copy");
     let mut copies = Command::new("cp");
     copies.arg("-r").arg(data_dir).arg(&copy);
     succeeds(copies);
-    for id in NODES {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
+    cluster.start_all();
     // This token is not in the copy.
     let last = cluster.client(2).take("later", "second", 1_000);
-    kill_all();
+    cluster.kill_all();
 
     fs::remove_dir_all(data_dir).unwrap();
     fs::rename(&copy, data_dir).unwrap();
@@ -412,9 +406,7 @@ fn disks_that_were_put_back_grant_no_token_twice() {
 fn a_restored_node_grows_to_a_cluster_of_three() {
     let cluster = TestCluster::start();
     let file = save(&cluster);
-    for id in NODES {
-        cluster.kill(id);
-    }
+    cluster.kill_all();
     let data_dir = cluster.dir().join("restored");
     restore(&file, &data_dir, "--hold-off 0s");
     let first = node(&cluster, 4, &data_dir, 0);
@@ -462,16 +454,12 @@ fn the_leader_saves_backups_by_itself_and_a_start_does_not_count_as_one() {
     let named = |time: &str| dir.path().join(format!("evermind-{time}.backup"));
     let foreign = named("19690101T000000Z");
     fs::copy(save(&TestCluster::start()), &foreign).unwrap();
-    let cluster = TestCluster::prepare_with(&[
+    let cluster = TestCluster::start_with(&[
         "--backup-dir",
         dir.path().to_str().unwrap(),
         "--backup-keep",
         "1",
     ]);
-    for id in NODES {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
     // One file name comes from a clock that was ahead.
     let old = ["19700101T001640Z", "20990101T000000Z"].map(named);
     let manual = named("before-the-upgrade");

@@ -21,19 +21,6 @@ struct Kept {
     lease: Duration,
 }
 
-fn kill_all(cluster: &TestCluster) {
-    for id in [1, 2, 3] {
-        cluster.kill(id);
-    }
-}
-
-fn start_all(cluster: &TestCluster) {
-    for id in [1, 2, 3] {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
-}
-
 #[test]
 fn every_grant_survives_a_crash_of_all_nodes_under_load() {
     let cluster = TestCluster::start();
@@ -56,8 +43,8 @@ fn every_grant_survives_a_crash_of_all_nodes_under_load() {
                 lease,
             });
         }
-        kill_all(&cluster);
-        start_all(&cluster);
+        cluster.kill_all();
+        cluster.start_all();
         let cycles = load.cycles();
         until("the load continues", Duration::from_secs(30), || {
             (load.cycles() > cycles + 100).then_some(())
@@ -103,10 +90,10 @@ fn every_grant_survives_a_crash_of_all_nodes_under_load() {
 fn cluster_time_stops_while_no_node_runs() {
     let cluster = TestCluster::start();
     let taken = cluster.client(1).take("k", "u", 2500);
-    kill_all(&cluster);
+    cluster.kill_all();
     // The outage is longer than the lease.
     std::thread::sleep(Duration::from_secs(3));
-    start_all(&cluster);
+    cluster.start_all();
     let again = cluster.client(2).take("k", "u", 2500);
     assert_eq!(
         again.token(),
@@ -134,9 +121,9 @@ fn the_queue_survives_a_crash_of_all_nodes() {
             )
         })
         .collect();
-    kill_all(&cluster);
+    cluster.kill_all();
     drop(line);
-    start_all(&cluster);
+    cluster.start_all();
     // The waiters reconnect within 3 s of cluster time, in reverse order. The order of the queue
     // does not change.
     let mut back: Vec<Waiter> = (1..=5_u64)

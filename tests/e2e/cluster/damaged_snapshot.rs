@@ -11,11 +11,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 #[test]
 fn the_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
     let cluster =
-        TestCluster::prepare_with(&["--log-bytes-kept", "20000", "--log-entries-kept", "1"]);
-    for id in crate::harness::cluster::NODES {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
+        TestCluster::start_with(&["--log-bytes-kept", "20000", "--log-entries-kept", "1"]);
     let (leader, late) = (cluster.leader(), cluster.followers()[0]);
     let applied = |id| {
         cluster.status(id).unwrap()["appliedIndex"]

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::harness::cluster::NODES;
 use crate::harness::http::Answer;
 use crate::harness::waiter::Waiter;
 use crate::harness::{TestCluster, until};
@@ -144,11 +143,7 @@ fn a_lease_ends_on_time_on_an_idle_cluster() {
 #[test]
 fn a_wait_continues_after_its_node_received_a_snapshot() {
     let cluster =
-        TestCluster::prepare_with(&["--log-bytes-kept", "20000", "--log-entries-kept", "5"]);
-    for id in NODES {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
+        TestCluster::start_with(&["--log-bytes-kept", "20000", "--log-entries-kept", "5"]);
     let (leader, frozen) = (cluster.leader(), cluster.followers()[0]);
     let (client, there) = (cluster.client(leader), cluster.client(frozen));
     for key in ["k", "released", "released-once"] {

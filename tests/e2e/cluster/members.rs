@@ -76,11 +76,7 @@ fn a_single_node_grows_to_three_and_hands_over() {
 
 #[test]
 fn a_learner_takes_the_place_of_a_node_that_stays_away() {
-    let cluster = TestCluster::prepare_with(&["--replace-dead-after", "10s"]);
-    for id in NODES {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
+    let cluster = TestCluster::start_with(&["--replace-dead-after", "10s"]);
     cluster.await_members_recorded();
     let (leader, dead) = (cluster.leader(), cluster.followers()[0]);
     let mut learner = evermind();
@@ -155,9 +151,7 @@ fn a_node_follows_a_leader_that_joined_while_it_was_away() {
 fn two_lost_disks_do_not_bootstrap_a_second_cluster_while_the_third_node_is_down() {
     let cluster = TestCluster::start();
     let token = cluster.client(3).take("k", "first", 600_000).token();
-    for id in NODES {
-        cluster.kill(id);
-    }
+    cluster.kill_all();
     let start_empty = |id| {
         std::fs::remove_dir_all(&cluster.node(id).data_dir).unwrap();
         cluster.node(id).start();
@@ -182,12 +176,7 @@ fn two_lost_disks_do_not_bootstrap_a_second_cluster_while_the_third_node_is_down
 
 #[test]
 fn one_of_two_nodes_with_the_same_token_joins_after_the_log_was_purged() {
-    let cluster =
-        TestCluster::prepare_with(&["--log-bytes-kept", "4096", "--log-entries-kept", "1"]);
-    for id in NODES {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
+    let cluster = TestCluster::start_with(&["--log-bytes-kept", "4096", "--log-entries-kept", "1"]);
     let leader = cluster.leader();
     for number in 0..50 {
         cluster

@@ -136,9 +136,7 @@ fn copies_of_different_moments_do_not_form_a_cluster() {
         cluster.resume(id);
     }
     cluster.client(cluster.leader()).take("k", "u", 600_000);
-    for id in NODES {
-        cluster.kill(id);
-    }
+    cluster.kill_all();
     for (id, older) in copies {
         put_back(&cluster, id, &older);
     }

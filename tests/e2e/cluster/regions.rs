@@ -72,11 +72,7 @@ fn nodes_with_a_round_trip_of_150_ms_keep_a_leader_and_replace_a_lost_one() {
 /// Nodes with different profiles work together while an operator changes it.
 #[test]
 fn a_rolling_restart_changes_the_timing_under_load() {
-    let cluster = TestCluster::prepare_with(&["--timing", "lan"]);
-    for id in NODES {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
+    let cluster = TestCluster::start_with(&["--timing", "lan"]);
     let history = History::default();
     let ((), report) = under_load(&cluster, 8, &history, |load| {
         for profile in ["wan", "lan"] {

@@ -19,12 +19,9 @@ const REFUSED: i32 = 77;
 
 /// `evermind lock …` with the configured API key, and with the admin token for `--identity`.
 fn lock(cluster: &TestCluster, words: &[&str]) -> Command {
-    let mut command = evermind();
+    let mut command = cluster.command(&["lock"]);
     command
-        .arg("lock")
         .args(words)
-        .env("EVERMIND_BASE_URL", cluster.urls())
-        .env("EVERMIND_API_KEY", &cluster.api_key)
         .env("EVERMIND_ADMIN_TOKEN", &cluster.admin_token);
     command
 }

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::harness::cluster::NODES;
 use crate::harness::command::run;
 use crate::harness::http::Request;
-use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
 
 const SOON: Duration = Duration::from_secs(10);
@@ -35,13 +33,8 @@ fn a_session_keeps_its_locks_through_the_restart_of_every_node_until_it_ends() {
             == 200)
             .then_some(())
     });
-    for id in cluster.running() {
-        cluster.kill(id);
-    }
-    for id in NODES {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
+    cluster.kill_all();
+    cluster.start_all();
     let (leader, other) = (cluster.leader(), cluster.followers()[0]);
     cluster.join(4, leader);
     cluster.await_voters(leader, 4);
@@ -62,13 +55,7 @@ fn a_session_keeps_its_locks_through_the_restart_of_every_node_until_it_ends() {
 #[test]
 fn a_shell_keeps_many_locks_with_one_command() {
     let cluster = TestCluster::start();
-    let evermind = |words: &[&str]| {
-        let mut command = evermind();
-        command.args(words);
-        command.env("EVERMIND_BASE_URL", cluster.urls());
-        command.env("EVERMIND_API_KEY", &cluster.api_key);
-        run(command, Duration::from_secs(20))
-    };
+    let evermind = |words: &[&str]| run(cluster.command(words), Duration::from_secs(20));
     let opened = evermind(&["session", "open", "--ttl", "1m", "--owner", "ann"]);
     let id = opened.stdout.trim_end();
     for key in ["a", "b"] {

@@ -75,13 +75,8 @@ fn shared_holders_survive_node_failures() {
         assert_eq!(seen(&cluster, id, "pool").0, 2, "node {id}");
         holds_both(id);
     }
-    for id in cluster.running() {
-        cluster.kill(id);
-    }
-    for id in NODES {
-        cluster.node(id).start();
-    }
-    cluster.await_ready();
+    cluster.kill_all();
+    cluster.start_all();
     // It has no log, and installs a snapshot or replays.
     let (leader, other) = (cluster.leader(), cluster.followers()[0]);
     cluster.join(4, leader);
@@ -150,10 +145,8 @@ fn two_requests_for_the_same_locks_in_another_order_never_wait_for_each_other() 
 fn the_command_line_shows_who_shares_a_lock() {
     let cluster = TestCluster::start();
     let lock = |words: &[&str]| {
-        let mut command = evermind();
-        command.arg("lock").args(words);
-        command.env("EVERMIND_BASE_URL", cluster.urls());
-        command.env("EVERMIND_API_KEY", &cluster.api_key);
+        let mut command = cluster.command(&["lock"]);
+        command.args(words);
         run(command, Duration::from_secs(20))
     };
     for owner in ["ann", "bob"] {

@@ -5,7 +5,7 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::ExitStatus;
+use std::process::{Command, ExitStatus};
 use std::thread;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use super::client::Client;
 use super::http::{Answer, Connection, Request};
 use super::ports::Ports;
-use super::process::NodeProcess;
+use super::process::{NodeProcess, evermind};
 use super::until::{until, until_or};
 
 /// The ids of the nodes.
@@ -48,12 +48,37 @@ pub struct TestCluster {
 impl TestCluster {
     /// Starts a three-node cluster and waits until it is ready.
     pub fn start() -> Self {
-        let cluster = Self::prepare();
-        for id in NODES {
-            cluster.node(id).start();
-        }
-        cluster.await_ready();
+        Self::start_with(&[])
+    }
+
+    /// Starts three nodes with additional arguments, and waits until they are ready.
+    pub fn start_with(more: &[&str]) -> Self {
+        let cluster = Self::prepare_with(more);
+        cluster.start_all();
         cluster
+    }
+
+    /// Starts the three stopped nodes, and waits until they are ready.
+    pub fn start_all(&self) {
+        for id in NODES {
+            self.node(id).start();
+        }
+        self.await_ready();
+    }
+
+    /// Kills every running node with SIGKILL.
+    pub fn kill_all(&self) {
+        self.nodes.iter().for_each(NodeProcess::kill);
+    }
+
+    /// Returns an `evermind` command that has the URLs of all nodes and the API key.
+    pub fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = evermind();
+        command
+            .args(arguments)
+            .env("EVERMIND_BASE_URL", self.urls())
+            .env("EVERMIND_API_KEY", &self.api_key);
+        command
     }
 
     /// Prepares three nodes without starting them.
@@ -320,9 +345,7 @@ impl TestCluster {
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
-        for node in &self.nodes {
-            node.kill();
-        }
+        self.kill_all();
         if thread::panicking() {
             let dir = self.dir.take().expect("kept until drop").keep();
             self.report(&dir);
