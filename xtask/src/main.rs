@@ -19,7 +19,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-use crate::stages::{Extent, Part};
+use crate::stages::{Extent, Part, upgrade};
 use crate::workspace::Workspace;
 
 /// Evermind's development tasks.
@@ -69,6 +69,12 @@ enum Command {
     Counts(counts::Counts),
     /// Show how much code has changed since the figures in docs/ were measured.
     Claims,
+    /// Test a rolling upgrade from an earlier version to this one.
+    Upgrade {
+        /// The earlier version: a commit, or the path of a binary. Default: the last release.
+        #[arg(long, value_name = "COMMIT|FILE", default_value = upgrade::RELEASE, hide_default_value = true)]
+        from: String,
+    },
     /// Build the previous release, for a rolling upgrade to this version, and print the path of its program.
     Previous,
     /// Build the server with profile-guided optimisation, and print the path of its program.
@@ -116,8 +122,12 @@ fn run(cli: &Cli) -> Result<bool> {
         Command::Mutants(mutants) => mutants.run(&workspace),
         Command::Counts(asked) => counts::run(&workspace, asked),
         Command::Claims => claims::run(&workspace),
+        Command::Upgrade { from } => upgrade::run(&workspace, from).map(|()| true),
         Command::Previous => {
-            println!("{}", stages::upgrade::build(&workspace)?.display());
+            println!(
+                "{}",
+                upgrade::build(&workspace, upgrade::RELEASE)?.display()
+            );
             Ok(true)
         }
         Command::Pgo => {

@@ -1,38 +1,47 @@
-//! Builds the previous release, to test that this version can take its place.
+//! Builds an earlier version, and tests a rolling upgrade from it.
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow};
 
 use crate::process;
 use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 
 /// The commit of version 0.1.0.
-const COMMIT: &str = "5a010706af71a8c5ba49cef205cb602223dc79ba";
+pub(crate) const RELEASE: &str = "5a010706af71a8c5ba49cef205cb602223dc79ba";
 
-/// Runs a mixed cluster of both versions.
-pub(crate) fn stage(workspace: &Workspace, _: Extent) -> Result<Found> {
-    let known = workspace.program("git", &["cat-file", "-e", &format!("{COMMIT}^{{commit}}")]);
-    ensure!(
-        process::output(known).is_ok(),
-        "this checkout does not reach back to {COMMIT}\nhint: git fetch --unshallow"
-    );
-    let previous = build(workspace)?;
+/// Tests the upgrade from the last release.
+pub(super) fn stage(workspace: &Workspace, _: Extent) -> Result<Found> {
+    run(workspace, RELEASE)?;
+    Ok(Found::Well(format!("from {}", &RELEASE[..7])))
+}
+
+/// Tests the upgrade from a commit, or from a binary if `from` is the path of a file.
+pub(crate) fn run(workspace: &Workspace, from: &str) -> Result<()> {
+    let previous = match std::fs::canonicalize(from) {
+        Ok(binary) if binary.is_file() => binary,
+        _ => build(workspace, from)?,
+    };
     let programs = workspace.build_programs()?;
-    let upgrade = programs.join("evermind-upgrade");
-    let mut upgrade = workspace.program(&upgrade.display().to_string(), &[]);
+    let mut upgrade = workspace.program(&programs.join("evermind-upgrade").to_string_lossy(), &[]);
     upgrade
         .env("EVERMIND_PREVIOUS", previous)
         .env("EVERMIND_BIN", programs.join("evermind"));
-    process::run(upgrade)?;
-    Ok(Found::Well(format!("from {}", &COMMIT[..7])))
+    process::run(upgrade)
 }
 
-/// Builds the program of the previous release, and returns its path.
-pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
+/// Builds the server of a commit unless it is cached, and returns the path of the binary.
+pub(crate) fn build(workspace: &Workspace, from: &str) -> Result<PathBuf> {
+    let resolve = workspace.program(
+        "git",
+        &["rev-parse", "--verify", &format!("{from}^{{commit}}")],
+    );
+    let commit = process::output(resolve)
+        .map_err(|_| anyhow!("this checkout has no commit {from}\nhint: git fetch --unshallow"))?;
+    let commit = commit.trim();
     let dir = workspace.target_dir()?.join("previous");
-    let program = dir.join(format!("evermind-{}", &COMMIT[..12]));
+    let program = dir.join(format!("evermind-{}", &commit[..12]));
     if program.exists() {
         return Ok(program);
     }
@@ -41,8 +50,9 @@ pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
     std::fs::create_dir_all(&source).context("creating a directory for the source")?;
     let archive = dir.join("source.tar");
     let (archive, source) = (archive.display().to_string(), source.display().to_string());
-    process::run(workspace.program("git", &["archive", "--output", &archive, COMMIT]))?;
-    process::run(workspace.program("tar", &["-x", "-f", &archive, "-C", &source]))?;
+    process::run(workspace.program("git", &["archive", "--output", &archive, commit]))?;
+    // Fresh modification times: otherwise cargo would keep the build of a later commit.
+    process::run(workspace.program("tar", &["-xm", "-f", &archive, "-C", &source]))?;
     // Not in the target folder of this version: cargo takes the crates of two checkouts for the same.
     let target = dir.join("target");
     let mut build = workspace.cargo(&["build", "--locked", "-p", "evermind"]);

@@ -1,0 +1,209 @@
+//! Tests a rolling upgrade under load from an earlier version, and the rollback of one node.
+//!
+//! `EVERMIND_PREVIOUS` is the earlier binary, and `EVERMIND_CLIENTS` the number of background
+//! clients. `cargo xtask upgrade [--from COMMIT]` builds both binaries and runs this test.
+
+mod workload;
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use evermind_harness::TestCluster;
+use evermind_harness::cluster::NODES;
+use evermind_harness::history::History;
+use evermind_harness::http::Request;
+use evermind_harness::load::under_load;
+use evermind_harness::process::{evermind, stripped};
+use evermind_harness::until::{until, until_or};
+use serde_json::json;
+
+use crate::workload::Workload;
+
+/// The timeout for a node to exit, and for every other step.
+const WITHIN: Duration = Duration::from_secs(15);
+
+/// The number of cycles that the background clients complete between two restarts.
+const CYCLES: u64 = 100;
+
+fn main() {
+    let has_new_version = rolling_upgrade();
+    snapshots();
+    if has_new_version {
+        automatic_cluster_version();
+    }
+    println!("each request was retried at old and new nodes, with an Idempotency-Key and numbered");
+}
+
+fn old() -> Command {
+    let previous = std::env::var_os("EVERMIND_PREVIOUS");
+    stripped(Command::new(
+        previous.expect("EVERMIND_PREVIOUS must name the earlier binary"),
+    ))
+}
+
+fn old_cluster(arguments: &[&str]) -> TestCluster {
+    let cluster = TestCluster::prepare_with(arguments);
+    for id in NODES {
+        cluster.node(id).start_as(old());
+    }
+    cluster.await_ready();
+    cluster
+}
+
+fn stop(cluster: &TestCluster, id: u64) {
+    let status = cluster.terminate(id, WITHIN);
+    assert!(status.is_some_and(|status| status.success()), "{status:?}");
+}
+
+fn restart_as(cluster: &TestCluster, id: u64, binary: Command) {
+    stop(cluster, id);
+    cluster.node(id).start_as(binary);
+    cluster.await_ready();
+}
+
+/// Returns the cluster version. Release 0.1.0 does not report it.
+fn cluster_version(cluster: &TestCluster) -> u64 {
+    let status = cluster.client(1).get("/v1/cluster").json();
+    status["level"].as_u64().unwrap_or(1)
+}
+
+/// Returns `true` if the new binary supports a higher cluster version than the old one.
+fn rolling_upgrade() -> bool {
+    let supported = cluster_version(&TestCluster::start());
+    let cluster = old_cluster(&[]);
+    let mut workload = Workload::new(&cluster);
+    let version = cluster_version(&cluster);
+    let has_new_version = version < supported;
+    println!("the old binary supports cluster version {version}, the new one {supported}");
+    // Updating a licence requires cluster version 2.
+    let path = format!("/admin/licences/{}", cluster.licence("team", &json!({})).id);
+    let update =
+        Request::json_by("PATCH", path, &json!({ "limit": 5 })).bearer(&cluster.admin_token);
+    let raise = || cluster.admin(1, "POST", "/admin/cluster/level", &json!({}));
+
+    let clients =
+        std::env::var("EVERMIND_CLIENTS").map_or(8, |count| count.parse().expect("a number"));
+    let history = History::default();
+    let ((), report) = under_load(&cluster, clients, &history, |load| {
+        let mut switch = |id, name, binary| {
+            let cycles = load.cycles();
+            until("the load runs", Duration::from_secs(20), || {
+                (load.cycles() > cycles + CYCLES).then_some(())
+            });
+            println!(
+                "node {id} restarts with the {name} binary; node {} leads",
+                cluster.leader()
+            );
+            workload.across(id, || restart_as(&cluster, id, binary));
+        };
+        for id in NODES {
+            switch(id, "new", evermind());
+        }
+        if version == 1 {
+            // Nothing may be written yet that the old binary cannot read.
+            let refused = cluster.client(1).send(&update);
+            assert_eq!(refused.status, 409, "{refused}");
+            assert!(
+                refused.text("detail").contains("evermind cluster upgrade"),
+                "{refused}"
+            );
+        }
+        switch(2, "old", old());
+        if has_new_version {
+            let early = raise();
+            assert_eq!(early.status, 409, "an old node would stop: {early}");
+        }
+        switch(2, "new", evermind());
+        if has_new_version {
+            until("the cluster version is raised", WITHIN, || {
+                (raise().status == 204).then_some(())
+            });
+        }
+        let updated = cluster.client(3).send(&update);
+        assert_eq!(updated.status, 204, "{updated}");
+    });
+    report.assert_seamless();
+    history.assert_safe();
+    println!("{} cycles, 0 failures", report.cycles);
+    for id in NODES {
+        // A node rebuilds a checkpoint that it cannot read, which would hide a changed format.
+        let log = cluster.node(id).log_text();
+        let warning = log
+            .lines()
+            .find(|line| line.contains("WARN") && line.contains("checkpoint"));
+        assert_eq!(warning, None, "node {id}");
+    }
+    println!("each version accepted the checkpoints and logs of the other");
+
+    if has_new_version {
+        stop(&cluster, 3);
+        cluster.node(3).start_as(old());
+        let exit = cluster.node(3).exit(WITHIN);
+        assert!(
+            exit.is_some_and(|status| !status.success()),
+            "an old binary runs: {exit:?}"
+        );
+        assert!(
+            cluster.log_says(3, "newer version", Duration::ZERO),
+            "it logs no reason"
+        );
+        println!("the old binary refuses to start after the cluster version was raised");
+    }
+    has_new_version
+}
+
+/// A new node installs the snapshot of an old leader. Then an old node installs one of a new leader.
+fn snapshots() {
+    let cluster = old_cluster(&["--log-bytes-kept", "20000", "--log-entries-kept", "1"]);
+    let mut workload = Workload::new(&cluster);
+    // The name of a snapshot file starts with its last log index.
+    let newest = |id| {
+        let files = fs::read_dir(cluster.node(id).data_dir.join("snapshot")).ok()?;
+        let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
+        names
+            .filter_map(|name| name.split('-').next()?.parse::<u64>().ok())
+            .max()
+    };
+    for (follower, binary, direction) in [(2, evermind(), "old to new"), (3, old(), "new to old")] {
+        workload.across(follower, || {
+            stop(&cluster, follower);
+            if follower == 3 {
+                // Only node 2 runs the new binary.
+                cluster.hand_over(2, 2);
+            }
+            let leader = cluster.leader();
+            let client = cluster.client(leader);
+            let missed = client.get("/v1/cluster").number("appliedIndex") + 10;
+            let index = until("the leader has a snapshot", WITHIN, || {
+                client.settle();
+                newest(leader).filter(|index| *index > missed)
+            });
+            cluster.node(follower).start_as(binary);
+            until("the follower installs the snapshot", WITHIN, || {
+                newest(follower).filter(|own| *own == index || Some(*own) == newest(leader))
+            });
+            cluster.await_ready();
+        });
+        println!("a snapshot was sent from {direction}");
+    }
+}
+
+/// With `--auto-level-after`, the leader raises the cluster version once all nodes are upgraded.
+fn automatic_cluster_version() {
+    let cluster = old_cluster(&[]);
+    cluster.client(1).settle();
+    let version = cluster_version(&cluster);
+    let is_raised = || (cluster_version(&cluster) > version).then_some(());
+    for id in NODES {
+        if id == 3 {
+            cluster.hand_over(cluster.leader(), 1);
+            assert_eq!(until_or(Duration::from_secs(3), is_raised), None);
+        }
+        let mut new = evermind();
+        new.env("EVERMIND_AUTO_LEVEL_AFTER", "1s");
+        restart_as(&cluster, id, new);
+    }
+    until("the leader raises the cluster version", WITHIN, is_raised);
+    println!("a cluster raised its version without an operator");
+}
