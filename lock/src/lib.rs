@@ -70,36 +70,25 @@
 // See clippy.toml.
 #![cfg_attr(not(test), deny(clippy::disallowed_types, clippy::disallowed_methods))]
 
-pub mod audit;
 pub mod changes;
-pub mod claim;
-mod client_operation;
 pub mod collections;
-pub mod command;
 mod commands;
-pub mod description;
 mod ensure;
-mod ids;
-pub mod key_set;
-pub mod key_terms;
-pub mod level;
-pub mod licence;
-pub mod limits;
-pub mod lock_event;
-pub mod member;
-pub mod metering;
+mod format;
+mod model;
 #[cfg(evermind_mutants)]
 pub mod mutant;
 mod mutant_macro;
-pub mod names;
-pub mod outcome;
-pub mod record;
-mod request;
-pub mod session;
 mod state;
 pub mod table;
 mod transition;
-pub mod view;
+
+pub use format::record;
+pub use model::{
+    audit, claim, command, description, key_set, key_terms, level, licence, limits, lock_event,
+    member, metering, names, outcome, session, view,
+};
+pub(crate) use model::{client_operation, ids, request};
 
 /// The positive control of the lints above: clippy fails if it does not find them here.
 #[cfg(all(clippy, not(test)))]

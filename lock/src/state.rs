@@ -5,20 +5,20 @@
 //! [`crate::transition`] brings them together.
 
 use accounts::Accounts;
-use attachments::Attachments;
+use accounts::revocations::Revocations;
 use audit_log::AuditLog;
 use cluster::Cluster;
-use descriptions::Descriptions;
-use forced_releases::ForcedReleases;
-use grant::Grant;
-use hold_off::HoldOff;
-use lock::Lock;
+use dedup::Requests;
+use dedup::node_records::NodeRecords;
 use locks::Locks;
-use node_records::NodeRecords;
-use pinned_limits::PinnedLimits;
-use queue::Waiter;
-use requests::Requests;
-use revocations::Revocations;
+use locks::attachments::Attachments;
+use locks::descriptions::Descriptions;
+use locks::forced_releases::ForcedReleases;
+use locks::grant::Grant;
+use locks::hold_off::HoldOff;
+use locks::lock::Lock;
+use locks::pinned_limits::PinnedLimits;
+use locks::queue::Waiter;
 use sessions::Sessions;
 
 use crate::claim::Share;
@@ -30,27 +30,11 @@ use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::Refusal;
 
 pub(crate) mod accounts;
-pub(crate) mod attachments;
 pub(crate) mod audit_log;
 pub(crate) mod changed;
-pub(crate) mod client_record;
-pub(crate) mod clients;
 pub(crate) mod cluster;
-pub(crate) mod descriptions;
-pub(crate) mod forced_releases;
-pub(crate) mod grant;
-pub(crate) mod grants;
-pub(crate) mod hold_off;
-pub(crate) mod holders;
-pub(crate) mod idempotency;
-pub(crate) mod kept_request;
-pub(crate) mod lock;
+pub(crate) mod dedup;
 pub(crate) mod locks;
-pub(crate) mod node_records;
-pub(crate) mod pinned_limits;
-pub(crate) mod queue;
-pub(crate) mod requests;
-pub(crate) mod revocations;
 pub(crate) mod sessions;
 mod shares;
 

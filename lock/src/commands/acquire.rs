@@ -10,9 +10,9 @@ use crate::names::Resource;
 use crate::outcome::{Granted, Limit, Outcome, Refusal};
 use crate::request::OperationKind;
 use crate::state::accounts::Caller;
-use crate::state::kept_request::{Answer, Lookup, RequestSlot};
-use crate::state::lock::Lock;
-use crate::state::queue::Waiter;
+use crate::state::dedup::record::{Answer, Lookup, RequestSlot};
+use crate::state::locks::lock::Lock;
+use crate::state::locks::queue::Waiter;
 use crate::transition::Transition;
 
 pub(super) fn run(

@@ -3,7 +3,7 @@
 use super::request::{Request, Terms};
 use crate::limits::{ATTACHMENTS_PER_WAITER_MAX, IDEMPOTENCY_KEYS_PER_WAITER_MAX};
 use crate::outcome::{Limit, Outcome, Refusal};
-use crate::state::queue::Waiter;
+use crate::state::locks::queue::Waiter;
 use crate::transition::Transition;
 
 /// Attaches the request to the wait of its holder. If every client had disconnected, the waiter is

@@ -8,7 +8,7 @@ use crate::limits::PERMITS_MAX;
 use crate::lock_event::LockChange;
 use crate::names::Resource;
 use crate::outcome::{HeldReason, Outcome, Refusal};
-use crate::state::lock::Lock;
+use crate::state::locks::lock::Lock;
 use crate::transition::Transition;
 
 /// Ends one grant, and no later one of the same lock. Coming again, it is answered as the first time.

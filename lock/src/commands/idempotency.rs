@@ -7,7 +7,7 @@ use crate::names::{Holder, Key, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::OperationKind;
 use crate::state::accounts::Caller;
-use crate::state::kept_request::{Answer, Lookup};
+use crate::state::dedup::record::{Answer, Lookup};
 use crate::transition::Transition;
 
 /// The client of an operation, and what is known if it was repeated.

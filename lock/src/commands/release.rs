@@ -7,7 +7,7 @@ use crate::lock_event::LockChange;
 use crate::names::{Holder, Resource};
 use crate::outcome::{HeldReason, Outcome, Refusal};
 use crate::request::OperationKind;
-use crate::state::kept_request::Answer;
+use crate::state::dedup::record::Answer;
 use crate::transition::Transition;
 
 /// `keys`: if the request names several, all that the holder has locked together.

@@ -7,7 +7,7 @@ use crate::names::{Holder, Resource};
 use crate::outcome::HeldReason;
 use crate::request::RequestId;
 use crate::state::accounts::Caller;
-use crate::state::queue::WaitingRequest;
+use crate::state::locks::queue::WaitingRequest;
 use crate::transition::Transition;
 
 /// The request.

@@ -6,7 +6,7 @@ use crate::names::IdentityId;
 use crate::outcome::{Outcome, Refusal};
 use crate::request::{Idempotency, OperationKind};
 use crate::session::{Session, SessionCommand, SessionStep};
-use crate::state::kept_request::{Answer, Lookup};
+use crate::state::dedup::record::{Answer, Lookup};
 use crate::transition::Transition;
 
 pub(super) fn keep_all(t: &mut Transition<'_>, all: Vec<(KeyId, SessionId)>) -> Outcome {

@@ -14,6 +14,7 @@ use crate::outcome::{Missing, Refusal};
 mod index;
 mod keys;
 mod licences;
+pub(crate) mod revocations;
 
 use index::Index;
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use self::grant::Grant;
+use self::grants::Grants;
+use self::holders::TermedGrant;
+use self::lock::Lock;
+use self::queue::Waiter;
 use super::changed::Changed;
-use super::grant::Grant;
-use super::grants::Grants;
-use super::holders::TermedGrant;
-use super::lock::Lock;
-use super::queue::Waiter;
 use crate::claim::Share;
 use crate::collections::{CowMap, HashKey};
 use crate::ids::SessionId;
@@ -18,9 +18,19 @@ use crate::limits::{
 use crate::names::{Holder, Resource};
 use crate::outcome::Limit;
 
+pub(crate) mod attachments;
+pub(crate) mod descriptions;
+pub(crate) mod forced_releases;
+pub(crate) mod grant;
+pub(crate) mod grants;
+pub(crate) mod hold_off;
+pub(crate) mod holders;
 mod index;
 mod invariants;
-mod several;
+pub(crate) mod lock;
+mod multi_key;
+pub(crate) mod pinned_limits;
+pub(crate) mod queue;
 
 pub(crate) use index::Due;
 use index::{Index, Indexed};
@@ -188,7 +198,7 @@ impl Locks {
         has_ended
     }
 
-    /// Removes a grant, and returns its holder and what it had; `None` if there is none with this token. `expired_ms`: see [`super::grants::Grants::remove`].
+    /// Removes a grant, and returns its holder and what it had; `None` if there is none with this token. `expired_ms`: see [`crate::state::locks::grants::Grants::remove`].
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,

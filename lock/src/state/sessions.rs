@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::changed::Changed;
-use super::grant::Grant;
-use super::grants::Grants;
-use super::lock::Lock;
+use super::locks::grant::Grant;
+use super::locks::grants::Grants;
+use super::locks::lock::Lock;
 use super::shares::Shares;
 use crate::collections::{CowMap, HashKey};
 use crate::ensure::ensure;

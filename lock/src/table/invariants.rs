@@ -5,8 +5,8 @@ use crate::claim::Share;
 use crate::description::ClaimId;
 use crate::ensure::ensure;
 use crate::names::Resource;
-use crate::state::attachments::Attachments;
-use crate::state::queue::Waiter;
+use crate::state::locks::attachments::Attachments;
+use crate::state::locks::queue::Waiter;
 
 impl LockTable {
     /// Reads the whole table and checks every invariant of [`LockTable`].

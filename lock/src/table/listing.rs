@@ -8,9 +8,9 @@ use super::Frozen;
 use crate::claim::Share;
 use crate::description::{ClaimId, Description};
 use crate::names::{Holder, IdentityId, Key, Resource};
-use crate::state::grant::Grant;
-use crate::state::grants::Grants;
-use crate::state::lock::Lock;
+use crate::state::locks::grant::Grant;
+use crate::state::locks::grants::Grants;
+use crate::state::locks::lock::Lock;
 use crate::state::sessions::end_ms;
 use crate::view::{GrantView, LockView, LocksPage, PageSize, shown_bytes};
 

@@ -10,10 +10,10 @@ use crate::licence::{ApiKeyView, FoundKey, FoundLicence, LicenceView};
 use crate::member::Member;
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::{Granted, Refusal};
-use crate::state::grant::Grant;
-use crate::state::grants::Grants;
-use crate::state::lock::Lock;
-use crate::state::queue::Waiter;
+use crate::state::locks::grant::Grant;
+use crate::state::locks::grants::Grants;
+use crate::state::locks::lock::Lock;
+use crate::state::locks::queue::Waiter;
 use crate::view::{
     GRANTS_SHOWN_MAX, LockView, PAGE_BYTES, Standing, WaiterView, WaitersPage, shown_bytes,
 };

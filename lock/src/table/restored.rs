@@ -4,9 +4,9 @@ use super::Frozen;
 use crate::ids::NodeId;
 use crate::member::Member;
 use crate::record::{ClaimId, Record, RecordKey};
-use crate::state::clients::LogGap;
-use crate::state::lock::Lock;
-use crate::state::revocations::Revocations;
+use crate::state::accounts::revocations::Revocations;
+use crate::state::dedup::clients::LogGap;
+use crate::state::locks::lock::Lock;
 use crate::state::sessions::end_ms;
 
 /// What a restore decides. Chosen outside, as it depends on a clock and on chance.

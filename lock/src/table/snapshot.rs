@@ -19,17 +19,17 @@ use crate::record::{
 use crate::request::KeptId;
 use crate::state::State;
 use crate::state::accounts::Accounts;
-use crate::state::attachments::Attachments;
 use crate::state::audit_log::AuditLog;
-use crate::state::clients::Clients;
 use crate::state::cluster::Cluster;
-use crate::state::descriptions::Descriptions;
-use crate::state::forced_releases::ForcedReleases;
-use crate::state::idempotency::IdempotencyRecords;
+use crate::state::dedup::Requests;
+use crate::state::dedup::clients::Clients;
+use crate::state::dedup::idempotency::IdempotencyRecords;
+use crate::state::dedup::node_records::NodeRecords;
 use crate::state::locks::Locks;
-use crate::state::node_records::NodeRecords;
-use crate::state::pinned_limits::PinnedLimits;
-use crate::state::requests::Requests;
+use crate::state::locks::attachments::Attachments;
+use crate::state::locks::descriptions::Descriptions;
+use crate::state::locks::forced_releases::ForcedReleases;
+use crate::state::locks::pinned_limits::PinnedLimits;
 use crate::state::sessions::Sessions;
 
 /// Why records make no table.

@@ -6,8 +6,8 @@ use crate::lock_event::LockChange;
 use crate::names::{Holder, Key, Resource};
 use crate::outcome::RevokeReason;
 use crate::state::State;
+use crate::state::accounts::revocations::Revocation;
 use crate::state::locks::Due;
-use crate::state::revocations::Revocation;
 use crate::state::sessions::Claim;
 
 impl State {

@@ -9,12 +9,12 @@ use crate::key_set::KeySet;
 use crate::lock_event::LockChange;
 use crate::names::{IdentityId, Resource};
 use crate::outcome::{Granted, HeldReason, Outcome};
-use crate::state::grant::{Grant, SoleRequest};
-use crate::state::holders::TermedGrant;
-use crate::state::kept_request::Answer;
-use crate::state::lock::Lock;
+use crate::state::dedup::record::Answer;
+use crate::state::locks::grant::{Grant, SoleRequest};
+use crate::state::locks::holders::TermedGrant;
 use crate::state::locks::length;
-use crate::state::queue::{Waiter, WaitingRequest};
+use crate::state::locks::lock::Lock;
+use crate::state::locks::queue::{Waiter, WaitingRequest};
 use crate::state::sessions::Claim;
 
 /// The result of one grant.

@@ -4,7 +4,7 @@ use super::Transition;
 use crate::lock_event::LockChange;
 use crate::names::{Holder, Resource};
 use crate::outcome::{Granted, Outcome};
-use crate::state::grant::Grant;
+use crate::state::locks::grant::Grant;
 
 /// A grant that ends early. Not so early that it has expired at once.
 pub(super) fn shortened(mut grant: Grant, lease_ms: u64) -> Grant {

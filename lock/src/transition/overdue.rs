@@ -11,8 +11,8 @@ use crate::lock_event::WaitEnd;
 use crate::names::Resource;
 use crate::outcome::{Event, HeldReason, Outcome, Refusal};
 use crate::state::State;
-use crate::state::queue::{Waiter, WaitingRequest};
-use crate::state::revocations::Revocation;
+use crate::state::accounts::revocations::Revocation;
+use crate::state::locks::queue::{Waiter, WaitingRequest};
 
 impl State {
     /// Whether an attached request still waits: its node was not considered dead since, and its API

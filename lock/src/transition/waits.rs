@@ -8,9 +8,9 @@ use crate::limits::ATTACHMENTS_PER_WAITER_MAX;
 use crate::lock_event::{LockChange, WaitEnd};
 use crate::names::Resource;
 use crate::outcome::{CurrentGrant, HeldReason, Outcome, Refusal};
-use crate::state::kept_request::Answer;
-use crate::state::lock::Lock;
-use crate::state::queue::{Waiter, WaitingRequest};
+use crate::state::dedup::record::Answer;
+use crate::state::locks::lock::Lock;
+use crate::state::locks::queue::{Waiter, WaitingRequest};
 use crate::state::sessions::Claim;
 
 impl Transition<'_> {

@@ -44,10 +44,12 @@ fn rerun(text: &str, samples: &mut Samples) -> Result<String, String> {
 
 #[test]
 fn scripts_have_their_recorded_output() {
-    let mut names: Vec<_> = std::fs::read_dir(folder())
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .collect();
+    let list = |folder| {
+        std::fs::read_dir(folder)
+            .unwrap()
+            .map(|e| e.unwrap().path())
+    };
+    let mut names: Vec<_> = list(folder()).flat_map(list).collect();
     names.sort();
     assert!(!names.is_empty(), "no scripts in {}", folder().display());
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::lock::Lock;
 use crate::collections::{ChunkedMap, CowMap};
 use crate::ids::SessionId;
 use crate::names::{IdentityId, Resource};
-use crate::state::lock::Lock;
 
 /// The index. A deadline has passed once cluster time is past it, so that nothing ends a
 /// millisecond early.
@@ -38,7 +38,7 @@ pub(super) struct Index {
 pub(super) struct Counts {
     pub(super) leases: usize,
     pub(super) waiters: usize,
-    /// Those of the waiters that can add a lease: see [`crate::state::queue::Waiter::adds_lease`].
+    /// Those of the waiters that can add a lease: see [`crate::state::locks::queue::Waiter::adds_lease`].
     pub(super) sharing: usize,
 }
 

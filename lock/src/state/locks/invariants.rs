@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use super::Locks;
 use super::index::Index;
+use super::queue::Waiter;
 use crate::ensure::ensure;
 use crate::limits::{
     ATTACHMENTS_PER_WAITER_MAX, FENCING_TOKEN_MAX, IDEMPOTENCY_KEYS_PER_WAITER_MAX, LEASE_MS_MAX,
     LOCKS_MAX, LOCKS_PER_IDENTITY_MAX, WAITERS_PER_IDENTITY_MAX, WAITERS_PER_RESOURCE_MAX,
 };
-use crate::state::queue::Waiter;
 
 impl Locks {
     /// Whether the index matches the locks.

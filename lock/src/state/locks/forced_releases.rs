@@ -5,8 +5,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::changed::Changed;
-use super::shares::Shares;
 use crate::description::ClaimId;
 use crate::ensure::ensure;
 use crate::limits::{
@@ -15,6 +13,8 @@ use crate::limits::{
 };
 use crate::names::{Holder, Owner, Reason, Resource};
 use crate::outcome::Refusal;
+use crate::state::changed::Changed;
+use crate::state::shares::Shares;
 
 /// One lock that was released by force.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

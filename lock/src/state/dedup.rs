@@ -1,14 +1,20 @@
 //! Every request that is recognised when it is repeated, however it is named.
 
-use super::clients::Clients;
-use super::idempotency::IdempotencyRecords;
-use super::kept_request::{Answer, KeptRequest, Lookup, RequestSlot, RequestState, SlotAt};
+use self::clients::Clients;
+use self::idempotency::IdempotencyRecords;
+use self::record::{Answer, KeptRequest, Lookup, RequestSlot, RequestState, SlotAt};
 use crate::collections::HashKey;
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::{
     ClientKey, DigestId, Idempotency, IdempotencyId, KeptId, OperationKind, RequestId, RequestName,
 };
+
+pub(crate) mod client_record;
+pub(crate) mod clients;
+pub(crate) mod idempotency;
+pub(crate) mod node_records;
+pub(crate) mod record;
 
 /// The stores of idempotency keys and of clients.
 #[derive(Debug)]

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::changed::Changed;
 use crate::command::Operation;
 use crate::ensure::ensure;
 use crate::ids::{NodeId, OpId};
 use crate::limits::{DETACHED_MS, MEMBERS_MAX, NODE_STEP_MAX, OPEN_OPERATIONS_MAX};
 use crate::outcome::{Decision, Limit, Outcome, Refusal};
+use crate::state::changed::Changed;
 
 /// Decisions that are copied together when one of them changes under a frozen view.
 const CHUNK: u64 = 256;

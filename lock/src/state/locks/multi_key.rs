@@ -4,9 +4,9 @@
 //! leads: deadlines, attachments and sessions refer to it. Most clusters have no such claim, and pay nothing for them.
 
 use super::Locks;
+use super::queue::Waiter;
 use crate::key_set::KeySet;
 use crate::names::{Holder, Resource};
-use crate::state::queue::Waiter;
 
 impl Locks {
     /// The keys of a holder's grant, if there are several.

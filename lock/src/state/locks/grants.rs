@@ -27,7 +27,7 @@ pub(crate) enum Grants {
 }
 
 impl Serialize for Grants {
-    /// Only locks without terms are serialised with this: see [`super::lock::TermedLock`].
+    /// Only locks without terms are serialised with this: see [`crate::state::locks::lock::TermedLock`].
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::None => None::<&Grant>.serialize(serializer),

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::changed::Changed;
-use super::shares::Shares;
 use crate::collections::{CowMap, HashKey};
 use crate::ensure::ensure;
 use crate::limits::{PINNED_LIMIT_MS, PINNED_LIMITS_MAX, PINNED_LIMITS_PER_IDENTITY_MAX};
 use crate::names::Resource;
 use crate::outcome::Limit;
+use crate::state::changed::Changed;
+use crate::state::shares::Shares;
 
 /// The limit of one semaphore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

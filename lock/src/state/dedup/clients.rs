@@ -6,10 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::changed::Changed;
 use super::client_record::ClientRecord;
-use super::kept_request::{Answer, Found, KeptRequest, Lookup, RequestSlot, SlotAt};
-use super::shares::Shares;
+use super::record::{Answer, Found, KeptRequest, Lookup, RequestSlot, SlotAt};
 use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::command::ClientOperation;
 use crate::ensure::ensure;
@@ -20,6 +18,8 @@ use crate::limits::{
 use crate::names::IdentityId;
 use crate::outcome::{Limit, Refusal};
 use crate::request::{ClientKey, RequestId};
+use crate::state::changed::Changed;
+use crate::state::shares::Shares;
 
 /// The last time for which the log had no entry, if it was longer than [`LOG_GAP_MS`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

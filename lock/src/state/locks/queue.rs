@@ -23,7 +23,7 @@ pub(crate) struct WaitingRequest {
     pub(crate) caller: KeyId,
     /// Cluster time of the entry that first applied `operation`.
     pub(crate) since_ms: u64,
-    /// The generation of its node's requests: see [`super::node_records::NodeRecord`].
+    /// The generation of its node's requests: see [`crate::state::dedup::node_records::NodeRecord`].
     pub(crate) generation: u64,
     /// `None` if the client did not name it.
     pub(crate) name: Option<RequestId>,
@@ -59,7 +59,7 @@ pub(crate) struct Waiter {
     pub(crate) ticket_expires_ms: Option<u64>,
     /// The requests that this wait resolves, including detached ones.
     pub(crate) names: Vec<RequestId>,
-    /// `None` for an exclusive lock without terms. Has a record of its own: see [`super::lock::TermedLock`].
+    /// `None` for an exclusive lock without terms. Has a record of its own: see [`crate::state::locks::lock::TermedLock`].
     #[serde(skip)]
     pub(crate) terms: Option<Box<ClaimTerms>>,
 }

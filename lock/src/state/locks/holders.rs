@@ -36,7 +36,7 @@ impl TermedGrant {
     }
 }
 
-/// All holders of one resource. Never empty inside a [`super::grants::Grants`].
+/// All holders of one resource. Never empty inside a [`crate::state::locks::grants::Grants`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Holders {
     by_token: BTreeMap<u64, TermedGrant>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::kept_request::{Answer, Found, KeptRequest, RequestState};
+use super::record::{Answer, Found, KeptRequest, RequestState};
 use crate::command::{ClientOperation, Settled};
 use crate::ensure::ensure;
 use crate::limits::{

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::lock::Lock;
-use super::node_records::NodeRecord;
 use super::queue::WaitingRequest;
 use crate::collections::CowMap;
 use crate::ids::{KeyId, NodeId, OpId};
 use crate::names::Resource;
+use crate::state::dedup::node_records::NodeRecord;
 
 /// A waiter: its resource and its ticket.
 pub(crate) type Wait = (Resource, u64);
@@ -20,7 +20,7 @@ type Generation = BTreeMap<(u64, u64), Wait>;
 /// The wait that each request is attached to, or was detached from.
 ///
 /// All requests of a silent node are detached at once by a higher generation in its record: see
-/// [`super::node_records::NodeRecord`]. Those of lower generations are stale from then on; the waiters
+/// [`crate::state::dedup::node_records::NodeRecord`]. Those of lower generations are stale from then on; the waiters
 /// are updated one by one.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attachments {

@@ -6,15 +6,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::changed::Changed;
-use super::kept_request::{Answer, Found, KeptRequest, Lookup, RequestSlot, RequestState, SlotAt};
-use super::shares::Shares;
+use super::record::{Answer, Found, KeptRequest, Lookup, RequestSlot, RequestState, SlotAt};
 use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::ensure::ensure;
 use crate::level::DIGEST_LEVEL;
 use crate::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
 use crate::outcome::{Limit, Refusal};
 use crate::request::{DigestId, IdempotencyId, KeptId, KeyDigest};
+use crate::state::changed::Changed;
+use crate::state::shares::Shares;
 
 /// One operation with an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

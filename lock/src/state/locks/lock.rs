@@ -218,9 +218,9 @@ mod tests {
         WAITERS_PER_RESOURCE_MAX,
     };
     use crate::names::{Holder, IdempotencyKey, Key};
-    use crate::state::grant::SoleRequest;
-    use crate::state::holders::TermedGrant;
-    use crate::state::queue::WaitingRequest;
+    use crate::state::locks::grant::SoleRequest;
+    use crate::state::locks::holders::TermedGrant;
+    use crate::state::locks::queue::WaitingRequest;
 
     /// `evermind_storage::codec::VALUE_BYTES_MAX`. A larger record stops every node.
     const VALUE_BYTES_MAX: usize = 128 << 20;

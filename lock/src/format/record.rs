@@ -13,16 +13,16 @@ use crate::names::Resource;
 use crate::request::KeptId;
 pub use crate::request::{ClientKey, DigestId, IdempotencyId, KeyDigest, OperationKind};
 pub use crate::session::Session;
-pub use crate::state::client_record::ClientRecord;
-use crate::state::clients::LogGap;
+use crate::state::accounts::revocations::Revocations;
 use crate::state::cluster::Settings;
-pub use crate::state::forced_releases::ForcedRelease;
-use crate::state::hold_off::HoldOff;
-pub use crate::state::idempotency::IdempotencyRecord;
-pub use crate::state::lock::{Lock, TermedLock};
-pub use crate::state::node_records::NodeRecord;
-pub use crate::state::pinned_limits::PinnedLimit;
-use crate::state::revocations::Revocations;
+pub use crate::state::dedup::client_record::ClientRecord;
+use crate::state::dedup::clients::LogGap;
+pub use crate::state::dedup::idempotency::IdempotencyRecord;
+pub use crate::state::dedup::node_records::NodeRecord;
+pub use crate::state::locks::forced_releases::ForcedRelease;
+use crate::state::locks::hold_off::HoldOff;
+pub use crate::state::locks::lock::{Lock, TermedLock};
+pub use crate::state::locks::pinned_limits::PinnedLimit;
 
 /// The key of a record. Ordered, so that the records of a checkpoint have one order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::changed::Changed;
 use crate::collections::{CowMap, HashKey};
 use crate::description::{ClaimId, Description};
 use crate::ensure::ensure;
 use crate::limits::{DESCRIPTION_BYTES_MAX, DESCRIPTION_BYTES_PER_IDENTITY_MAX};
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::Limit;
+use crate::state::changed::Changed;
 
 /// One description for each holder and waiter that has one. They are records of their own: a lock whose clients say
 /// nothing costs no byte more, and a long queue stays a small record.

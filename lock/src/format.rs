@@ -1,0 +1,3 @@
+//! The stored layouts.
+
+pub mod record;

@@ -1,0 +1,21 @@
+//! The domain model: names, claims, commands, outcomes and views. Plain data without table state.
+
+pub mod audit;
+pub mod claim;
+pub(crate) mod client_operation;
+pub mod command;
+pub mod description;
+pub(crate) mod ids;
+pub mod key_set;
+pub mod key_terms;
+pub mod level;
+pub mod licence;
+pub mod limits;
+pub mod lock_event;
+pub mod member;
+pub mod metering;
+pub mod names;
+pub mod outcome;
+pub(crate) mod request;
+pub mod session;
+pub mod view;
