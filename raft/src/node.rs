@@ -11,51 +11,19 @@
 //! `leadership` follows who leads, `leader_tasks` does what only the leader does, and `tasks` has
 //! the rest. All of them share the `state`.
 
-mod acquisition;
-mod admission;
-mod backup;
-mod clock;
-mod cluster_clock;
-mod config;
 mod consensus;
-mod deadline_waker;
-mod elections;
-mod enrolment;
-mod in_progress;
-mod inflight;
-mod joining;
-mod keep_alives;
-mod leader_hint;
-mod leader_liveness;
-mod leader_tasks;
-mod leadership;
-mod listings;
-mod lock_events;
-mod lock_snapshot;
-mod members;
-mod metrics;
-mod operation_handle;
-mod operation_tracker;
-mod operations;
-mod peer_directory;
+mod leader;
+mod lifecycle;
+mod membership;
 mod peer_handler;
-mod peer_witness;
-mod preferences;
-mod proposer;
-mod read_barrier;
-mod read_index;
-mod remembered;
-mod shutdown;
-mod start;
+mod reads;
 mod state;
-mod status;
-mod storage;
-mod sync;
 mod tasks;
 #[cfg(test)]
 mod testing;
-mod transfer;
-mod wall_clock;
+mod time;
+mod watch;
+mod writes;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -70,26 +38,28 @@ use evermind_storage::blocking::BlockingExecutor;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-pub use self::acquisition::Acquisition;
-pub use self::clock::{Clocks, SystemClocks};
-pub use self::config::{Environment, JoinConfig, LogKept, NodeConfig, StartError, Timing};
-pub use self::lock_events::{
+pub use self::lifecycle::config::{
+    Environment, JoinConfig, LogKept, NodeConfig, StartError, Timing,
+};
+pub use self::lifecycle::shutdown::StopReason;
+pub use self::membership::remembered::Remembered;
+pub use self::reads::metrics::NodeMetrics;
+pub use self::time::clock::{Clocks, SystemClocks};
+pub use self::watch::{
     EventBatch, EventFilter, EventPosition, EventsLost, LockEventLog, SUBSCRIBERS_MAX,
     SUBSCRIBERS_PER_IDENTITY_MAX, Subscription,
 };
-pub use self::metrics::NodeMetrics;
-pub use self::remembered::Remembered;
-pub use self::shutdown::StopReason;
+pub use self::writes::acquisition::Acquisition;
 pub use evermind_storage::histogram::{BOUNDS_US, Distribution, Histogram};
 
 use self::consensus::Raft;
-use self::keep_alives::KeepAlives;
-use self::listings::ListingQueue;
-use self::operation_handle::OperationHandle;
-use self::peer_witness::PeerWitness;
-use self::read_barrier::ReadBarrier;
-use self::shutdown::Resources;
+use self::lifecycle::shutdown::Resources;
+use self::membership::peer_witness::PeerWitness;
+use self::reads::listings::ListingQueue;
+use self::reads::read_barrier::ReadBarrier;
 use self::state::NodeState;
+use self::writes::keep_alives::KeepAlives;
+use self::writes::operation_handle::OperationHandle;
 use crate::api::{Consistency, NodeError};
 use crate::peer::{JoinToken, PeerClient, Replaces};
 

@@ -10,7 +10,7 @@ use evermind_storage::types::TypeConfig;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{Config, ConfigError, EmptyNode, SnapshotPolicy};
 
-use super::config::{StartError, Timing};
+use super::lifecycle::config::{StartError, Timing};
 
 /// openraft with our types.
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;

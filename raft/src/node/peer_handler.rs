@@ -22,15 +22,15 @@ use openraft::raft::{
 use tokio::time::{Instant, timeout};
 
 use super::consensus::Raft;
-use super::joining::join;
-use super::leader_hint::LeaderHint;
-use super::leader_liveness::Append;
-use super::operation_tracker::Forwarded;
-use super::peer_witness::PeerWitness;
-use super::read_index::confirmed;
-use super::shutdown::StopReason;
+use super::leader::leader_hint::LeaderHint;
+use super::leader::leader_liveness::Append;
+use super::leader::transfer::transfer;
+use super::lifecycle::shutdown::StopReason;
+use super::membership::joining::join;
+use super::membership::peer_witness::PeerWitness;
+use super::reads::read_index::confirmed;
 use super::state::NodeState;
-use super::transfer::transfer;
+use super::writes::operation_tracker::Forwarded;
 use crate::peer::origin::is_plausible;
 use crate::peer::{
     AppendReplies, AppendRequests, Contact, EnrolReply, EnrolRequest, ForwardReply, HandlerError,

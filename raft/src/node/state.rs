@@ -10,16 +10,16 @@ use evermind_storage::state_machine::{Applied, Observer, Progress, StateMachineH
 use evermind_storage::types::Proposal;
 use tokio::sync::{Notify, watch};
 
-use super::clock::Clocks;
-use super::cluster_clock::ClusterClock;
-use super::deadline_waker::DeadlineWaker;
-use super::leader_hint::LeaderHint;
-use super::leader_liveness::LeaderLiveness;
-use super::lock_events::LockEventLog;
-use super::metrics::Counters;
-use super::operation_tracker::{OperationTracker, ProposerQueue};
-use super::peer_directory::PeerDirectory;
-use super::shutdown::Shutdown;
+use super::leader::deadline_waker::DeadlineWaker;
+use super::leader::leader_hint::LeaderHint;
+use super::leader::leader_liveness::LeaderLiveness;
+use super::lifecycle::shutdown::Shutdown;
+use super::membership::peer_directory::PeerDirectory;
+use super::reads::metrics::Counters;
+use super::time::clock::Clocks;
+use super::time::cluster_clock::ClusterClock;
+use super::watch::LockEventLog;
+use super::writes::operation_tracker::{OperationTracker, ProposerQueue};
 use crate::log_throttle::LogThrottle;
 use crate::peer::{AddressBook, CommitNotices};
 use crate::statistics::SharedStatistics;

@@ -16,9 +16,9 @@ use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::NodeInfo;
 use evermind_storage::data_dir::DiskHistory;
 
-use super::clock::SystemClocks;
-use super::operation_tracker::ProposerQueue;
 use super::state::NodeState;
+use super::time::clock::SystemClocks;
+use super::writes::operation_tracker::ProposerQueue;
 use crate::peer::{AddressBook, Identity};
 
 /// Node 1 in its first incarnation, with an empty table. Nothing takes its operations out of the

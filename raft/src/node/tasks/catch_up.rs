@@ -8,7 +8,7 @@ use evermind_lock::command::KeyHash;
 use evermind_lock::table::LockTable;
 use tokio::time::{sleep, timeout};
 
-use crate::node::read_barrier::ReadBarrier;
+use crate::node::reads::read_barrier::ReadBarrier;
 use crate::node::state::NodeState;
 
 /// The pause between two attempts at the first linearizable read.

@@ -7,7 +7,7 @@ use evermind_lock::table::LockTable;
 use evermind_storage::state_machine::CheckpointTask;
 use tokio::time::sleep;
 
-use crate::node::shutdown::SharedCheckpoints;
+use crate::node::lifecycle::shutdown::SharedCheckpoints;
 use crate::node::state::NodeState;
 
 /// The shortest time between two checkpoints.

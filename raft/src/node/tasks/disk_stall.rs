@@ -11,9 +11,9 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::sleep;
 
 use crate::node::consensus::Raft;
-use crate::node::peer_witness::PeerWitness;
+use crate::node::leader::transfer::transfer;
+use crate::node::membership::peer_witness::PeerWitness;
 use crate::node::state::NodeState;
-use crate::node::transfer::transfer;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use evermind_storage::log::LogStore;
 
-use crate::node::shutdown::StopReason;
+use crate::node::lifecycle::shutdown::StopReason;
 use crate::node::state::NodeState;
 
 /// Waits for a failure of the log. After one, nothing more is written: the entries that were not

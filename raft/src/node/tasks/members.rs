@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use evermind_lock::member::Member;
 
-use crate::node::peer_witness::PeerWitness;
+use crate::node::membership::peer_witness::PeerWitness;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 

@@ -7,8 +7,8 @@ use evermind_storage::types::LogId;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::node::peer_witness::PeerWitness;
-use crate::node::shutdown::StopReason;
+use crate::node::lifecycle::shutdown::StopReason;
+use crate::node::membership::peer_witness::PeerWitness;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 

@@ -1,0 +1,322 @@
+//! The tasks of the leader that no request triggers: it expires leases and waits, writes the time
+//! to the log, records what every node must agree on, and detaches the clients of nodes that it no
+//! longer reaches.
+//!
+//! An idle cluster without leases proposes nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use evermind_lock::command::{Action, Command, KeyHash, MemberReport, NodeId};
+use evermind_lock::member::Member;
+use evermind_lock::names::IdentityId;
+use evermind_lock::table::LockTable;
+use openraft::async_runtime::{Instant as _, WatchReceiver};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+
+use super::in_progress::InProgress;
+use super::leader_hint::LeaderHint;
+use crate::node::consensus::Raft;
+use crate::node::state::NodeState;
+use crate::node::time::clock::READ_EVERY;
+use crate::node::writes::proposer::propose;
+
+/// While there are leases, the log gets the time at least this often. After a failover, leases last
+/// longer by this much at most.
+const TICK_MS: u64 = 1_000;
+
+/// The shortest time between two expirations. Each ends a limited number of leases and waits, so
+/// that 600,000 leases with one end, or 20,000 waits, leave most of the processor time to others.
+const EXPIRE_EVERY: Duration = Duration::from_millis(15);
+
+/// The pause after consensus rejected a proposal, which it does for a moment after an election.
+const RETRY_AFTER: Duration = Duration::from_millis(25);
+
+/// The operator's settings that the first leader records for the whole cluster.
+pub(crate) struct Bootstrap {
+    pub(crate) global_prefix: String,
+    pub(crate) api_key: Option<(KeyHash, IdentityId)>,
+    /// This node.
+    pub(crate) report: MemberReport,
+}
+
+/// The highest level that every member knows, once all of them are recorded or `actions` records them.
+fn common_level(table: &LockTable, actions: &[Action]) -> Option<u8> {
+    let known = |member: &Member| {
+        let reported = actions.iter().find_map(|action| match action {
+            Action::RecordMember(report) if report.node == member.node => Some(report.info.level),
+            _ => None,
+        });
+        reported.or(member.disk.map(|_| member.info.level))
+    };
+    let levels: Option<Vec<u8>> = table.members().map(known).collect();
+    // There is no member before the bootstrap.
+    levels?.into_iter().min()
+}
+
+pub(crate) struct LeaderTasks {
+    state: Arc<NodeState>,
+    raft: Raft,
+    bootstrap: Bootstrap,
+    /// See [`Timing::dead`](crate::node::lifecycle::config::Timing::dead).
+    dead_after: Duration,
+    /// Consensus rejected a proposal since this was last checked.
+    is_rejected: Arc<AtomicBool>,
+    /// This leader has recorded the settings of a new cluster.
+    is_new: AtomicBool,
+    /// The nodes and incarnations whose detachment is proposed and not applied yet.
+    detaching: InProgress<(NodeId, u64)>,
+}
+
+impl LeaderTasks {
+    pub(crate) fn new(
+        state: Arc<NodeState>,
+        raft: Raft,
+        bootstrap: Bootstrap,
+        dead_after: Duration,
+    ) -> Self {
+        Self {
+            state,
+            raft,
+            bootstrap,
+            dead_after,
+            is_rejected: Arc::default(),
+            is_new: AtomicBool::default(),
+            detaching: InProgress::default(),
+        }
+    }
+
+    /// Runs until the node stops.
+    pub(crate) async fn run(self) {
+        let mut changes = self.state.leader.subscribe();
+        loop {
+            let leader = *changes.borrow_and_update();
+            let lead = async {
+                if let LeaderHint::Local { term } = leader {
+                    self.lead(term).await;
+                }
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                () = lead => {}
+                result = changes.changed() => if result.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Runs while this node leads in `term`.
+    async fn lead(&self, term: u64) {
+        let since = Instant::now();
+        // Resolves when the expiration in progress is applied. There is one at a time: the next one
+        // comes behind the commands that arrived meanwhile.
+        let mut expiring: Option<oneshot::Receiver<()>> = None;
+        let mut expire_at = Instant::now();
+        let mut record_at = Instant::now();
+        loop {
+            if self.is_rejected.swap(false, Ordering::AcqRel) {
+                sleep(RETRY_AFTER).await;
+                record_at = Instant::now();
+            }
+
+            // 1. Read the time. It is `None` once another term has begun.
+            let now = Instant::now();
+            let Some(stamp) = self.state.clock.stamp(term) else {
+                return;
+            };
+            let deadline_ms = self.state.deadline.next_ms();
+
+            // 2. Remove expired leases and waits, or carry the time into the log: a new leader
+            //    continues from the newest time in it.
+            let is_due = stamp.cluster_ms >= deadline_ms;
+            let is_tick = stamp.cluster_ms >= self.state.clock.applied_ms() + TICK_MS
+                && self.state.table.read(|table| table.live_leases() > 0);
+            if (is_due || is_tick) && expiring.is_none() && now >= expire_at {
+                expire_at = now + EXPIRE_EVERY;
+                expiring = self.expire(term).await;
+            }
+
+            // 3. Record settings and members, and detach dead nodes.
+            if now >= record_at {
+                record_at = now + READ_EVERY;
+                self.record(term).await;
+                self.detach_silent(term, since).await;
+            }
+
+            // 4. Sleep until the next of these is due. The clock must be read often, or it loses
+            //    time.
+            let wait = if is_due && expiring.is_none() {
+                expire_at.saturating_duration_since(Instant::now())
+            } else if is_due || deadline_ms == u64::MAX {
+                READ_EVERY
+            } else {
+                let left_ms = deadline_ms.saturating_sub(stamp.cluster_ms).max(1);
+                READ_EVERY.min(Duration::from_millis(left_ms))
+            };
+            // An earlier deadline is of interest only if it can be acted on now.
+            let until_ms = if expiring.is_some() {
+                0
+            } else {
+                let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+                stamp.cluster_ms.saturating_add(wait_ms)
+            };
+            let applied = async {
+                match &mut expiring {
+                    // An error means that this leader will not apply it.
+                    Some(applied) => drop(applied.await),
+                    None => std::future::pending().await,
+                }
+            };
+            let next = async {
+                tokio::select! {
+                    () = applied => true,
+                    () = sleep(wait) => false,
+                }
+            };
+            let slept = self.state.deadline.sleep(deadline_ms, until_ms, next).await;
+            if slept == Some(true) {
+                expiring = None;
+            }
+        }
+    }
+
+    /// Proposes an expiration. The receiver resolves when it is applied, or will not be. `None` if
+    /// it was rejected.
+    async fn expire(&self, term: u64) -> Option<oneshot::Receiver<()>> {
+        let (applied, receiver) = oneshot::channel();
+        let is_accepted = self
+            .propose(term, Action::Expire, move || {
+                let _ = applied.send(());
+            })
+            .await;
+        is_accepted.then_some(receiver)
+    }
+
+    /// Proposes an action of the cluster itself. `then` is called when it is applied or will not
+    /// be, or is dropped without a call. Returns `false` if the action was rejected; the next round
+    /// tries it again.
+    async fn propose(
+        &self,
+        term: u64,
+        action: Action,
+        then: impl FnOnce() + Send + 'static,
+    ) -> bool {
+        let command = Command {
+            operation: None,
+            action,
+        };
+        let (state, flag) = (Arc::clone(&self.state), Arc::clone(&self.is_rejected));
+        let on_result = move |is_rejected| {
+            if is_rejected {
+                flag.store(true, Ordering::Release);
+                state.deadline.wake();
+            }
+            then();
+        };
+        propose(&self.state, &self.raft, term, command, on_result).await
+    }
+
+    /// Records the settings and members that are missing in the table or outdated.
+    async fn record(&self, term: u64) {
+        let mut reports = self.state.peers.reports();
+        reports.push(self.bootstrap.report.clone());
+        let founders = {
+            let metrics = self.raft.metrics();
+            let membership = Arc::clone(&metrics.borrow_watched().membership_config);
+            membership.membership().voter_ids().collect()
+        };
+        let actions = self.state.table.read(|table| {
+            let mut actions = Vec::new();
+            if table.global_prefix().is_none() {
+                self.is_new.store(true, Ordering::Relaxed);
+                actions.push(Action::Bootstrap {
+                    global_prefix: self.bootstrap.global_prefix.clone(),
+                    founders,
+                });
+            }
+            if let Some((hash, identity)) = &self.bootstrap.api_key
+                && table.api_key(hash).is_none()
+                && !table.is_refused(hash, identity)
+            {
+                actions.push(Action::AddApiKey {
+                    hash: *hash,
+                    identity: identity.clone(),
+                });
+            }
+            for report in reports {
+                // A member with another data directory is never recorded: see `Admission::admit`.
+                let is_due = table
+                    .member(report.node)
+                    .is_some_and(|known| match known.disk {
+                        None => true,
+                        Some(disk) => disk == report.disk && known.info != report.info,
+                    });
+                if is_due {
+                    actions.push(Action::RecordMember(report));
+                }
+            }
+            // A new cluster has never run an older version, so its level needs no operator.
+            if self.is_new.load(Ordering::Relaxed)
+                && let Some(level) = common_level(table, &actions)
+            {
+                self.is_new.store(false, Ordering::Relaxed);
+                if level > table.level() {
+                    actions.push(Action::RaiseLevel(level));
+                }
+            }
+            actions
+        });
+        for action in actions {
+            self.propose(term, action, || {}).await;
+        }
+    }
+
+    /// Detaches the waiting clients of nodes that are silent or have restarted.
+    async fn detach_silent(&self, term: u64, leading_since: Instant) {
+        // Their positions in the queue are kept for a while.
+        for (node, incarnation) in self.silent(leading_since) {
+            // If commits are slow, the node may be back before this is applied. A second one would
+            // detach its clients again.
+            if let Some(detaching) = self.detaching.start((node, incarnation)) {
+                let action = Action::DetachNode { node, incarnation };
+                self.propose(term, action, move || drop(detaching)).await;
+            }
+        }
+    }
+
+    /// Returns the nodes and incarnations with waiting clients that are not reached, or have
+    /// restarted.
+    fn silent(&self, leading_since: Instant) -> Vec<(NodeId, u64)> {
+        let leading = leading_since.elapsed();
+        let (acked, quorum) = {
+            let metrics = self.raft.metrics();
+            let now = metrics.borrow_watched();
+            let acked = now.heartbeat.iter().flatten();
+            let acked = acked.filter_map(|(node, at)| Some((*node, at.as_ref()?.elapsed())));
+            let quorum = now.last_quorum_acked.map_or(leading, |at| at.elapsed());
+            (acked.collect::<BTreeMap<_, _>>(), quorum)
+        };
+        // Without a majority it is this node that was suspended or is cut off, and the others may
+        // be healthy.
+        let has_quorum = quorum <= self.dead_after;
+        let attached: Vec<(NodeId, u64)> = self
+            .state
+            .table
+            .read(|table| table.attached_nodes().collect());
+        let is_gone = |(node, incarnation): &(NodeId, u64)| {
+            if *node == self.state.id {
+                return *incarnation < self.state.incarnation;
+            }
+            // A new leader has heard no peer yet: silence counts from its election.
+            let silence = acked.get(node).map_or(leading, |acked| leading.min(*acked));
+            let newest = self.state.peers.incarnation(*node);
+            newest.is_some_and(|newest| newest > *incarnation)
+                || (has_quorum && silence > self.dead_after)
+        };
+        attached.into_iter().filter(is_gone).collect()
+    }
+}

@@ -1,0 +1,257 @@
+//! Follows who leads, and decides whether this node can serve clients.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_lock::command::NodeId;
+use evermind_storage::types::TypeConfig;
+use openraft::async_runtime::{Instant as _, WatchReceiver};
+use openraft::errors::Fatal;
+use openraft::{RaftMetrics, ServerState};
+use tokio::time::{Instant, timeout};
+
+use super::leader_hint::LeaderHint;
+use super::leader_liveness::LAG_MAX;
+use crate::node::consensus::Raft;
+use crate::node::lifecycle::config::Timing;
+use crate::node::lifecycle::shutdown::StopReason;
+use crate::node::state::NodeState;
+use crate::peer::PeerClient;
+
+/// How long a leader may be unable to reach this node before that is logged. Soon after a start it
+/// is only about to connect.
+const WARN_UNREACHED_AFTER: Duration = Duration::from_secs(3);
+
+/// How often a node without a leader checks whether there is one.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// Runs until consensus stops, and requests the stop of the node then.
+pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, timing: Timing) {
+    let mut metrics = raft.metrics();
+    // These change only with the leader or the membership. The others change with every entry.
+    let mut server_metrics = raft.server_metrics();
+    let mut watch = LeaderWatch {
+        state: Arc::clone(&state),
+        peers,
+        silence_max: timing.silence,
+        leading: None,
+        unreached_since: None,
+    };
+    let mut disk_stalled = state.disk_stalled.subscribe();
+    let mut has_ended = false;
+    loop {
+        disk_stalled.mark_unchanged();
+        let (observed, failure, is_current) = {
+            let now = metrics.borrow_and_update();
+            let observed = watch.observe(&now);
+            // The server metrics are updated first. While the others are behind, wait for those.
+            let server = server_metrics.borrow_and_update();
+            let is_current = (server.state, server.current_leader)
+                == (now.state, now.current_leader)
+                && server.vote == now.vote
+                && server.membership_config == now.membership_config;
+            (observed, now.running_state.clone().err(), is_current)
+        };
+        if failure.is_some() || has_ended {
+            state.leader.send_replace(LeaderHint::None);
+            if !state.shutdown.has_begun() {
+                let failure = failure.unwrap_or(Fatal::Stopped);
+                state.shutdown.request(StopReason::Consensus(failure));
+            }
+            return;
+        }
+        state.leader.send_if_modified(|leader| {
+            let is_changed = *leader != observed.leader;
+            if is_changed {
+                tracing::info!(leader = ?observed.leader, "leader changed");
+                if !matches!(observed.leader, LeaderHint::None) {
+                    state.counters.leader_changed();
+                }
+                *leader = observed.leader;
+            }
+            is_changed
+        });
+        let consensus_changed = async {
+            if is_current {
+                server_metrics.changed().await
+            } else {
+                metrics.changed().await
+            }
+        };
+        let changed = async {
+            tokio::select! {
+                biased;
+                changed = consensus_changed => changed,
+                _ = disk_stalled.changed() => Ok(()),
+            }
+        };
+        // openraft sets the final metrics, then drops both senders.
+        has_ended = matches!(timeout(observed.valid_for(), changed).await, Ok(Err(_)));
+    }
+}
+
+struct LeaderWatch {
+    state: Arc<NodeState>,
+    peers: PeerClient,
+    /// See [`Timing::silence`].
+    silence_max: Duration,
+    /// The term in which this node leads, and when it learned that.
+    leading: Option<(u64, Instant)>,
+    /// Since when the leader has answered this node without reaching it.
+    unreached_since: Option<Instant>,
+}
+
+struct Observed {
+    leader: LeaderHint,
+    silence_max: Duration,
+    /// Since the leader was last heard, or heard a majority if it is this node.
+    silence: Duration,
+    /// For how long an entry has been committed and not applied here.
+    lag: Duration,
+}
+
+impl Observed {
+    /// Replaces the hint by `fallback` if the leader is silent, this node is behind, or its disk is stalled.
+    fn checked(mut self, state: &NodeState, fallback: LeaderHint) -> Self {
+        if self.silence >= self.silence_max || self.lag >= LAG_MAX || state.is_disk_stalled() {
+            self.leader = fallback;
+        }
+        self
+    }
+
+    /// How long the hint is right if nothing changes: until the silence or the lag is too long.
+    fn valid_for(&self) -> Duration {
+        if matches!(
+            self.leader,
+            LeaderHint::None | LeaderHint::NotServing { .. }
+        ) {
+            return CHECK_EVERY;
+        }
+        let silent_in = self.silence_max.saturating_sub(self.silence);
+        if self.lag.is_zero() {
+            silent_in
+        } else {
+            silent_in.min(LAG_MAX.saturating_sub(self.lag))
+        }
+    }
+}
+
+impl LeaderWatch {
+    fn observe(&mut self, metrics: &RaftMetrics<TypeConfig>) -> Observed {
+        let now = Instant::now();
+        let term = metrics.current_term;
+        if metrics.state != ServerState::Leader {
+            self.leading = None;
+        } else if self.leading.is_none_or(|(since, _)| since != term) {
+            self.leading = Some((term, now));
+            self.state.note_election(term);
+            self.state.leader_liveness.lead(term);
+        }
+        // The clock of a term must run before anything is proposed in it. It also runs while no
+        // majority is heard: time passes for this leader too.
+        self.state
+            .clock
+            .set_term(self.leading.map(|(term, _)| term));
+
+        // A leader that hears no majority takes no requests, so that clients use another node (Raft
+        // thesis, section 6.2).
+        if let Some((_, since)) = self.leading {
+            self.unreached_since = None;
+            return Observed {
+                silence: leader_silence(metrics, since),
+                silence_max: self.silence_max,
+                leader: LeaderHint::Local { term },
+                lag: Duration::ZERO,
+            }
+            .checked(&self.state, LeaderHint::None);
+        }
+        match metrics.current_leader {
+            Some(leader) if leader != self.state.id => self.follow(leader, term, now),
+            _ => {
+                self.unreached_since = None;
+                Observed {
+                    leader: LeaderHint::None,
+                    silence: Duration::MAX,
+                    silence_max: self.silence_max,
+                    lag: Duration::ZERO,
+                }
+            }
+        }
+    }
+
+    /// Consensus names a dead leader until another one is elected, and without a majority that
+    /// never happens. So the leader counts only while its own appends arrive: see
+    /// [`super::leader_liveness`].
+    fn follow(&mut self, leader: NodeId, term: u64, now: Instant) -> Observed {
+        let liveness = &self.state.leader_liveness;
+        let observed = Observed {
+            leader: LeaderHint::Remote { leader, term },
+            silence: liveness.silence(leader, term, now),
+            silence_max: self.silence_max,
+            lag: liveness.lag(leader, self.state.applied_index(), now),
+        };
+        let answers = self
+            .peers
+            .last_heard(leader)
+            .is_some_and(|heard| heard.elapsed() < self.silence_max);
+        let is_unreached = answers && observed.silence >= self.silence_max;
+        self.unreached_since = self
+            .unreached_since
+            .filter(|_| is_unreached)
+            .or(is_unreached.then_some(now));
+        self.log_health(leader, observed.lag);
+        observed.checked(
+            &self.state,
+            if answers {
+                LeaderHint::NotServing { leader, term }
+            } else {
+                LeaderHint::None
+            },
+        )
+    }
+
+    /// Logs why this node does not serve clients although it reaches its leader.
+    fn log_health(&self, leader: NodeId, lag: Duration) {
+        const UNREACHED: &str = "unreached";
+        const BEHIND: &str = "behind";
+        let throttle = &self.state.log_throttle;
+        let is_unreached = self
+            .unreached_since
+            .is_some_and(|since| since.elapsed() >= WARN_UNREACHED_AFTER);
+        if is_unreached {
+            if throttle.allow(leader, UNREACHED) {
+                tracing::warn!(
+                    leader,
+                    "the leader cannot reach this node, so this node takes no requests; hint: check that the \
+                     leader's --initial-cluster has the address of node {}'s --peer-listen, and that the leader \
+                     can connect to it",
+                    self.state.id
+                );
+            }
+        } else if throttle.resolve(leader, UNREACHED) {
+            tracing::info!(leader, "the leader reaches this node again");
+        }
+        if lag >= LAG_MAX {
+            if throttle.allow(leader, BEHIND) {
+                tracing::warn!(
+                    leader,
+                    applied = self.state.applied_index(),
+                    "this node is behind and takes no requests until it has applied what is committed"
+                );
+            }
+        } else if lag.is_zero() && throttle.resolve(leader, BEHIND) {
+            tracing::info!(leader, "this node has caught up and takes requests again");
+        }
+    }
+}
+
+/// Returns the time since this leader heard a majority. `since` is when it learned that it leads.
+fn leader_silence(metrics: &RaftMetrics<TypeConfig>, since: Instant) -> Duration {
+    // The only voter of a cluster is its own majority.
+    if metrics.membership_config.membership().voter_ids().count() == 1 {
+        return Duration::ZERO;
+    }
+    let leading = since.elapsed();
+    let acked = metrics.last_quorum_acked.map(|at| at.elapsed());
+    acked.map_or(leading, |acked| acked.min(leading))
+}

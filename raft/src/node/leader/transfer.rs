@@ -1,0 +1,116 @@
+//! Leadership transfer (Raft thesis, section 3.10).
+
+use std::time::Duration;
+
+use evermind_lock::command::NodeId;
+use evermind_storage::types::TypeConfig;
+use openraft::async_runtime::WatchReceiver;
+use openraft::{RaftMetrics, ServerState};
+
+use super::leader_hint::LeaderHint;
+use crate::api::NodeError;
+use crate::node::Node;
+use crate::node::consensus::Raft;
+use crate::node::membership::preferences::Preferences;
+use crate::node::state::NodeState;
+
+/// How long a transfer may take.
+const TRANSFER_MAX: Duration = Duration::from_secs(3);
+
+impl Node {
+    /// If this node leads, transfers the leadership to the voter with the longest log. Takes 3 s at
+    /// most, and requests are served meanwhile.
+    pub async fn transfer_leadership(&self) {
+        if let Err(why) = transfer(&self.inner.raft, &self.inner.state, None).await {
+            tracing::warn!(%why, "leadership was not transferred");
+        }
+    }
+
+    /// Lets the leader, whichever node it is, transfer the leadership to `to`, or to the voter with the
+    /// longest log.
+    ///
+    /// # Errors
+    /// [`NodeError::NoLeader`], or [`NodeError::NotTransferred`] with the reason.
+    pub async fn hand_over(&self, to: Option<NodeId>) -> Result<(), NodeError> {
+        let state = &self.inner.state;
+        let has_other_voter = || {
+            let members = self.status().members;
+            members.iter().any(|m| m.voter && m.id != state.id)
+        };
+        let transferred = match state.leader() {
+            LeaderHint::Local { .. } if to.is_none() && !has_other_voter() => {
+                Err("no other node votes".to_owned())
+            }
+            LeaderHint::Local { .. } => transfer(&self.inner.raft, state, to).await,
+            LeaderHint::Remote { leader, .. } => {
+                let within = 2 * TRANSFER_MAX;
+                self.inner.peers.hand_over(leader, to, within).await
+            }
+            LeaderHint::None | LeaderHint::NotServing { .. } => return Err(NodeError::no_leader()),
+        };
+        transferred.map_err(NodeError::NotTransferred)
+    }
+}
+
+/// Transfers the leadership from this node, if it leads. Returns once another node leads, or why none does.
+pub(crate) async fn transfer(
+    raft: &Raft,
+    state: &NodeState,
+    to: Option<NodeId>,
+) -> Result<(), String> {
+    let (me, wanted) = (state.id, to);
+    let metrics = raft.metrics();
+    let fit = successors(
+        &metrics.borrow_watched(),
+        me,
+        &state.peers.preferences.borrow(),
+    );
+    let to = match to {
+        None => match fit.first() {
+            None => return Ok(()),
+            Some(longest) => *longest,
+        },
+        Some(to) if to == me || fit.contains(&to) => to,
+        Some(to) => {
+            return Err(format!(
+                "node {to} does not vote, or this node does not lead"
+            ));
+        }
+    };
+    if to == me {
+        return Ok(());
+    }
+    tracing::info!(to, "transferring leadership");
+    let triggered = raft.trigger().transfer_leader(to).await;
+    triggered.map_err(|error| error.to_string())?;
+    let is_moved =
+        |now: &RaftMetrics<TypeConfig>| now.current_leader.is_some_and(|leader| leader != me);
+    let wait = raft.wait(Some(TRANSFER_MAX));
+    let moved = wait.metrics(is_moved, "another node leads").await;
+    let moved = moved.map_err(|_| format!("node {to} was not elected within {TRANSFER_MAX:?}"))?;
+    match moved.current_leader {
+        Some(other) if wanted.is_some_and(|wanted| wanted != other) => {
+            Err(format!("node {other} was elected instead of node {to}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the other voters if node `me` leads, that with the longest log first: it needs the fewest entries
+/// before it can be elected. Those that are to lead only if no other can come last.
+fn successors(now: &RaftMetrics<TypeConfig>, me: NodeId, preferences: &Preferences) -> Vec<NodeId> {
+    if now.state != ServerState::Leader {
+        return Vec::new();
+    }
+    let voters: Vec<_> = now.membership_config.membership().voter_ids().collect();
+    let others = now.replication.iter().flatten();
+    let others = others.filter(|(id, _)| **id != me && voters.contains(id));
+    let mut others: Vec<_> = others
+        .map(|(id, matching)| {
+            let matching = matching.as_ref().map(|log_id| log_id.index);
+            (preferences.of(*id) > 0, matching, *id)
+        })
+        .collect();
+    others.sort_by(|a, b| b.cmp(a));
+    others.into_iter().map(|(_, _, id)| id).collect()
+}

@@ -1,0 +1,6 @@
+//! Configuration, startup and shutdown of a node.
+
+pub(super) mod config;
+pub(super) mod shutdown;
+pub(super) mod start;
+pub(super) mod storage;

@@ -1,0 +1,176 @@
+//! How a node stops.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use evermind_lock::command::NodeId;
+use evermind_storage::data_dir::{DataDir, DataDirError, REPLACE_OR_RESTORE};
+use evermind_storage::log::{LogFailure, LogStore};
+use evermind_storage::state_machine::{CheckpointTask, TableError};
+use evermind_storage::types::TypeConfig;
+use openraft::errors::Fatal;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::peer::PeerServer;
+
+/// Why a node cannot continue.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum StopReason {
+    /// The log cannot be written. Entries that were not acknowledged may or may not be on disk.
+    #[error("{0}")]
+    Log(LogFailure),
+    /// The checkpoint of the lock table cannot be written. The log has everything, but a disk that
+    /// fails one write will fail others.
+    #[error("the checkpoint of the lock table cannot be written: {0}")]
+    Checkpoint(Arc<TableError>),
+    /// What this node knows of its peers cannot be written. A disk that fails one write will fail others.
+    #[error("the data directory cannot be written: {}", with_cause(.0))]
+    DataDir(Arc<DataDirError>),
+    /// openraft ended.
+    #[error("consensus stopped: {0}")]
+    Consensus(Fatal<TypeConfig>),
+    /// A peer has recorded another data directory for this node.
+    #[error(
+        "node {peer} has recorded another data directory for node {node}: votes and entries that the cluster relies \
+         on may be missing in this one"
+    )]
+    WrongDataDir {
+        /// This node.
+        node: NodeId,
+        /// The peer that refused it.
+        peer: NodeId,
+    },
+    /// The node was removed from the cluster.
+    #[error("this node was removed from the cluster")]
+    Removed,
+    /// A peer has seen a later start of this node or more of its log, or it still reaches the earlier start.
+    #[error(
+        "node {peer} has seen a later state of this node, or reaches it on another machine: the data directory is an older copy or a clone"
+    )]
+    OlderCopy {
+        /// The peer that refused it.
+        peer: NodeId,
+    },
+}
+
+fn with_cause(error: &DataDirError) -> String {
+    let cause = std::error::Error::source(error);
+    cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
+}
+
+impl StopReason {
+    /// Whether a restart would end in the same way.
+    pub fn needs_operator(&self) -> bool {
+        matches!(
+            self,
+            Self::WrongDataDir { .. } | Self::Removed | Self::OlderCopy { .. }
+        )
+    }
+
+    /// Returns what the operator can do about it.
+    pub fn hint(&self) -> Option<String> {
+        match self {
+            Self::Log(_) | Self::Checkpoint(_) | Self::DataDir(_) => Some(
+                "no acknowledged data is lost; check the disk, then start the node again"
+                    .to_owned(),
+            ),
+            Self::WrongDataDir { .. } => Some(REPLACE_OR_RESTORE.to_owned()),
+            Self::OlderCopy { .. } => Some(format!(
+                "if the node runs on another machine, leave this clone off; otherwise {REPLACE_OR_RESTORE}"
+            )),
+            Self::Removed => Some(
+                "its id is never used again; to add this machine, join with an empty --data-dir and a new token"
+                    .to_owned(),
+            ),
+            Self::Consensus(_) => None,
+        }
+    }
+}
+
+/// Whether the node stops, and why.
+#[derive(Default)]
+pub(crate) struct Shutdown {
+    reason: watch::Sender<Option<StopReason>>,
+    has_begun: AtomicBool,
+}
+
+impl Shutdown {
+    /// Requests the stop of the node. Only the first reason is kept.
+    pub(crate) fn request(&self, reason: StopReason) {
+        self.reason.send_if_modified(|first| {
+            let is_first = first.is_none();
+            if is_first {
+                tracing::error!(%reason, "the node stops");
+                *first = Some(reason);
+            }
+            is_first
+        });
+    }
+
+    /// Waits until a stop is requested.
+    pub(crate) async fn requested(&self) -> StopReason {
+        let mut reason = self.reason.subscribe();
+        let reason = reason.wait_for(Option::is_some).await;
+        let reason = reason.expect("this keeps the sender").clone();
+        reason.expect("waited for one")
+    }
+
+    /// Notes that the node is being shut down.
+    pub(crate) fn begin(&self) {
+        self.has_begun.store(true, Ordering::Release);
+    }
+
+    /// Returns whether [`begin`](Self::begin) was called.
+    pub(crate) fn has_begun(&self) -> bool {
+        self.has_begun.load(Ordering::Acquire)
+    }
+}
+
+/// Taken out when the node stops.
+pub(crate) type SharedCheckpoints = Arc<Mutex<Option<CheckpointTask>>>;
+
+/// Tasks that end with the node.
+#[derive(Default)]
+pub(crate) struct BackgroundTasks {
+    tasks: TaskTracker,
+    end: CancellationToken,
+}
+
+impl BackgroundTasks {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let end = self.end.clone();
+        self.tasks.spawn(async move {
+            tokio::select! {
+                () = end.cancelled() => {}
+                () = task => {}
+            }
+        });
+    }
+}
+
+/// What a node closes when it stops, in this order.
+pub(crate) struct Resources {
+    pub(crate) server: Mutex<Option<PeerServer>>,
+    pub(crate) background: BackgroundTasks,
+    pub(crate) checkpoints: SharedCheckpoints,
+    pub(crate) log: LogStore,
+    /// Locked until everything else is closed.
+    pub(crate) _dir: DataDir,
+}
+
+impl Resources {
+    pub(crate) async fn close(&self) {
+        drop(self.server.lock().take());
+        self.background.end.cancel();
+        self.background.tasks.close();
+        self.background.tasks.wait().await;
+        let checkpoints = self.checkpoints.lock().take();
+        if let Some(checkpoints) = checkpoints {
+            checkpoints.stop().await;
+        }
+        self.log.shutdown().await;
+    }
+}

@@ -1,0 +1,146 @@
+//! Opens the storage of a node, and checks that the node may run on it.
+
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+
+use evermind_lock::level::LEVEL_MAX;
+use evermind_lock::lock_event::LockEvent;
+use evermind_lock::outcome::Event;
+use evermind_storage::data_dir::{DataDir, DirLock};
+use evermind_storage::disk::Disk;
+use evermind_storage::entry::LogIdRecord;
+use evermind_storage::log::LogStore;
+use evermind_storage::state_machine::{
+    Applied, Checkpointer, LogExtent, Observer, Progress, StateMachine, StateMachineOptions,
+};
+
+use super::config::{Environment, NodeConfig, StartError};
+use crate::node::membership::peer_witness::PeerWitness;
+use crate::node::state::NodeState;
+
+/// An observer that is connected later: the state machine is opened before the [`NodeState`]
+/// exists.
+#[derive(Default)]
+pub(crate) struct LateObserver(pub(crate) OnceLock<Arc<NodeState>>);
+
+impl Observer for LateObserver {
+    fn applied(&self, batch: &[Applied], events: &[(u64, Event)], progress: Progress) {
+        if let Some(state) = self.0.get() {
+            state.applied(batch, events, progress);
+        }
+    }
+
+    fn watched(&self, events: &mut Vec<(u64, LockEvent)>, progress: Progress) {
+        match self.0.get() {
+            Some(state) => state.watched(events, progress),
+            None => events.clear(),
+        }
+    }
+
+    fn replaced(&self, progress: Progress) {
+        if let Some(state) = self.0.get() {
+            state.replaced(progress);
+        }
+    }
+}
+
+/// A node's storage.
+pub(crate) struct Storage {
+    pub(crate) dir: DataDir,
+    /// The node has an entry, or has voted.
+    pub(crate) has_log: bool,
+    /// The newest entry in the log or a snapshot.
+    pub(crate) last: Option<LogIdRecord>,
+    pub(crate) witness: Arc<PeerWitness>,
+    pub(crate) log: LogStore,
+    pub(crate) state_machine: StateMachine,
+    pub(crate) checkpointer: Checkpointer,
+    pub(crate) observer: Arc<LateObserver>,
+}
+
+impl Storage {
+    /// Blocks while the log and the checkpoint are read.
+    pub(crate) fn open(
+        config: &NodeConfig,
+        environment: &Environment,
+        lock: Option<DirLock>,
+    ) -> Result<Storage, StartError> {
+        let random = || {
+            let mut bytes = [0; 16];
+            (environment.random)(&mut bytes);
+            u128::from_le_bytes(bytes)
+        };
+        let (new_disk, start) = (random(), random());
+        let mut dir = DataDir::open(
+            &*environment.disk,
+            &config.data_dir,
+            config.node_id,
+            new_disk,
+            start,
+            lock,
+        )?;
+        if !dir.is_fresh() && !has_segments(&*environment.disk, &dir.log()) {
+            return Err(StartError::LogMissing { path: dir.log() });
+        }
+        let log = LogStore::open(
+            &dir.log(),
+            Arc::clone(&environment.disk),
+            Arc::clone(&environment.executor),
+            environment.log,
+        )?;
+        let recovered = log.recovered();
+        let has_log = recovered.last.is_some() || recovered.voted;
+        let observer = Arc::new(LateObserver::default());
+        let (state_machine, checkpointer) = StateMachine::open(StateMachineOptions {
+            disk: Arc::clone(&environment.disk),
+            executor: Arc::clone(&environment.executor),
+            tables: Arc::clone(&environment.tables),
+            table_dir: dir.table(),
+            snapshot_dir: dir.snapshot(),
+            log: LogExtent {
+                last: recovered.last,
+                purged: recovered.purged,
+            },
+            synced: log.watch_synced(),
+            observer: Arc::clone(&observer) as Arc<dyn Observer>,
+            apply_budget: environment.apply_budget,
+        })?;
+        let (level, members) = state_machine
+            .handle()
+            .read(|table| (table.level(), table.members().count()));
+        if level > LEVEL_MAX {
+            return Err(StartError::TooOld(level));
+        }
+        // With other founders it would ask them first.
+        if config.founds && config.initial_cluster.len() == 1 && members > 1 {
+            return Err(StartError::StillFounds);
+        }
+        dir.mark_initialized(&*environment.disk)?;
+        let witness = PeerWitness::open(
+            Arc::clone(&environment.disk),
+            Arc::clone(&environment.executor),
+            dir.path().into(),
+        )?;
+        let applied = state_machine.handle().progress().last_applied;
+        Ok(Storage {
+            dir,
+            has_log,
+            last: recovered.last.max(applied).map(Into::into),
+            witness: Arc::new(witness),
+            log,
+            state_machine,
+            checkpointer,
+            observer,
+        })
+    }
+}
+
+/// Returns whether the directory ever had a log. If it cannot be listed, opening the log reports
+/// why.
+fn has_segments(disk: &dyn Disk, log: &Path) -> bool {
+    disk.list(log).map_or(true, |names| {
+        names
+            .iter()
+            .any(|name| Path::new(name).extension().is_some_and(|end| end == "log"))
+    })
+}

@@ -1,0 +1,10 @@
+//! Cluster membership: bootstrap, joins, membership changes, and the admission of peers.
+
+pub(super) mod admission;
+pub(super) mod enrolment;
+pub(super) mod joining;
+pub(super) mod members;
+pub(super) mod peer_directory;
+pub(super) mod peer_witness;
+pub(super) mod preferences;
+pub(super) mod remembered;

@@ -1,0 +1,171 @@
+//! Decides which peers this node talks to, and reacts to peers that refuse it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use evermind_lock::command::NodeId;
+use evermind_lock::table::LockTable;
+use evermind_storage::data_dir::{DiskHistory, REPLACE_OR_RESTORE};
+use openraft::base::BoxFuture;
+
+use super::peer_witness::PeerWitness;
+use crate::node::lifecycle::shutdown::StopReason;
+use crate::node::state::NodeState;
+use crate::peer::origin::INCARNATION_STEP_MAX;
+use crate::peer::{Admission, Contact, PeerRejection};
+
+/// This node's decisions about its peers.
+pub(crate) struct PeerAdmission {
+    pub(crate) state: Arc<NodeState>,
+    pub(crate) witness: Arc<PeerWitness>,
+}
+
+impl PeerAdmission {
+    /// Compares a peer with the replicated state.
+    fn check(&self, peer: &Contact) -> Result<(), PeerRejection> {
+        let node = peer.node;
+        let DiskHistory {
+            disk, incarnation, ..
+        } = peer.history;
+        let (is_removed, recorded, newest) = self.state.table.read(|table| {
+            let recorded = table.member(node).and_then(|known| known.disk);
+            let newest = table.newest_incarnation(node);
+            (table.is_removed(node), recorded, newest)
+        });
+        match newest {
+            _ if is_removed => Err(PeerRejection::Removed),
+            _ if recorded.is_some_and(|recorded| recorded != disk) => {
+                Err(PeerRejection::DiskRefused)
+            }
+            Some(newest) if incarnation < newest => Err(PeerRejection::OlderCopy),
+            newest if incarnation.saturating_sub(newest.unwrap_or(0)) > INCARNATION_STEP_MAX => {
+                Err(PeerRejection::StartRefused)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Admission for PeerAdmission {
+    fn admit<'a>(&'a self, peer: &'a Contact) -> BoxFuture<'a, Result<(), PeerRejection>> {
+        Box::pin(async {
+            self.check(peer)?;
+            let is_known = |table: &LockTable| table.member(peer.node).is_some();
+            if !self.state.table.read(is_known) {
+                // This node was away while the peer joined, or has joined itself and got nothing of the log yet.
+                // Any peer that proves the cluster secret may send it. `check` has refused removed nodes.
+                self.state.peers.introduce(peer);
+            }
+            match self.witness.meet(peer.node, &peer.history).await {
+                Ok(met) => met,
+                Err(error) => {
+                    let reason = StopReason::DataDir(Arc::new(error));
+                    self.state.shutdown.request(reason);
+                    Err(PeerRejection::NotRecorded)
+                }
+            }
+        })
+    }
+
+    fn earlier_start(&self, peer: &Contact) -> Option<u128> {
+        self.witness.earlier_start(peer.node, &peer.history)
+    }
+
+    fn level(&self) -> u8 {
+        self.state.table.read(LockTable::level)
+    }
+
+    fn on_contact(&self, contact: &Contact) {
+        self.state.peers.record(contact);
+    }
+
+    fn on_reverted(&self, node: NodeId, acknowledged: u64) {
+        if self.state.log_throttle.allow(node, "reverted") {
+            tracing::warn!(
+                node,
+                acknowledged,
+                "this node's log lacks entries that it acknowledged: its data directory is an older copy, and the \
+                 node cannot take part; hint: stop it; then {REPLACE_OR_RESTORE}"
+            );
+        }
+    }
+
+    fn on_snapshot_failed(&self, node: NodeId, reason: &str) {
+        if self.state.log_throttle.allow(node, "snapshot") {
+            tracing::warn!(node, reason, "failed to send a snapshot");
+        }
+        self.state.snapshot_failed.notify_one();
+    }
+
+    fn on_refused(&self, node: NodeId, reason: PeerRejection) {
+        match reason {
+            PeerRejection::DiskRefused => self.state.shutdown.request(StopReason::WrongDataDir {
+                node: self.state.id,
+                peer: node,
+            }),
+            PeerRejection::OlderCopy => self
+                .state
+                .shutdown
+                .request(StopReason::OlderCopy { peer: node }),
+            PeerRejection::Removed => self.state.shutdown.request(StopReason::Removed),
+            PeerRejection::WrongCluster => {
+                if self.state.log_throttle.allow(node, "wrong cluster") {
+                    tracing::warn!(
+                        node,
+                        "the node at this address belongs to another cluster; hint: check the addresses, and which \
+                         data directory each node was started with"
+                    );
+                }
+            }
+            PeerRejection::NotEnrolled => {
+                if self.state.log_throttle.allow(node, "not enrolled") {
+                    tracing::warn!(
+                        node,
+                        "the node at this address has an empty data directory; hint: if it has lost its disk, start \
+                         it with --join and --join-token-file"
+                    );
+                }
+            }
+            PeerRejection::TooOld => {
+                if self.state.log_throttle.allow(node, "too old") {
+                    tracing::warn!(
+                        node,
+                        "a node's version is too old for the cluster; hint: `evermind cluster` shows the versions"
+                    );
+                }
+            }
+            reason => {
+                if self.state.log_throttle.allow(node, "refused") {
+                    tracing::warn!(node, %reason, "refused by a peer");
+                }
+            }
+        }
+    }
+}
+
+/// A node without a cluster has no peers.
+#[derive(Debug, Default)]
+pub(crate) struct NoMembers {
+    /// A node of a cluster that takes this one for a member; 0 if there is none.
+    claimed_by: AtomicU64,
+}
+
+impl NoMembers {
+    pub(crate) fn claimed_by(&self) -> Option<NodeId> {
+        Some(self.claimed_by.load(Ordering::Relaxed)).filter(|node| *node > 0)
+    }
+}
+
+impl Admission for NoMembers {
+    fn admit<'a>(&'a self, _: &'a Contact) -> BoxFuture<'a, Result<(), PeerRejection>> {
+        Box::pin(std::future::ready(Err(PeerRejection::NotEnrolled)))
+    }
+
+    fn on_contact(&self, _: &Contact) {}
+
+    fn on_refused(&self, _: NodeId, _: PeerRejection) {}
+
+    fn on_claimed(&self, by: NodeId) {
+        self.claimed_by.store(by, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,311 @@
+//! How a node with an empty data directory gets its cluster: an operator founds one, or lets it join one.
+//!
+//! Founding must not happen by accident. Otherwise two nodes that lost their disks would be a majority of
+//! the old cluster's list, and would grant its locks a second time. So it needs the operator's word on one
+//! node, and every founding node must answer that it belongs to no cluster:
+//!
+//! 1. The founder proposes a random number to each node, which notes it durably.
+//! 2. When all have accepted, the founder notes that the cluster is founded, and tells each node.
+//!
+//! A node that founds alone has nobody to ask. It may have founded a cluster before, and lost its disk since. So it first
+//! listens for nodes that take it for a member.
+//!
+//! If two nodes found at the same time, the lower number wins: a node that has noted it refuses the other.
+//! A founder that has noted a proposal continues with that number. So two founders never pass step 1 with
+//! two numbers, and after it the number never changes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use evermind_lock::command::NodeId;
+use evermind_storage::data_dir::{ClusterId, DataDir, DataDirError, Enrolment};
+use evermind_storage::disk::Disk;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::admission::NoMembers;
+use crate::node::lifecycle::config::{JoinConfig, StartError};
+use crate::peer::{
+    Contact, EnrolReply, EnrolRequest, Listen, PeerEndpoint, Replaces, ask, serve_questions,
+};
+
+/// How long a founding node may take to answer.
+const FOUND_WITHIN: Duration = Duration::from_secs(2);
+
+/// A founder without others to ask listens for so long. The nodes of a cluster that has it as a member connect several
+/// times meanwhile.
+const LISTEN_ALONE: Duration = Duration::from_millis(1_500);
+
+/// How long a member may take to let a node join: it waits for a leader.
+const JOIN_WITHIN: Duration = Duration::from_secs(12);
+
+/// The pause before a node is asked again.
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+/// When the log first says what a node waits for.
+const LOG_AFTER: Duration = Duration::from_secs(5);
+
+/// How often the log repeats it.
+const LOG_EVERY: Duration = Duration::from_mins(1);
+
+/// A node that belongs to no cluster yet.
+pub(crate) struct Newcomer<'a> {
+    /// The id that the operator gave it; 0 if it joins.
+    pub(crate) me: NodeId,
+    /// The founding nodes and their addresses.
+    pub(crate) founders: &'a BTreeMap<NodeId, String>,
+    /// Whether it founds the cluster.
+    pub(crate) founds: bool,
+    pub(crate) join: Option<&'a JoinConfig>,
+    pub(crate) disk: &'a dyn Disk,
+    pub(crate) dir: Mutex<&'a mut DataDir>,
+    /// An endpoint without a cluster.
+    pub(crate) endpoint: &'a PeerEndpoint,
+    /// What that endpoint heard of clusters.
+    pub(crate) nobody: &'a NoMembers,
+    /// Set if the data directory could not be written.
+    pub(crate) failure: Mutex<Option<DataDirError>>,
+}
+
+impl Newcomer<'_> {
+    /// Waits until the node belongs to a cluster. `new_cluster` is a random number for one that this node
+    /// founds. Returns the addresses of the other members.
+    pub(crate) async fn enrol(
+        &self,
+        listener: &mut dyn Listen,
+        new_cluster: ClusterId,
+    ) -> Result<BTreeMap<NodeId, String>, StartError> {
+        if let Some(join) = self.join {
+            return self.join(join).await;
+        }
+        let found = async {
+            let founds = self.founds || matches!(self.enrolment(), Enrolment::Founder(_));
+            if !founds || !self.found(new_cluster).await? {
+                std::future::pending::<()>().await;
+            }
+            Ok::<_, StartError>(())
+        };
+        let is_done =
+            || matches!(self.enrolment(), Enrolment::Member(_)) || self.failure.lock().is_some();
+        let reply = |_: &Contact, request: EnrolRequest| self.reply(&request);
+        let waiting = async {
+            // The nodes of a new cluster do not start at the same moment.
+            sleep(LOG_AFTER).await;
+            loop {
+                self.log_waiting();
+                sleep(LOG_EVERY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            founded = found => founded?,
+            () = serve_questions(self.endpoint, listener, reply, is_done) => {}
+            () = waiting => {}
+        }
+        match self.failure.lock().take() {
+            Some(error) => Err(error.into()),
+            None => Ok(BTreeMap::new()),
+        }
+    }
+
+    fn enrolment(&self) -> Enrolment {
+        self.dir.lock().enrolment()
+    }
+
+    fn set(&self, node: NodeId, enrolment: Enrolment) -> Result<(), DataDirError> {
+        self.dir.lock().enrol(self.disk, node, enrolment)
+    }
+
+    fn log_waiting(&self) {
+        if !self.founds {
+            tracing::warn!(
+                "this node's data directory is empty, and it belongs to no cluster; hint: for a new cluster, start \
+                 one of its nodes with --found; to join a cluster, or to replace a node that lost its disk, get a \
+                 token with `evermind cluster token`, and start this node with --join and --join-token-file"
+            );
+        }
+    }
+
+    /// Replies to a founder. Blocks for a write to the data directory.
+    fn reply(&self, request: &EnrolRequest) -> EnrolReply {
+        let me = self.me;
+        let (node, cluster, is_final) = match *request {
+            EnrolRequest::Propose { cluster, node } => (node, cluster, false),
+            EnrolRequest::Found { cluster, node } => (node, cluster, true),
+            EnrolRequest::Join { .. } | EnrolRequest::JoinReplacing { .. } => {
+                return EnrolReply::NotNow("it belongs to no cluster itself".to_owned());
+            }
+        };
+        if node != me {
+            return EnrolReply::Refused(format!("it was started as node {me}, not as node {node}"));
+        }
+        let enrolment = match self.enrolment() {
+            Enrolment::Founder(own) | Enrolment::Member(own) if own == cluster => {
+                return EnrolReply::Accepted;
+            }
+            Enrolment::Founder(_) | Enrolment::Member(_) => {
+                return EnrolReply::Refused("it founds or has another cluster".to_owned());
+            }
+            Enrolment::Proposed(own) if is_final && own == cluster => Enrolment::Member(cluster),
+            // The cluster may have run meanwhile, with votes of this node that are now forgotten.
+            _ if is_final => {
+                return EnrolReply::Refused(
+                    "it has lost its data directory since the founding began".to_owned(),
+                );
+            }
+            Enrolment::Proposed(own) if own < cluster => return EnrolReply::Outbid,
+            Enrolment::None | Enrolment::Proposed(_) => Enrolment::Proposed(cluster),
+        };
+        match self.set(me, enrolment) {
+            Ok(()) => EnrolReply::Accepted,
+            Err(error) => {
+                let reply = EnrolReply::NotNow(error.to_string());
+                *self.failure.lock() = Some(error);
+                reply
+            }
+        }
+    }
+
+    /// Founds the cluster. Returns `false` if another founder wins.
+    async fn found(&self, new_cluster: ClusterId) -> Result<bool, StartError> {
+        let me = self.me;
+        let others = || {
+            let founders = self.founders.iter();
+            founders.filter(move |(node, _)| **node != me)
+        };
+        let cluster = match self.enrolment() {
+            // Of an earlier start, or of another founder: both may found the same cluster.
+            Enrolment::Founder(cluster) | Enrolment::Proposed(cluster) => cluster,
+            Enrolment::None | Enrolment::Member(_) => new_cluster,
+        };
+        if !matches!(self.enrolment(), Enrolment::Founder(_)) {
+            self.set(me, Enrolment::Proposed(cluster))?;
+            for (node, address) in others() {
+                let node = *node;
+                let request = EnrolRequest::Propose { cluster, node };
+                if !self.ask_until_accepted(node, address, &request).await? {
+                    return Ok(false);
+                }
+            }
+            if self.founders.len() == 1 {
+                sleep(LISTEN_ALONE).await;
+            }
+            if let Some(by) = self.nobody.claimed_by() {
+                return Err(StartError::HasCluster { by });
+            }
+            // In this step nothing waits, so no other founder comes in between.
+            if self.enrolment() != Enrolment::Proposed(cluster) {
+                return Ok(false);
+            }
+            self.set(me, Enrolment::Founder(cluster))?;
+        }
+        for (node, address) in others() {
+            let node = *node;
+            let request = EnrolRequest::Found { cluster, node };
+            self.ask_until_accepted(node, address, &request).await?;
+        }
+        tracing::info!(nodes = self.founders.len(), "founded the cluster");
+        Ok(true)
+    }
+
+    /// Asks a founding node until it accepts. Returns `false` if another founder wins.
+    async fn ask_until_accepted(
+        &self,
+        node: NodeId,
+        address: &str,
+        request: &EnrolRequest,
+    ) -> Result<bool, StartError> {
+        let mut logged_at = None;
+        loop {
+            let why = match ask(self.endpoint, address, request, FOUND_WITHIN).await {
+                Ok(EnrolReply::Accepted) => return Ok(true),
+                Ok(EnrolReply::Outbid) => return Ok(false),
+                Ok(EnrolReply::Refused(why)) => return Err(StartError::NotFounded { node, why }),
+                Ok(EnrolReply::NotNow(why)) => why,
+                Ok(EnrolReply::Joined { .. }) => "unexpected reply".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            if logged_at.is_none_or(|at: Instant| at.elapsed() >= LOG_EVERY) {
+                logged_at = Some(Instant::now());
+                tracing::info!(node, address, %why, "waiting for a founding node");
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    async fn join(&self, join: &JoinConfig) -> Result<BTreeMap<NodeId, String>, StartError> {
+        let (token, role) = (join.token, join.role);
+        let request = match token.replaces() {
+            Replaces::ByAddress => EnrolRequest::Join { token, role },
+            replaces => EnrolRequest::JoinReplacing {
+                token,
+                role,
+                replaces,
+            },
+        };
+        let mut logged_at = None;
+        loop {
+            for address in &join.members {
+                let why = match ask(self.endpoint, address, &request, JOIN_WITHIN).await {
+                    Ok(EnrolReply::Joined {
+                        cluster,
+                        node,
+                        peers,
+                    }) => {
+                        self.set(node, Enrolment::Member(cluster))?;
+                        tracing::info!(node, "joined the cluster");
+                        return Ok(peers.into_iter().collect());
+                    }
+                    Ok(EnrolReply::Refused(why)) => return Err(StartError::NotJoined { why }),
+                    Ok(EnrolReply::NotNow(why)) => why,
+                    Ok(EnrolReply::Accepted | EnrolReply::Outbid) => "unexpected reply".to_owned(),
+                    Err(error) => error.to_string(),
+                };
+                if logged_at.is_none_or(|at: Instant| at.elapsed() >= LOG_EVERY) {
+                    logged_at = Some(Instant::now());
+                    tracing::warn!(address, %why, "cannot join the cluster yet");
+                }
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use std::sync::Arc;
+
+    use evermind_storage::disk::RealDisk;
+
+    use super::*;
+    use crate::node::testing;
+    use crate::peer::AddressBook;
+
+    #[test]
+    fn a_disk_that_has_not_seen_the_proposal_does_not_complete_a_founding() {
+        let path = tempfile::tempdir().unwrap();
+        let mut dir = DataDir::open(&RealDisk, path.path(), Some(1), 1, 1, None).unwrap();
+        let nobody = Arc::<NoMembers>::default();
+        let newcomer = Newcomer {
+            me: 1,
+            founders: &BTreeMap::new(),
+            founds: false,
+            join: None,
+            disk: &RealDisk,
+            dir: Mutex::new(&mut dir),
+            endpoint: &PeerEndpoint::new(
+                testing::identity(),
+                AddressBook::default(),
+                nobody.clone(),
+            ),
+            nobody: &nobody,
+            failure: Mutex::default(),
+        };
+        let (cluster, node) = ([7; 16], 1);
+        let found = || newcomer.reply(&EnrolRequest::Found { cluster, node });
+        assert!(matches!(found(), EnrolReply::Refused(_)));
+        newcomer.reply(&EnrolRequest::Propose { cluster, node });
+        assert!(matches!(found(), EnrolReply::Accepted));
+    }
+}

@@ -1,0 +1,259 @@
+//! Lets nodes join the cluster: the part of a member.
+
+use std::sync::Arc;
+
+use evermind_lock::command::{Action, AddMember, AuditEntry, AuditId, ChangeMember, NodeId};
+use evermind_lock::limits::AUDIT_TEXT_BYTES_MAX;
+use evermind_lock::member::{Member, Role};
+use evermind_lock::names::AuditText;
+use evermind_lock::outcome::{MemberRefusal, Outcome, Refusal};
+use futures_util::future::join_all;
+
+use crate::api::NodeError;
+use crate::node::lifecycle::config::ADDRESS_IN_USE;
+use crate::node::state::NodeState;
+use crate::node::writes::operation_handle::OperationHandle;
+use crate::peer::{Contact, EnrolReply, JoinTerms, JoinToken, PeerEndpoint, Replaces, answers_at};
+
+/// Adds a node to the members, if its token allows it. The audit log gets an event, as for every change of the
+/// members.
+pub(crate) async fn join(
+    state: &Arc<NodeState>,
+    endpoint: &PeerEndpoint,
+    from: &Contact,
+    token: JoinToken,
+    role: Role,
+) -> EnrolReply {
+    let identity = &endpoint.identity;
+    let refused = |why: &str| EnrolReply::Refused(why.to_owned());
+    let Some(terms) = token.verify(identity.secret.as_ref()) else {
+        return refused("the token was not made with this cluster's secret");
+    };
+    let Some(cluster) = identity.cluster.filter(|own| *own == terms.cluster) else {
+        return refused("the token is for another cluster");
+    };
+    if terms.expires_ms <= state.clock.wall_ms() {
+        return refused("the token has expired");
+    }
+    let (is_founded, level) =
+        (state.table).read(|table| (table.global_prefix().is_some(), table.level()));
+    if !is_founded {
+        // The ids of the founders are not taken yet.
+        return EnrolReply::NotNow("the cluster is being founded".to_owned());
+    }
+    if from.info.level < level {
+        return refused("its version is too old for the cluster");
+    }
+    let event = match begin_audit(state, from, role, terms.replaces).await {
+        Ok(event) => event,
+        Err(error) => return EnrolReply::NotNow(error.to_string()),
+    };
+    let (reply, text) = match add(state, endpoint, from, role, &terms).await {
+        Ok(Ok(node)) => {
+            let peers = state.table.read(|table| {
+                let others = table.members().filter(|member| member.node != node);
+                others.map(|m| (m.node, m.info.peer.clone())).collect()
+            });
+            let joined = EnrolReply::Joined {
+                cluster,
+                node,
+                peers,
+            };
+            (joined, format!("done node {node}"))
+        }
+        Ok(Err(why)) => (refused(&why), why),
+        // The same data directory always gets the same id, so the node can ask again. The event has no outcome: the
+        // node may have joined.
+        Err(error) => return EnrolReply::NotNow(error.to_string()),
+    };
+    if let Some(event) = event {
+        let outcome = audit_text(&text);
+        let ended = decide(state, Action::EndAudit { event, outcome }).await;
+        if ended.is_err() {
+            tracing::warn!(
+                event = event.0,
+                "the audit log has no outcome for a node that joins"
+            );
+        }
+    }
+    reply
+}
+
+/// Returns the id of the new member, or why the node is refused.
+async fn add(
+    state: &Arc<NodeState>,
+    endpoint: &PeerEndpoint,
+    from: &Contact,
+    role: Role,
+    terms: &JoinTerms,
+) -> Result<Result<NodeId, String>, NodeError> {
+    let disk = from.history.disk;
+    let members: Vec<_> = state.table.read(|table| table.members().cloned().collect());
+    let known = members.iter().find(|member| member.disk == Some(disk));
+    if known.is_none()
+        && let Some(why) = conflict(endpoint, &members, &from.info.peer, role, terms.replaces).await
+    {
+        return Ok(Err(why));
+    }
+    let add = AddMember {
+        disk,
+        info: from.info.clone(),
+        role,
+        token: terms.id,
+        uses: terms.uses,
+    };
+    let node = match decide(state, Action::AddMember(add)).await? {
+        Outcome::MemberAdded(node) => node,
+        Outcome::Refused(Refusal::Member(MemberRefusal::TokenUsed)) => {
+            return Ok(Err("the join token is used up".to_owned()));
+        }
+        outcome => return Ok(Err(format!("{outcome:?}"))),
+    };
+    // A repeated request must not bring back a member that an operator has removed, or act on terms that were not checked.
+    let is_as_added = known.is_none_or(|known| {
+        known.token == Some(terms.id) && [known.role, role] == [Role::Voter; 2]
+    });
+    if let Replaces::Node(old) = terms.replaces
+        && is_as_added
+    {
+        // The node has no id before the reply, so it cannot catch up and vote between the two entries. If the old
+        // member has left meanwhile, this is refused and the node simply joins.
+        let replaces = Some(old);
+        decide(
+            state,
+            Action::ChangeMember(ChangeMember {
+                node,
+                role,
+                replaces,
+            }),
+        )
+        .await?;
+    }
+    Ok(Ok(node))
+}
+
+/// Returns why a node with this peer address cannot join these members.
+async fn conflict(
+    endpoint: &PeerEndpoint,
+    members: &[Member],
+    address: &str,
+    role: Role,
+    replaces: Replaces,
+) -> Option<String> {
+    if let Replaces::Node(old) = replaces {
+        let Some(member) = members.iter().find(|member| member.node == old) else {
+            return Some(format!(
+                "the token replaces node {old}, which is not a member"
+            ));
+        };
+        if role != Role::Voter || member.role == Role::Learner {
+            return Some(format!(
+                "the token replaces node {old}, so neither that node nor this one may be a learner"
+            ));
+        }
+    }
+    let leaves = |old| {
+        members
+            .iter()
+            .any(|member| member.node == old && member.role == Role::Leaving)
+    };
+    let mut probes = Vec::new();
+    for owner in members {
+        if owner.info.peer != address {
+            continue;
+        }
+        let node = owner.node;
+        let is_replaced = match replaces {
+            Replaces::ByAddress => true,
+            // An earlier successor may have failed at this address.
+            Replaces::Node(old) => node == old || (owner.replaces == Some(old) && leaves(old)),
+            Replaces::Nobody => false,
+        };
+        if !is_replaced {
+            return Some(format!(
+                "{ADDRESS_IN_USE}: node {node} has {address}, and the token does not replace it"
+            ));
+        }
+        probes.push(async move { answers_at(endpoint, node, address).await.then_some(node) });
+    }
+    let node = join_all(probes).await.into_iter().flatten().next()?;
+    Some(format!(
+        "{ADDRESS_IN_USE}: node {node} is running at {address}"
+    ))
+}
+
+/// Writes the event that a node joins. Returns `None` below the level that has events.
+async fn begin_audit(
+    state: &Arc<NodeState>,
+    from: &Contact,
+    role: Role,
+    replaces: Replaces,
+) -> Result<Option<AuditId>, NodeError> {
+    let details = match role {
+        Role::Voter => "role=voter",
+        Role::Learner => "role=learner",
+        Role::Leaving => "role=leaving",
+    };
+    let details = match replaces {
+        Replaces::Node(old) => format!("{details} replaces={old}"),
+        Replaces::ByAddress | Replaces::Nobody => details.to_owned(),
+    };
+    let entry = AuditEntry {
+        by: audit_text("join-token"),
+        address: audit_text(&from.info.peer),
+        request: audit_text(""),
+        action: audit_text("join"),
+        details: audit_text(&details),
+    };
+    match decide(state, Action::BeginAudit(entry)).await {
+        Ok(Outcome::Audited(event)) => Ok(Some(event)),
+        Ok(_) | Err(NodeError::NotUpgraded) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+async fn decide(state: &Arc<NodeState>, action: Action) -> Result<Outcome, NodeError> {
+    Ok(OperationHandle::decide(state, action).await?.outcome)
+}
+
+fn audit_text(text: &str) -> AuditText {
+    let printable = text.chars().filter(|c| !c.is_control());
+    let mut text: String = printable.collect();
+    text.truncate(text.floor_char_boundary(AUDIT_TEXT_BYTES_MAX));
+    AuditText::new(&text).expect("it was shortened")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::membership::admission::NoMembers;
+    use crate::node::testing;
+    use crate::peer::AddressBook;
+
+    /// The ids of the founders are not taken yet, so the node would get one of them. It has to ask again.
+    #[tokio::test]
+    async fn nobody_joins_while_the_cluster_is_being_founded() {
+        let (state, _queue) = testing::state();
+        let identity = testing::identity();
+        let terms = JoinTerms {
+            cluster: identity.cluster.expect("a member"),
+            id: 1,
+            uses: 1,
+            expires_ms: u64::MAX,
+            replaces: Replaces::ByAddress,
+        };
+        let from = Contact {
+            node: 0,
+            history: identity.history,
+            info: identity.info.clone(),
+        };
+        let token = JoinToken::new(None, terms);
+        let endpoint = PeerEndpoint::new(
+            identity,
+            AddressBook::default(),
+            Arc::<NoMembers>::default(),
+        );
+        let reply = join(&state, &endpoint, &from, token, Role::Voter).await;
+        assert!(matches!(reply, EnrolReply::NotNow(_)), "{reply:?}");
+    }
+}

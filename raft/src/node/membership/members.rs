@@ -1,0 +1,333 @@
+//! Changes the members of the cluster while this node leads, and hands over to a node that is preferred to it.
+
+mod plan;
+mod probation;
+mod progress;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_lock::command::{Action, Command, NodeId};
+use evermind_storage::types::TypeConfig;
+use openraft::async_runtime::{Instant as _, WatchReceiver};
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::{ChangeMembers, EmptyNode, RaftMetrics};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::plan::{Step, View};
+use self::probation::Probation;
+use self::progress::Progress;
+use super::preferences::Patience;
+use crate::node::consensus::Raft;
+use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::leader::transfer::transfer;
+use crate::node::lifecycle::config::{ADDRESS_IN_USE, NodeConfig, Timing};
+use crate::node::state::NodeState;
+use crate::node::writes::proposer::propose;
+
+/// How often the leader looks at the nodes while the members change.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// How often it looks at them while another node is to lead, or may be replaced.
+const WATCH_EVERY: Duration = Duration::from_secs(1);
+
+/// How long the leader waits for a command of its own. If it is lost, the next look repeats it.
+const APPLIED_WITHIN: Duration = Duration::from_secs(2);
+
+/// A change that has taken no step for this long is logged, and again after the same time.
+const STALLED_AFTER: Duration = Duration::from_mins(10);
+
+type Change = ChangeMembers<NodeId, EmptyNode>;
+
+/// What the operator of this node decided.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Terms {
+    pub(crate) timing: Timing,
+    /// How much this node is to lead.
+    pub(crate) preference: u8,
+    /// See [`NodeConfig::replace_dead_after`].
+    pub(crate) replace_dead_after: Option<Duration>,
+    /// See [`NodeConfig::auto_level_after`].
+    pub(crate) auto_level_after: Option<Duration>,
+}
+
+impl Terms {
+    pub(crate) fn of(config: &NodeConfig, timing: Timing) -> Self {
+        Self {
+            timing,
+            preference: config.leader_preference,
+            replace_dead_after: config.replace_dead_after,
+            auto_level_after: config.auto_level_after,
+        }
+    }
+}
+
+/// Runs until the node stops.
+pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, terms: Terms) {
+    let mut leader_changes = state.leader.subscribe();
+    let mut patience = Patience::default();
+    loop {
+        let leader = *leader_changes.borrow_and_update();
+        if let Some(node) = leader.leader(state.id) {
+            let is_preferred = state.peers.preferences.borrow().of(node) > terms.preference;
+            patience.observe(node, node != state.id && is_preferred, Instant::now());
+        }
+        let lead = async {
+            if let LeaderHint::Local { term } = leader {
+                let leader = Leader {
+                    state: &state,
+                    raft: &raft,
+                    terms,
+                    wait: patience.wait(),
+                    term,
+                    since: Instant::now(),
+                };
+                leader.run().await;
+            }
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = lead => {}
+            result = leader_changes.changed() => if result.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// One node, as the leader knows it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Followed {
+    /// How many entries it lacks.
+    pub(crate) lag: u64,
+    /// The time since it last answered; `None` if it never did in this term.
+    pub(crate) silence: Option<Duration>,
+}
+
+/// Returns every other node that gets the log; none if this node does not lead.
+pub(crate) fn followed(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<NodeId, Followed> {
+    let last = metrics.last_log_index.unwrap_or(0);
+    let heard = |node: &NodeId| metrics.heartbeat.as_ref()?.get(node)?.as_ref();
+    let nodes = metrics.replication.iter().flatten();
+    let followed = nodes.filter(|(node, _)| **node != metrics.id);
+    let followed = followed.map(|(node, matched)| {
+        let matched = matched.map_or(0, |id| id.index);
+        let followed = Followed {
+            lag: last.saturating_sub(matched),
+            silence: heard(node).map(|heard| heard.elapsed()),
+        };
+        (*node, followed)
+    });
+    followed.collect()
+}
+
+struct Leader<'a> {
+    state: &'a Arc<NodeState>,
+    raft: &'a Raft,
+    terms: Terms,
+    /// The shortest time between a change of leader and a hand-over to a preferred node.
+    wait: Duration,
+    term: u64,
+    since: Instant,
+}
+
+impl Leader<'_> {
+    async fn run(&self) {
+        let mut members = self.state.members.subscribe();
+        let mut preferences = self.state.peers.preferences.subscribe();
+        let mut progress = Progress::default();
+        let mut probation = Probation::default();
+        let mut stalled_since = None;
+        let mut hand_over_at = self.since + self.wait;
+        loop {
+            members.mark_unchanged();
+            preferences.mark_unchanged();
+            let view = self.look(&mut progress);
+            self.raise_level(&view, &mut probation).await;
+            if view.is_settled() {
+                stalled_since = None;
+                let watches_voters = self.terms.replace_dead_after.is_some() && view.has_spare();
+                let watches_level =
+                    self.terms.auto_level_after.is_some() && view.next_level().is_some();
+                if !watches_voters && !watches_level && self.preferred(&view.voters).is_none() {
+                    // An idle cluster sleeps.
+                    progress = Progress::default();
+                    tokio::select! {
+                        changed = members.changed() => if changed.is_err() {
+                            return;
+                        },
+                        _ = preferences.changed() => {}
+                    }
+                    continue;
+                }
+                let ready: BTreeSet<_> = view.voters.intersection(&view.ready).copied().collect();
+                if let Some(to) = self
+                    .preferred(&ready)
+                    .filter(|_| Instant::now() >= hand_over_at)
+                {
+                    tracing::info!(to, "handing over to a node that is preferred as the leader");
+                    if let Err(why) = transfer(self.raft, self.state, Some(to)).await {
+                        tracing::warn!(%why, "the preferred node does not lead; trying again later");
+                    }
+                    hand_over_at = Instant::now() + self.wait;
+                }
+                sleep(WATCH_EVERY).await;
+                continue;
+            }
+            if let Some(step) = view.next() {
+                tracing::info!(?step, "changing the members");
+                if let Err(why) = self.take(step).await {
+                    tracing::warn!(%why, "the members did not change; trying again");
+                }
+                stalled_since = None;
+            } else if stalled_since.get_or_insert_with(Instant::now).elapsed() >= STALLED_AFTER {
+                stalled_since = None;
+                let behind: Vec<_> = view.nodes.difference(&view.ready).collect();
+                tracing::warn!(
+                    ?behind,
+                    "a change of the members waits for nodes that are down or do not keep up; hint: start or remove them"
+                );
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Finishes an upgrade, if the operator has left that to the leader.
+    async fn raise_level(&self, view: &View, probation: &mut Probation) {
+        if let Some(time) = self.terms.auto_level_after
+            && let Some(level) = probation.passed(view, time, Instant::now())
+            && self.state.peers.older_than(level).is_none()
+        {
+            tracing::info!(level, "every node runs the new version; raising the level");
+            if let Err(why) = self.propose(Action::RaiseLevel(level)).await {
+                tracing::warn!(%why, "the level was not raised; trying again");
+            }
+        }
+    }
+
+    /// Returns the node among `nodes` that is to lead instead of this one.
+    fn preferred(&self, nodes: &BTreeSet<NodeId>) -> Option<NodeId> {
+        let others = nodes.iter().copied().filter(|node| *node != self.state.id);
+        let preferences = self.state.peers.preferences.borrow();
+        preferences.above(self.terms.preference, others)
+    }
+
+    fn look(&self, progress: &mut Progress) -> View {
+        let now = Instant::now();
+        let me = self.state.id;
+        let (followed, last, membership) = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let last = metrics.last_log_index.unwrap_or(0);
+            let membership = Arc::clone(&metrics.membership_config);
+            (followed(&metrics), last, membership)
+        };
+        let timing = self.terms.timing;
+        let silence_max = timing.heartbeat + timing.election_min;
+        // A new leader has heard no peer yet: silence counts from its election.
+        progress.observe(now, last, &followed, self.since.elapsed(), silence_max);
+        let membership = membership.membership();
+        let (members, busy, level) = self.state.table.read(|table| {
+            let members: BTreeMap<_, _> = table.members().map(|m| (m.node, m.clone())).collect();
+            let busy = members.keys().filter(|node| table.has_requests_of(**node));
+            let busy = busy.copied().collect();
+            (members, busy, table.level())
+        });
+        let with_me = |mut nodes: BTreeSet<NodeId>| {
+            nodes.insert(me);
+            nodes
+        };
+        View {
+            me,
+            members,
+            level,
+            is_joint: membership.get_joint_config().len() > 1,
+            voters: membership.voter_ids().collect(),
+            nodes: membership.nodes().map(|(node, _)| *node).collect(),
+            live: with_me(progress.live()),
+            ready: with_me(progress.kept_up_for(timing.promotion, now)),
+            lost: progress.silent_for(timing.lost),
+            dead: (self.terms.replace_dead_after)
+                .map(|time| progress.silent_for(time))
+                .unwrap_or_default(),
+            busy,
+        }
+    }
+
+    async fn take(&self, step: Step) -> Result<(), String> {
+        match step {
+            // openraft finishes a change with any other one, and this one changes nothing more.
+            Step::FinishJoint => self.change(Change::AddVoterIds(BTreeSet::new())).await,
+            Step::AddLearners(nodes) => {
+                let nodes = nodes.into_iter().map(|node| (node, EmptyNode::default()));
+                self.change(Change::AddNodes(nodes.collect())).await
+            }
+            Step::SetVoters(nodes) => {
+                self.await_stored_by(&nodes).await?;
+                self.change(Change::ReplaceAllVoters(nodes)).await
+            }
+            Step::RemoveNodes(nodes) => self.change(Change::RemoveNodes(nodes)).await,
+            Step::HandOver(to) => transfer(self.raft, self.state, Some(to)).await,
+            Step::Change(change) => self.propose(Action::ChangeMember(change)).await,
+            Step::Refuse(node) => {
+                tracing::warn!(
+                    node,
+                    "{ADDRESS_IN_USE}: removing a new node, because the member at its address is back"
+                );
+                self.propose(Action::ChangeMember(plan::leave(node))).await
+            }
+            Step::Forget(node) => self.propose(Action::RemoveMember(node)).await,
+        }
+    }
+
+    /// Waits until a majority of `voters` has stored the log as it is now, including the request for the
+    /// change. A node whose disk has just stalled still looks live, and a change that needs such a node
+    /// can be neither committed nor undone.
+    async fn await_stored_by(&self, voters: &BTreeSet<NodeId>) -> Result<(), String> {
+        let last = self.raft.metrics().borrow_watched().last_log_index;
+        let is_stored = |now: &RaftMetrics<TypeConfig>| {
+            let stored = now.replication.iter().flatten().filter(|(node, matched)| {
+                voters.contains(node) && matched.map(|id| id.index) >= last
+            });
+            2 * stored.count() > voters.len()
+        };
+        let wait = self.raft.wait(Some(APPLIED_WITHIN));
+        let stored = wait
+            .metrics(is_stored, "the new voters store the log")
+            .await;
+        stored
+            .map(drop)
+            .map_err(|_| "no majority of the new voters has stored the log".to_owned())
+    }
+
+    /// Changes openraft's membership. Nodes that no longer vote still get the log.
+    async fn change(&self, change: Change) -> Result<(), String> {
+        let changed = self.raft.change_membership(change, true).await;
+        changed.map(drop).map_err(|error| match error {
+            RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
+                "this node leads no more".to_owned()
+            }
+            error => error.to_string(),
+        })
+    }
+
+    async fn propose(&self, action: Action) -> Result<(), String> {
+        let (applied, result) = oneshot::channel();
+        let command = Command {
+            operation: None,
+            action,
+        };
+        let on_result = move |is_rejected| {
+            let _ = applied.send(is_rejected);
+        };
+        if !propose(self.state, self.raft, self.term, command, on_result).await {
+            return Err("this node leads no more".to_owned());
+        }
+        match timeout(APPLIED_WITHIN, result).await {
+            Ok(Ok(false)) => Ok(()),
+            _ => Err("the command was not applied in time".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Which node is to lead.
+//!
+//! Raft elects any node with a complete log. A node of preference 0 does not stand for election while another one
+//! may: see [`crate::node::leader::elections`]. And the leader hands over to a node that is preferred to it: see
+//! [`super::members`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use evermind_lock::command::NodeId;
+use tokio::time::Instant;
+
+use crate::peer::LEADER_PREFERENCE_DEFAULT;
+
+/// The shortest time between a change of leader and a hand-over to a preferred node.
+const WAIT_MIN: Duration = Duration::from_secs(30);
+/// The longest such time.
+const WAIT_MAX: Duration = Duration::from_mins(10);
+/// A preferred leader that is lost within this time after it took over doubles the wait.
+const STEADY_AFTER: Duration = Duration::from_mins(1);
+
+/// How much each peer is to lead, from 0 to 100.
+#[derive(Debug, Default)]
+pub(crate) struct Preferences(BTreeMap<NodeId, u8>);
+
+impl Preferences {
+    /// Returns whether that was new.
+    pub(crate) fn set(&mut self, node: NodeId, preference: u8) -> bool {
+        let before = self.of(node);
+        self.0.insert(node, preference);
+        before != preference
+    }
+
+    /// Returns whether that changed its preference.
+    pub(crate) fn forget(&mut self, node: NodeId) -> bool {
+        let before = self.0.remove(&node);
+        before.is_some_and(|before| before != LEADER_PREFERENCE_DEFAULT)
+    }
+
+    pub(crate) fn of(&self, node: NodeId) -> u8 {
+        let known = self.0.get(&node);
+        known.copied().unwrap_or(LEADER_PREFERENCE_DEFAULT)
+    }
+
+    /// Returns the most preferred of `nodes`, if that is preferred to a node of preference `own`.
+    pub(crate) fn above(&self, own: u8, nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
+        let nodes = nodes.into_iter().filter(|node| self.of(*node) > own);
+        nodes.max_by_key(|node| self.of(*node))
+    }
+}
+
+/// How long a leader waits before it hands over. Every node follows who leads, so that all know of a preferred node
+/// that keeps failing.
+#[derive(Debug)]
+pub(crate) struct Patience {
+    wait: Duration,
+    leader: Option<Leader>,
+}
+
+#[derive(Debug)]
+struct Leader {
+    node: NodeId,
+    since: Instant,
+    /// Another node led before it, and it is preferred to this one.
+    is_return: bool,
+}
+
+impl Default for Patience {
+    fn default() -> Self {
+        Self {
+            wait: WAIT_MIN,
+            leader: None,
+        }
+    }
+}
+
+impl Patience {
+    /// Notes who leads. `is_preferred`: to this node.
+    pub(crate) fn observe(&mut self, node: NodeId, is_preferred: bool, now: Instant) {
+        let before = self.leader.take();
+        if before.as_ref().is_some_and(|before| before.node == node) {
+            self.leader = before;
+            return;
+        }
+        if let Some(before) = before.as_ref().filter(|before| before.is_return) {
+            self.wait = if now - before.since < STEADY_AFTER {
+                (2 * self.wait).min(WAIT_MAX)
+            } else {
+                WAIT_MIN
+            };
+        }
+        self.leader = Some(Leader {
+            node,
+            since: now,
+            is_return: is_preferred && before.is_some(),
+        });
+    }
+
+    /// The shortest time between a change of leader and the next hand-over.
+    pub(crate) fn wait(&self) -> Duration {
+        self.wait
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const S: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn the_most_preferred_node_is_chosen_if_it_is_above_the_leader() {
+        let mut preferences = Preferences::default();
+        assert!(preferences.set(2, 70));
+        assert!(preferences.set(3, 90));
+        assert_eq!(preferences.above(50, [1, 2, 3]), Some(3));
+        assert_eq!(preferences.above(50, [1, 2]), Some(2));
+        assert_eq!(preferences.above(70, [1, 2]), None);
+        // A node that said nothing has the preference of one that was given none.
+        assert_eq!(preferences.above(49, [4]), Some(4));
+        assert_eq!(preferences.above(50, [4]), None);
+        assert!(preferences.forget(3));
+        assert_eq!(preferences.above(50, [1, 2, 3]), Some(2));
+    }
+
+    #[test]
+    fn a_preferred_leader_that_keeps_failing_gets_the_leadership_back_later_each_time() {
+        let begin = Instant::now();
+        let mut patience = Patience::default();
+        // The first leader has taken over from nobody.
+        patience.observe(9, true, begin);
+        patience.observe(2, false, begin + S);
+        assert_eq!(patience.wait(), 30 * S);
+        let mut now = begin + S;
+        for expected in [60, 120, 240, 480, 600, 600] {
+            now += 100 * S;
+            patience.observe(9, true, now);
+            now += 59 * S;
+            patience.observe(9, true, now);
+            patience.observe(2, false, now);
+            assert_eq!(patience.wait(), expected * S);
+        }
+        // It has lasted, so the next time counts as the first.
+        patience.observe(9, true, now);
+        patience.observe(2, false, now + 60 * S);
+        assert_eq!(patience.wait(), 30 * S);
+    }
+}

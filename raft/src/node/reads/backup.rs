@@ -1,0 +1,27 @@
+//! Backups of the whole lock table.
+
+use std::sync::Arc;
+
+use evermind_storage::state_machine::{BackupOrigin, BackupStream};
+
+use crate::api::NodeError;
+use crate::node::Node;
+
+impl Node {
+    /// Starts a backup of the table as of a linearizable read. Entries are applied meanwhile: what they change
+    /// is copied first, so a backup takes up to the memory of one more table.
+    ///
+    /// # Errors
+    /// [`NodeError::NoLeader`] if the read could not be confirmed within 5 s.
+    pub async fn backup(&self) -> Result<BackupStream, NodeError> {
+        let inner = &self.inner;
+        inner.read_barrier.wait().await?;
+        let origin = BackupOrigin {
+            cluster: inner.peers.endpoint().identity.cluster.unwrap_or_default(),
+            wall_ms: self.wall_ms(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        let executor = Arc::clone(&inner.executor);
+        Ok(inner.state.table.backup(origin, executor))
+    }
+}

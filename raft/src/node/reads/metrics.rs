@@ -1,0 +1,105 @@
+//! What a node counts, for those who watch it.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use evermind_lock::limits::{
+    API_KEYS_MAX, CLIENTS_MAX, IDEMPOTENCY_KEYS_MAX, LOCKS_MAX, SESSIONS_MAX,
+};
+use evermind_lock::lock_event::{LockChange, LockEvent};
+use evermind_lock::table::LockTable;
+use evermind_storage::disk;
+use evermind_storage::histogram::Distribution;
+
+use crate::node::Node;
+
+/// What has happened since the start of the node. Only the leader counts what happens to locks, so that the sum over all
+/// nodes is right.
+#[derive(Debug, Default)]
+pub(crate) struct Counters {
+    grants: AtomicU64,
+    releases: AtomicU64,
+    expiries: AtomicU64,
+    forced_releases: AtomicU64,
+    leader_changes: AtomicU64,
+}
+
+impl Counters {
+    pub(crate) fn count(&self, events: &[(u64, LockEvent)]) {
+        for (_, event) in events {
+            let counter = match event.change {
+                LockChange::Granted(..) => &self.grants,
+                LockChange::Released(_) => &self.releases,
+                LockChange::Expired(_) => &self.expiries,
+                LockChange::ForceReleased(_) => &self.forced_releases,
+                LockChange::Queued(_)
+                | LockChange::WaitEnded(..)
+                | LockChange::Extended(_)
+                | LockChange::SessionEnded { .. }
+                | LockChange::Used(_) => continue,
+            };
+            counter.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn leader_changed(&self) {
+        self.leader_changes.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// What a node knows of itself, beside its [`ClusterStatus`](crate::api::ClusterStatus). The first four are counted while
+/// it leads.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeMetrics {
+    /// Locks that were granted.
+    pub grants: u64,
+    /// Grants that their clients released.
+    pub releases: u64,
+    /// Grants whose leases have expired.
+    pub expiries: u64,
+    /// Grants that someone else released.
+    pub forced_releases: u64,
+    /// How often this node has got another leader.
+    pub leader_changes: u64,
+    /// How long the syncs of the log took.
+    pub syncs: Distribution,
+    /// The leases in the table.
+    pub leases: usize,
+    /// The waiters in the table.
+    pub waiters: usize,
+    /// What is bounded: its name, how much there is, and the bound.
+    pub limits: [(&'static str, usize, usize); 5],
+}
+
+impl Node {
+    /// Returns what this node has counted, without a request to another node.
+    pub fn metrics(&self) -> NodeMetrics {
+        let state = &self.inner.state;
+        let counted = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let counters = &state.counters;
+        state.table.read(|table| NodeMetrics {
+            grants: counted(&counters.grants),
+            releases: counted(&counters.releases),
+            expiries: counted(&counters.expiries),
+            forced_releases: counted(&counters.forced_releases),
+            leader_changes: counted(&counters.leader_changes),
+            syncs: disk::sync_times().read(),
+            leases: table.live_leases(),
+            waiters: table.waiting(),
+            limits: limits(table),
+        })
+    }
+}
+
+fn limits(table: &LockTable) -> [(&'static str, usize, usize); 5] {
+    [
+        ("locks", table.live_leases(), LOCKS_MAX),
+        ("sessions", table.sessions(), SESSIONS_MAX),
+        ("clients", table.clients(), CLIENTS_MAX),
+        (
+            "idempotency_keys",
+            table.idempotency_keys(),
+            IDEMPOTENCY_KEYS_MAX,
+        ),
+        ("api_keys", table.api_keys(), API_KEYS_MAX),
+    ]
+}

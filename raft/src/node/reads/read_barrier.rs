@@ -1,0 +1,116 @@
+//! Linearizable reads by `ReadIndex` (Raft thesis, section 6.4).
+//!
+//! The leader notes its commit index and confirms with a majority that it still leads. A read that
+//! waits until this node has applied that index sees every operation that was answered before the
+//! read began. One confirmation serves all reads that arrived before it started.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::read_index::confirmed;
+use crate::api::NodeError;
+use crate::node::consensus::Raft;
+use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::state::NodeState;
+use crate::node::writes::operation_handle::LEADER_WAIT_MAX;
+use crate::peer::PeerClient;
+
+/// The pause before the same leader is asked again.
+const RETRY_AFTER: Duration = Duration::from_millis(20);
+
+type Done = oneshot::Sender<Result<(), NodeError>>;
+
+/// Lets reads wait until they are linearizable. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct ReadBarrier {
+    /// Bounded by the callers, each of which waits for its own result.
+    reads: mpsc::UnboundedSender<Done>,
+}
+
+impl ReadBarrier {
+    pub(crate) fn start(state: Arc<NodeState>, raft: Raft, peers: PeerClient) -> Self {
+        let (reads, queue) = mpsc::unbounded_channel();
+        tokio::spawn(run(state, raft, peers, queue));
+        Self { reads }
+    }
+
+    /// Waits until local state contains everything that was answered before the call.
+    ///
+    /// # Errors
+    /// [`NodeError::NoLeader`] after 5 s.
+    pub(crate) async fn wait(&self) -> Result<(), NodeError> {
+        evermind_lock::mutant!(StaleRead: return Ok(()));
+        let (done, result) = oneshot::channel();
+        self.reads.send(done).map_err(|_| NodeError::Stopping)?;
+        match timeout(LEADER_WAIT_MAX, result).await {
+            Ok(result) => result.map_err(|_| NodeError::Stopping)?,
+            // It arrived during another confirmation, which took most of the time.
+            Err(_) => Err(NodeError::no_leader()),
+        }
+    }
+}
+
+async fn run(
+    state: Arc<NodeState>,
+    raft: Raft,
+    peers: PeerClient,
+    mut queue: mpsc::UnboundedReceiver<Done>,
+) {
+    let mut batch = Vec::new();
+    while queue.recv_many(&mut batch, usize::MAX).await > 0 {
+        // Reads that arrive from here on wait for the next confirmation: this one may have read the
+        // commit index before the writes that they must see.
+        let result = confirm(&state, &raft, &peers).await;
+        evermind_lock::mutant!(ReadJoinsRound: while let Ok(late) = queue.try_recv() { batch.push(late); });
+        for done in batch.drain(..) {
+            // The client may have disconnected.
+            let _ = done.send(result.clone());
+        }
+    }
+}
+
+async fn confirm(state: &NodeState, raft: &Raft, peers: &PeerClient) -> Result<(), NodeError> {
+    let deadline = Instant::now() + LEADER_WAIT_MAX;
+    let mut changes = state.leader.subscribe();
+    loop {
+        let leader = *changes.borrow_and_update();
+        // 1. Get a commit index from a leader that a majority has confirmed since the read arrived.
+        if let Some(index) = read_index(leader, raft, peers).await {
+            // 2. Wait until this node has applied it. Any node can serve the read then.
+            let mut applied = state.applied.subscribe();
+            let reached = timeout_at(deadline, applied.wait_for(|applied| *applied >= index)).await;
+            return reached
+                .map_err(|_| NodeError::no_leader())?
+                .map(|_| ())
+                .map_err(|_| NodeError::Stopping);
+        }
+        // 3. There was no leader, or it lost its majority: try the next one.
+        let now = Instant::now();
+        if now >= deadline {
+            return Err(NodeError::no_leader());
+        }
+        // A new leader is asked at once.
+        let retry_at = match leader {
+            LeaderHint::None | LeaderHint::NotServing { .. } => deadline,
+            LeaderHint::Local { .. } | LeaderHint::Remote { .. } => now + RETRY_AFTER,
+        };
+        let _ = timeout_at(retry_at.min(deadline), changes.changed()).await;
+    }
+}
+
+async fn read_index(leader: LeaderHint, raft: &Raft, peers: &PeerClient) -> Option<u64> {
+    match leader {
+        LeaderHint::None | LeaderHint::NotServing { .. } => None,
+        LeaderHint::Local { .. } => {
+            evermind_lock::mutant!(DeposedLeaderRead: return openraft::async_runtime::WatchReceiver::borrow_watched(&raft.metrics()).last_applied.map(|id| id.index));
+            let endpoint = peers.endpoint();
+            let entry = confirmed(raft, &endpoint.heartbeats, endpoint.config.read_index).await?;
+            Some(entry.index)
+        }
+        // The transport limits the time.
+        LeaderHint::Remote { leader, .. } => Some(peers.read_index(leader).await.ok()?.index),
+    }
+}

@@ -1,0 +1,123 @@
+//! What a node knows of its cluster.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_lock::command::NodeId;
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
+
+use crate::api::{ClusterStatus, MemberStatus, Role};
+use crate::node::Node;
+use crate::node::membership::members;
+use crate::peer::ReadIndexError;
+
+impl Node {
+    /// The id of this node.
+    pub fn id(&self) -> NodeId {
+        self.inner.state.id
+    }
+
+    /// The leader that this node hears from, or itself. The same as in [`Node::status`], for frequent callers.
+    pub fn leader(&self) -> Option<NodeId> {
+        let state = &self.inner.state;
+        state.leader().heard(state.id)
+    }
+
+    /// The present term, as far as this node knows.
+    pub fn term(&self) -> u64 {
+        self.inner.raft.metrics().borrow_watched().current_term
+    }
+
+    /// The newest log entry that this node has applied.
+    pub fn applied_index(&self) -> u64 {
+        self.inner.state.applied_index()
+    }
+
+    /// Probes a member, and returns whether it responds within the time limit of a read.
+    pub async fn responds(&self, node: NodeId) -> bool {
+        // Every version replies to this call, whatever its role, and it changes nothing.
+        node == self.id()
+            || !matches!(
+                self.inner.peers.read_index(node).await,
+                Err(ReadIndexError::Unreachable(_))
+            )
+    }
+
+    /// Returns what this node knows of its cluster, without a request to another node.
+    pub fn status(&self) -> ClusterStatus {
+        let state = &self.inner.state;
+        let metrics = self.inner.raft.metrics();
+        // A short borrow: consensus has to wait for it to update the metrics.
+        let (server_state, term, membership, followed) = {
+            let now = metrics.borrow_watched();
+            let membership = Arc::clone(&now.membership_config);
+            let followed = members::followed(&now);
+            (now.state, now.current_term, membership, followed)
+        };
+        let voters: Vec<_> = membership.membership().voter_ids().collect();
+        let disk_stalled = state.is_disk_stalled();
+        let role = match server_state {
+            // It has stepped down, but consensus waits for the disk before it reports that.
+            ServerState::Leader if disk_stalled && voters.len() > 1 => Role::Follower,
+            ServerState::Leader => Role::Leader,
+            ServerState::Candidate => Role::Candidate,
+            ServerState::Learner => Role::Learner,
+            ServerState::Follower | ServerState::Shutdown => Role::Follower,
+        };
+        let own = &self.inner.peers.endpoint().identity.info;
+        let (members, global_prefix, level, hold_off_ms) = state.table.read(|table| {
+            let nodes = membership.membership().nodes().map(|(id, _)| *id);
+            // A member that joins or leaves may not get the log.
+            let nodes: BTreeSet<_> = nodes.chain(table.members().map(|m| m.node)).collect();
+            let members = nodes.into_iter().map(|id| {
+                let recorded = table.member(id);
+                let info = if id == state.id {
+                    Some(own)
+                } else {
+                    recorded.map(|member| &member.info)
+                };
+                let info = info.cloned().unwrap_or_default();
+                let followed = followed.get(&id);
+                MemberStatus {
+                    id,
+                    http: info.http,
+                    peer: state.peers.address(id).unwrap_or(info.peer),
+                    voter: voters.contains(&id),
+                    wanted: recorded.map(|member| member.role),
+                    replaces: recorded.and_then(|member| member.replaces),
+                    level: info.level,
+                    region: info.region,
+                    version: info.version,
+                    lag: followed.map(|followed| followed.lag),
+                    silence: followed.and_then(|followed| followed.silence),
+                }
+            });
+            let global_prefix = table.global_prefix().unwrap_or_default();
+            let members = members.collect();
+            let hold_off_ms = table.hold_off_ms();
+            (
+                members,
+                global_prefix.to_owned(),
+                table.level(),
+                hold_off_ms,
+            )
+        });
+        ClusterStatus {
+            id: self.id(),
+            role,
+            // Consensus names a dead leader until there is another.
+            leader: self.leader(),
+            term,
+            members,
+            applied_index: self.applied_index(),
+            global_prefix,
+            level,
+            joint: membership.membership().get_joint_config().len() > 1,
+            timing: self.inner.timing,
+            hold_off: Duration::from_millis(hold_off_ms),
+            disk_stalled,
+        }
+    }
+}

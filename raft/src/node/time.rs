@@ -1,0 +1,5 @@
+//! Cluster time, and the clocks that it is derived from.
+
+pub(super) mod clock;
+pub(super) mod cluster_clock;
+mod wall_clock;

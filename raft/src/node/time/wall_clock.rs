@@ -1,0 +1,130 @@
+//! The date that entries carry. Only licence dates and usage periods depend on it.
+//!
+//! The table's date never goes back, so one machine with a wrong date could end every licence for
+//! good. Therefore a machine's date counts only as far as it agrees with the cluster: with the
+//! newest date that was applied, plus the time since by the monotonic clock.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// How far a machine's date may be ahead of the cluster's. Clocks that are kept by NTP, or set by
+/// hand, differ by far less.
+const AHEAD_MAX_MS: u64 = 3_600_000;
+
+/// A date further ahead is approached slowly: by 1/4 of the time that passes, on top of that time.
+const SLEW_DIVISOR: u64 = 4;
+
+/// How often a wrong date is logged.
+const WARN_EVERY: Duration = Duration::from_mins(1);
+
+/// This node's estimate of the cluster's date.
+#[derive(Debug, Default)]
+pub(crate) struct WallClock {
+    /// The newest date that was applied since this node caught up, and the monotonic clock then.
+    /// `None` if there is nothing to compare with, as when a whole cluster starts after months.
+    newest: Option<(u64, Duration)>,
+    /// The table's date when this node had caught up. Only a later date is news; the others were
+    /// replayed from the log.
+    replayed_ms: Option<u64>,
+    warned_at: Option<Instant>,
+}
+
+impl WallClock {
+    /// Notes that the log is replayed. `wall_ms` is the table's date.
+    pub(crate) fn start(&mut self, wall_ms: u64) {
+        self.replayed_ms = Some(wall_ms);
+    }
+
+    /// The newest date plus the time since.
+    fn expected_ms(&self, since_boot: Duration) -> Option<u64> {
+        let (newest_ms, at) = self.newest?;
+        Some(newest_ms.saturating_add(millis(since_boot.saturating_sub(at))))
+    }
+
+    /// Notes the table's date after entries were applied.
+    pub(crate) fn applied(&mut self, wall_ms: u64, since_boot: Duration) {
+        // An earlier date than expected comes from a slow clock and changes nothing.
+        let known_ms = self.expected_ms(since_boot).or(self.replayed_ms);
+        if known_ms.is_some_and(|known_ms| known_ms < wall_ms) {
+            self.newest = Some((wall_ms, since_boot));
+        }
+    }
+
+    /// Returns the date for a new entry, in ms since 1970. `machine_ms` is the date of this
+    /// machine.
+    pub(crate) fn read(&mut self, machine_ms: u64, since_boot: Duration) -> u64 {
+        let (Some((_, at)), Some(expected_ms)) = (self.newest, self.expected_ms(since_boot)) else {
+            return machine_ms;
+        };
+        if machine_ms <= expected_ms.saturating_add(AHEAD_MAX_MS) {
+            return machine_ms;
+        }
+        let now = Instant::now();
+        if self.warned_at.is_none_or(|at| now >= at + WARN_EVERY) {
+            self.warned_at = Some(now);
+            tracing::error!(
+                machine_ms,
+                expected_ms,
+                "this machine's date is more than an hour ahead of the cluster's; licence dates follow it slowly; \
+                 hint: check its clock. If it is right and must count at once, stop all nodes, then start them"
+            );
+        }
+        // If the date is wrong, there is time to correct it. If it is right, it is reached in the
+        // end.
+        let slewed = millis(since_boot.saturating_sub(at)) / SLEW_DIVISOR;
+        machine_ms.min(expected_ms.saturating_add(slewed.min(AHEAD_MAX_MS)))
+    }
+}
+
+fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn s(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn a_jump_of_the_date_does_not_count() {
+        let mut wall = WallClock::default();
+        wall.start(0);
+        wall.applied(1_000_000, s(100));
+        assert_eq!(wall.read(1_010_000, s(110)), 1_010_000);
+        // The date jumps by a year: twenty seconds count as twenty-five.
+        assert_eq!(wall.read(31_536_000_000, s(120)), 1_025_000);
+        wall.applied(1_025_000, s(120));
+        assert_eq!(wall.read(31_536_000_000, s(130)), 1_037_500);
+        // Once it is corrected it counts again, also if it is a little ahead or behind.
+        assert_eq!(wall.read(1_041_000, s(140)), 1_041_000);
+        assert_eq!(wall.read(900_000, s(150)), 900_000);
+    }
+
+    #[test]
+    fn a_slow_clock_takes_nothing_back() {
+        let mut wall = WallClock::default();
+        wall.start(0);
+        wall.applied(1_000_000, s(0));
+        // Ten hours later there is a leader whose clock is five hours behind.
+        wall.applied(19_000_000, s(36_000));
+        assert_eq!(wall.read(37_000_000, s(36_000)), 37_000_000);
+    }
+
+    #[test]
+    fn a_cluster_that_was_off_for_months_takes_the_date_as_it_is() {
+        let mut wall = WallClock::default();
+        // Replayed from the log at the start.
+        wall.applied(1_000_000, s(1));
+        assert_eq!(wall.read(31_536_000_000, s(2)), 31_536_000_000);
+        wall.start(1_000_000);
+        // Entries without a date.
+        wall.applied(1_000_000, s(3));
+        assert_eq!(wall.read(31_536_000_000, s(3)), 31_536_000_000);
+        wall.applied(31_536_000_000, s(3));
+        assert_eq!(wall.read(31_536_001_000, s(4)), 31_536_001_000);
+    }
+}

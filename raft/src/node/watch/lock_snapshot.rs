@@ -1,0 +1,52 @@
+//! The locks as they are, for clients that then follow their changes.
+
+use std::sync::Arc;
+
+use evermind_lock::names::{IdentityId, Key};
+use evermind_lock::view::{LocksPage, PageSize};
+use evermind_storage::data_dir::ClusterId;
+
+use crate::node::state::applied_index;
+use crate::node::{EventPosition, LockEventLog, Node};
+use crate::api::NodeError;
+use crate::statistics::SharedStatistics;
+
+impl Node {
+    /// The cluster to which event positions belong. A cluster that was restored from a backup has another id.
+    pub fn cluster_id(&self) -> ClusterId {
+        let identity = &self.inner.peers.endpoint().identity;
+        identity.cluster.unwrap_or_default()
+    }
+
+    /// What happened to locks lately.
+    pub fn lock_events(&self) -> &Arc<LockEventLog> {
+        &self.inner.state.lock_events
+    }
+
+    /// What clients do with locks.
+    pub fn statistics(&self) -> &Arc<SharedStatistics> {
+        &self.inner.state.statistics
+    }
+
+    /// Lists an identity's locks whose keys start with `prefix` and sort after `after`, from this
+    /// node's table. Also returns the event position that the page corresponds to.
+    ///
+    /// # Errors
+    /// [`NodeError::TooManyListings`] if 16 listings of this identity are already waiting.
+    pub async fn lock_snapshot(
+        &self,
+        identity: &IdentityId,
+        prefix: &str,
+        after: Option<&Key>,
+        size: PageSize,
+    ) -> Result<(LocksPage, EventPosition), NodeError> {
+        let (node, owner, prefix) = (self.clone(), identity.clone(), prefix.to_owned());
+        let after = after.cloned();
+        let list = move || {
+            let (view, progress) = node.inner.state.table.freeze();
+            let page = view.locks(&owner, &prefix, after.as_ref(), size);
+            (page, EventPosition::behind(applied_index(&progress)))
+        };
+        self.run_listing(identity, list).await
+    }
+}

@@ -1,0 +1,215 @@
+//! The acquire of one client, until its answer is delivered.
+
+mod resumption;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_lock::claim::{ClaimTerms, Detailed, Details};
+use evermind_lock::command::{Acquire, Action, Attachment, OpId};
+use evermind_lock::names::{Holder, Resource};
+use evermind_lock::outcome::{Decision, Outcome};
+use evermind_lock::table::LockTable;
+
+use self::resumption::{Resumable, SEND_IDEMPOTENT_WITHIN};
+use super::operation_handle::OperationHandle;
+use super::operations::Answer;
+use crate::api::NodeError;
+use crate::node::state::NodeState;
+
+/// The level from which on an acquire can have details: see [`evermind_lock::level`].
+const DETAILED: u8 = 2;
+
+/// An acquire in progress. Dropping it before [`Acquisition::delivered`] abandons it: its wait
+/// ends, and a grant that was made just now is released.
+pub struct Acquisition {
+    stage: Stage,
+    resource: Resource,
+    holder: Holder,
+    /// `None` if it does not wait in a queue.
+    resumable: Option<Resumable>,
+}
+
+enum Stage {
+    /// It was never submitted.
+    Refused(NodeError),
+    Open {
+        operation: OperationHandle,
+        /// How the wait had ended before it was resumed.
+        before: Option<Answer>,
+    },
+    /// Granted, and the client does not know it yet.
+    Granted(Arc<NodeState>, OpId),
+    Ended,
+}
+
+impl Acquisition {
+    /// A cluster that is being upgraded keeps no description, and refuses other terms than those of every lock.
+    pub(crate) fn start(
+        state: &Arc<NodeState>,
+        acquire: Acquire,
+        resource: Resource,
+        mut details: Details,
+    ) -> Self {
+        let mut is_refused = false;
+        if !details.is_empty() && state.table.read(LockTable::level) < DETAILED {
+            is_refused = details.terms != ClaimTerms::default();
+            details = Details::default();
+        }
+        let since = state.clock.since_boot();
+        let mut acquisition = Self {
+            stage: Stage::Ended,
+            resource,
+            holder: acquire.holder.clone(),
+            resumable: (acquire.window_ms > 0).then(|| Resumable {
+                acquire: acquire.clone(),
+                details: details.clone(),
+                since,
+            }),
+        };
+        let window = Duration::from_millis(acquire.window_ms);
+        let is_idempotent = acquire.idempotency.is_some();
+        let send_within = is_idempotent.then_some(SEND_IDEMPOTENT_WITHIN);
+        if is_refused {
+            acquisition.stage = Stage::Refused(NodeError::NotUpgraded);
+            return acquisition;
+        }
+        let action = if details.is_empty() {
+            Action::Acquire(acquire)
+        } else {
+            Action::AcquireAs(Box::new(Detailed {
+                details,
+                request: acquire,
+            }))
+        };
+        let submitted = acquisition.submit(state, action, window, send_within);
+        acquisition.stage = match submitted {
+            Ok(operation) => Stage::Open {
+                operation,
+                before: None,
+            },
+            Err(error) => Stage::Refused(error),
+        };
+        acquisition
+    }
+
+    fn submit(
+        &self,
+        state: &Arc<NodeState>,
+        action: Action,
+        window: Duration,
+        send_within: Option<Duration>,
+    ) -> Result<OperationHandle, NodeError> {
+        let attachment = |operation| Some(self.attachment(operation));
+        OperationHandle::submit(state, action, window, send_within, attachment)
+    }
+
+    fn attachment(&self, operation: OpId) -> Attachment {
+        Attachment {
+            operation,
+            resource: self.resource.clone(),
+            holder: self.holder.clone(),
+        }
+    }
+
+    /// Resumes a wait that ended as `answer` although its client is still connected. `None` if it
+    /// cannot be resumed: see [`Resumable::resume`].
+    fn resume(&self, state: &Arc<NodeState>, answer: &Answer) -> Option<OperationHandle> {
+        let resumable = self.resumable.as_ref()?;
+        let waited = state.clock.since_boot().saturating_sub(resumable.since);
+        let (resume, rest) = resumable.resume(answer, waited)?;
+        let is_idempotent = resume.acquire.idempotency.is_some();
+        let send_within = is_idempotent.then(|| SEND_IDEMPOTENT_WITHIN.saturating_sub(waited));
+        let details = resumable.details.clone();
+        let action = if details.is_empty() {
+            Action::Resume(resume)
+        } else {
+            Action::ResumeAs(Box::new(Detailed {
+                details,
+                request: resume,
+            }))
+        };
+        self.submit(state, action, rest, send_within).ok()
+    }
+
+    /// Waits until the lock is granted or refused. Cancel-safe. Call it until it has returned once.
+    ///
+    /// # Errors
+    /// [`NodeError::NoLeader`] after 5 s without a leader, [`NodeError::Unknown`] if there is no
+    /// decision 10 s after the waiting window, [`NodeError::TooManyOperations`] and
+    /// [`NodeError::Stopping`].
+    pub async fn decision(&mut self) -> Result<Decision, NodeError> {
+        let answer = loop {
+            let (operation, before) = match &mut self.stage {
+                Stage::Open { operation, before } => (operation, before),
+                Stage::Refused(error) => return Err(error.clone()),
+                Stage::Granted(..) | Stage::Ended => return Err(NodeError::Unknown),
+            };
+            let answer = operation.decision().await;
+            // A resume without any effect does not change how the wait ended before it. Its own
+            // error would be wrong: "nothing was done" is not true of the wait.
+            if operation.had_no_effect(&answer)
+                && let Some(before) = before.take()
+            {
+                break before;
+            }
+            let state = Arc::clone(operation.state());
+            match self.resume(&state, &answer) {
+                Some(operation) => {
+                    self.stage = Stage::Open {
+                        operation,
+                        before: Some(answer),
+                    };
+                }
+                None => break answer,
+            }
+        };
+        let stage = std::mem::replace(&mut self.stage, Stage::Ended);
+        if let Ok(Decision {
+            outcome: Outcome::Granted(granted),
+            ..
+        }) = &answer
+            && let Stage::Open { operation, .. } = stage
+        {
+            // A repeated request gets the grant of the first one, which may have another uuid.
+            self.holder = granted.holder.clone();
+            self.stage = Stage::Granted(Arc::clone(operation.state()), operation.id());
+        }
+        answer
+    }
+
+    /// Notes that the answer was written to the client's socket: the grant is the client's from now
+    /// on.
+    pub fn delivered(mut self) {
+        self.stage = Stage::Ended;
+    }
+}
+
+impl Drop for Acquisition {
+    fn drop(&mut self) {
+        let (state, operation) = match std::mem::replace(&mut self.stage, Stage::Ended) {
+            Stage::Refused(_) | Stage::Ended => return,
+            Stage::Open { mut operation, .. } => {
+                let answer = operation.cancel();
+                let is_granted = matches!(
+                    answer,
+                    Some(Ok(Decision {
+                        outcome: Outcome::Granted(_),
+                        ..
+                    }))
+                );
+                if !is_granted {
+                    return;
+                }
+                (Arc::clone(operation.state()), operation.id())
+            }
+            Stage::Granted(state, operation) => (state, operation),
+        };
+        // The lock was granted, and its client disconnected before it could read that. Without this
+        // the lock would stay held until its lease expires.
+        let abandon = Action::Abandon(self.attachment(operation));
+        state.operations.submit_internal(abandon);
+    }
+}

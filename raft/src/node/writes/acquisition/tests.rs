@@ -1,0 +1,163 @@
+//! Tests of [`super`].
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use evermind_lock::claim::Details;
+use evermind_lock::command::{Idempotency, KeyId};
+use evermind_lock::names::{IdempotencyKey, IdentityId, Key};
+use evermind_lock::outcome::{HeldReason, Refusal};
+
+use super::*;
+use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::testing;
+use crate::node::writes::operation_tracker::ProposerQueue;
+use crate::node::writes::operations::FollowUps;
+
+const WINDOW: Duration = Duration::from_mins(2);
+const LEADER: LeaderHint = LeaderHint::Remote { leader: 2, term: 5 };
+
+fn resumable(is_idempotent: bool) -> Resumable {
+    let idempotency = is_idempotent.then(|| Idempotency {
+        name: IdempotencyKey::new("n").unwrap().into(),
+        fingerprint: [0; 16],
+    });
+    let acquire = Acquire {
+        caller: KeyId(1),
+        key: Key::new("k").unwrap(),
+        holder: Holder::new("h").unwrap(),
+        lease_ms: 1_000,
+        retry_attempts: 240,
+        window_ms: 120_000,
+        fifo: false,
+        idempotency,
+    };
+    let since = Duration::ZERO;
+    Resumable {
+        acquire,
+        details: Details::default(),
+        since,
+    }
+}
+
+fn resource() -> Resource {
+    Resource {
+        identity: IdentityId::new("i").unwrap(),
+        key: Key::new("k").unwrap(),
+    }
+}
+
+fn queued() -> Decision {
+    Decision {
+        log_index: 3,
+        outcome: Outcome::Queued,
+    }
+}
+
+fn detached() -> Decision {
+    Decision {
+        log_index: 7,
+        outcome: Outcome::Refused(Refusal::LockHeld {
+            reason: HeldReason::Detached,
+            attempts: 8,
+            current: None,
+        }),
+    }
+}
+
+#[test]
+fn a_detached_wait_resumes_for_the_rest_of_its_window() {
+    let waited = Duration::from_secs(100);
+    let (resume, rest) = resumable(false).resume(&Ok(detached()), waited).unwrap();
+    assert_eq!(rest, Duration::from_secs(20));
+    assert_eq!((resume.waited_ms, resume.attempts), (100_000, 8));
+    assert_eq!(resume.acquire, resumable(false).acquire);
+    assert!(resumable(false).resume(&Ok(detached()), WINDOW).is_none());
+    let stopping = Err(NodeError::Stopping);
+    assert!(resumable(false).resume(&stopping, Duration::ZERO).is_none());
+}
+
+#[test]
+fn a_wait_with_an_unknown_end_resumes_only_with_an_idempotency_key() {
+    let unknown = Err(NodeError::Unknown);
+    let waited = Duration::from_secs(4);
+    let (resume, rest) = resumable(true).resume(&unknown, waited).unwrap();
+    assert_eq!(rest, Duration::from_secs(116));
+    assert_eq!((resume.waited_ms, resume.attempts), (4_000, 9));
+    // Its client may have released it.
+    assert!(resumable(false).resume(&unknown, waited).is_none());
+}
+
+#[test]
+fn an_idempotent_wait_does_not_resume_after_its_idempotency_record_may_have_expired() {
+    let before = SEND_IDEMPOTENT_WITHIN.saturating_sub(Duration::from_millis(1));
+    for answer in [Ok(detached()), Err(NodeError::Unknown)] {
+        let resume = |waited| resumable(true).resume(&answer, waited);
+        assert!(resume(before).is_some());
+        assert!(resume(SEND_IDEMPOTENT_WITHIN).is_none());
+    }
+}
+
+fn id(sequence: u64) -> OpId {
+    OpId {
+        node: 1,
+        incarnation: 1,
+        sequence,
+    }
+}
+
+/// An acquire whose wait ended as `ended`, and that will resume it.
+fn interrupted(ended: &Answer) -> (Arc<NodeState>, ProposerQueue, Acquisition) {
+    let (state, queue) = testing::state();
+    let acquisition = Acquisition::start(
+        &state,
+        resumable(true).acquire,
+        resource(),
+        Details::default(),
+    );
+    let mut operations = state.operations.lock();
+    operations.send(1, LEADER, state.clock.since_boot());
+    operations.decided(id(1), &queued(), &mut FollowUps::default());
+    operations.resolve(1, ended.clone());
+    drop(operations);
+    (state, queue, acquisition)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resume_without_a_leader_does_not_change_how_the_wait_ended() {
+    for ended in [Ok(detached()), Err(NodeError::Unknown)] {
+        let (_state, _queue, mut acquisition) = interrupted(&ended);
+        assert_eq!(acquisition.decision().await, ended);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resumed_wait_that_outlives_its_window_is_refused_and_not_unknown() {
+    let (state, _queue, mut acquisition) = interrupted(&Ok(detached()));
+    // It shares the wait of a newer request with the same uuid and a longer window.
+    let share = async {
+        while !state.operations.lock().has_open() {
+            tokio::task::yield_now().await;
+        }
+        let mut operations = state.operations.lock();
+        operations.send(2, LEADER, state.clock.since_boot());
+        operations.decided(id(2), &queued(), &mut FollowUps::default());
+    };
+    let (answer, ()) = tokio::join!(acquisition.decision(), share);
+    assert_eq!(answer, Ok(detached()));
+    assert!(state.operations.lock().has_open(), "it leaves the queue");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idempotent_acquire_is_not_sent_after_a_suspend() {
+    let (state, _queue) = testing::state();
+    let mut acquisition = Acquisition::start(
+        &state,
+        resumable(true).acquire,
+        resource(),
+        Details::default(),
+    );
+    // No timer has moved, but the record of a repetition on another node may have expired.
+    let resumed_at = state.clock.since_boot() + SEND_IDEMPOTENT_WITHIN;
+    let sent = state.operations.lock().send(1, LEADER, resumed_at);
+    assert!(sent.is_none());
+    assert_eq!(acquisition.decision().await, Err(NodeError::no_leader()));
+}

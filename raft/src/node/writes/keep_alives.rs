@@ -1,0 +1,92 @@
+//! Collects the keep-alives of sessions, so that many share one log entry.
+//!
+//! A client counts its session's time from when it sent the request, so a short delay is safe.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use evermind_lock::command::{Action, KeyId, SessionId};
+use evermind_lock::limits::KEEP_ALIVES_PER_ENTRY_MAX;
+use evermind_lock::outcome::{Decision, Outcome};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::sleep;
+
+use super::operation_handle::OperationHandle;
+use super::operations::Answer;
+use crate::api::NodeError;
+use crate::node::state::NodeState;
+
+/// The time between two batches. A keep-alive after a longer pause is sent at once.
+const BATCH_EVERY: Duration = Duration::from_millis(25);
+
+/// Keep-alives that wait for a batch. Further ones are refused.
+const QUEUED_MAX: usize = 16 * KEEP_ALIVES_PER_ENTRY_MAX;
+
+/// Batches of this size mean some 300 keep-alives a second.
+const BUSY_BATCH: usize = 8;
+
+type Request = ((KeyId, SessionId), oneshot::Sender<Answer>);
+
+/// The queue of a task that ends when this is dropped.
+pub(crate) struct KeepAlives {
+    queue: mpsc::Sender<Request>,
+    is_busy: Arc<AtomicBool>,
+}
+
+impl KeepAlives {
+    pub(crate) fn start(state: Arc<NodeState>) -> Self {
+        let (queue, mut requests) = mpsc::channel(QUEUED_MAX);
+        let is_busy = Arc::new(AtomicBool::new(false));
+        let busy = Arc::clone(&is_busy);
+        tokio::spawn(async move {
+            let mut batch = Vec::new();
+            while requests
+                .recv_many(&mut batch, KEEP_ALIVES_PER_ENTRY_MAX)
+                .await
+                > 0
+            {
+                busy.store(batch.len() >= BUSY_BATCH, Ordering::Relaxed);
+                // A batch that is lost must not delay the next one. Each ends within 10 s.
+                tokio::spawn(decide(Arc::clone(&state), std::mem::take(&mut batch)));
+                sleep(BATCH_EVERY).await;
+            }
+        });
+        Self { queue, is_busy }
+    }
+
+    /// Returns the decision that this keep-alive would have had in an entry of its own.
+    pub(crate) async fn keep(&self, caller: KeyId, id: SessionId) -> Answer {
+        let (sender, answer) = oneshot::channel();
+        match self.queue.try_send(((caller, id), sender)) {
+            Ok(()) => answer.await.unwrap_or(Err(NodeError::Unknown)),
+            Err(TrySendError::Full(_)) => Err(NodeError::TooManyOperations),
+            Err(TrySendError::Closed(_)) => Err(NodeError::Stopping),
+        }
+    }
+
+    pub(crate) fn is_busy(&self) -> bool {
+        self.is_busy.load(Ordering::Relaxed)
+    }
+}
+
+async fn decide(state: Arc<NodeState>, batch: Vec<Request>) {
+    let (sessions, callers): (_, Vec<_>) = batch.into_iter().unzip();
+    let answer = OperationHandle::decide(&state, Action::KeepSessions(sessions)).await;
+    for (place, caller) in callers.into_iter().enumerate() {
+        let _ = caller.send(match &answer {
+            Ok(Decision {
+                log_index,
+                outcome: Outcome::SessionsKept(kept),
+            }) => Ok(Decision {
+                log_index: *log_index,
+                outcome: match kept[place].clone() {
+                    Ok(expires_in_ms) => Outcome::SessionOpen { expires_in_ms },
+                    Err(refusal) => Outcome::Refused(refusal),
+                },
+            }),
+            of_all => of_all.clone(),
+        });
+    }
+}

@@ -1,0 +1,235 @@
+//! Submits operations to the proposer and answers them from this node's apply.
+
+use std::time::Duration;
+
+use evermind_lock::command::{Action, Attachment, Command, NodeId, OpId};
+use evermind_lock::outcome::{Decision, Event, Outcome};
+use evermind_lock::table::AttachmentState;
+use evermind_storage::state_machine::{Applied, StateMachineHandle};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::{mpsc, oneshot};
+
+use super::operations::{Answer, FollowUps, Operations};
+use crate::api::NodeError;
+use crate::log_throttle::LogThrottle;
+
+/// The most forwarded commands that wait for the proposer. Further ones wait in their connection.
+const FORWARDED_MAX: usize = 4_096;
+
+/// A command of another node.
+#[derive(Clone)]
+pub(crate) struct Forwarded {
+    /// The term in which this node accepted it. In a later one it may be too old: only its origin can tell.
+    pub(crate) term: u64,
+    pub(crate) command: Command,
+}
+
+/// This node's operations, from their submission to their answer.
+pub(crate) struct OperationTracker {
+    node: NodeId,
+    table: StateMachineHandle,
+    operations: Mutex<Operations>,
+    unsent: mpsc::UnboundedSender<u64>,
+    forwarded: mpsc::Sender<Forwarded>,
+    rejected: mpsc::UnboundedSender<Forwarded>,
+    log_throttle: LogThrottle,
+}
+
+/// The work of the proposer. Two channels are unbounded, but each message belongs to an open
+/// operation of this node or to a forwarded command in flight, and both are bounded.
+pub(crate) struct ProposerQueue {
+    /// Sequence numbers of this node's new operations.
+    pub(crate) unsent: mpsc::UnboundedReceiver<u64>,
+    /// New commands of other nodes.
+    pub(crate) forwarded: mpsc::Receiver<Forwarded>,
+    /// Commands of other nodes that consensus rejected.
+    pub(crate) rejected: mpsc::UnboundedReceiver<Forwarded>,
+}
+
+impl OperationTracker {
+    pub(crate) fn new(
+        node: NodeId,
+        incarnation: u64,
+        table: StateMachineHandle,
+    ) -> (Self, ProposerQueue) {
+        let (unsent, unsent_queue) = mpsc::unbounded_channel();
+        let (rejected, rejected_queue) = mpsc::unbounded_channel();
+        let (forwarded, forwarded_queue) = mpsc::channel(FORWARDED_MAX);
+        let tracker = Self {
+            node,
+            table,
+            operations: Mutex::new(Operations::new(node, incarnation)),
+            unsent,
+            forwarded,
+            rejected,
+            log_throttle: LogThrottle::default(),
+        };
+        let queue = ProposerQueue {
+            unsent: unsent_queue,
+            forwarded: forwarded_queue,
+            rejected: rejected_queue,
+        };
+        (tracker, queue)
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Operations> {
+        self.operations.lock()
+    }
+
+    /// Submits an operation, to be sent until `expires` (see
+    /// [`Clocks::since_boot`](crate::node::Clocks::since_boot)). `caller` receives its decision.
+    /// `attachment` makes the attachment of an acquire from its id.
+    ///
+    /// # Errors
+    /// As [`Operations::open`].
+    pub(crate) fn submit(
+        &self,
+        action: Action,
+        expires: Duration,
+        caller: oneshot::Sender<Answer>,
+        attachment: impl FnOnce(OpId) -> Option<Attachment>,
+    ) -> Result<OpId, NodeError> {
+        let mut operations = self.lock();
+        let id = operations.open(action, expires, caller)?;
+        if let Some(attachment) = attachment(id) {
+            operations.attach(attachment);
+        }
+        drop(operations);
+        self.propose(id);
+        Ok(id)
+    }
+
+    /// Submits a command of the node itself. It is sent until it is decided.
+    pub(crate) fn submit_internal(&self, action: Action) {
+        let mut operations = self.lock();
+        if operations.is_stopped() {
+            drop(operations);
+            if self.log_throttle.allow(self.node, "stopped") {
+                tracing::warn!(
+                    "client disconnects are not propagated while the node stops: a wait ends at its \
+                     timeout, a grant at its lease expiry"
+                );
+            }
+            return;
+        }
+        let opened = operations.open_internal(action);
+        drop(operations);
+        if let Some(id) = opened {
+            self.propose(id);
+        } else if self.log_throttle.allow(self.node, "full") {
+            tracing::warn!(
+                "too many open operations: client disconnects are propagated with delay"
+            );
+        }
+    }
+
+    fn propose(&self, id: OpId) {
+        // The proposer ends only with the process.
+        let _ = self.unsent.send(id.sequence);
+    }
+
+    /// Queues a command of another node for the next batch. Returns `false` if the proposer has stopped.
+    pub(crate) async fn forward(&self, command: Forwarded) -> bool {
+        self.forwarded.send(command).await.is_ok()
+    }
+
+    /// Queues a forwarded command that consensus rejected. The reply to its origin said that the
+    /// command is accepted, so it is proposed again while this node leads.
+    pub(crate) fn retry_forwarded(&self, command: Forwarded) {
+        let _ = self.rejected.send(command);
+    }
+
+    /// Abandons the acquires that were cancelled before their decision, in case they took effect.
+    pub(crate) fn abandon_cancelled(&self) {
+        let cancelled = self.lock().take_cancelled();
+        for attachment in cancelled {
+            self.submit_internal(Action::Abandon(attachment));
+        }
+    }
+
+    /// Answers the callers of a batch of applied entries.
+    pub(crate) fn applied(&self, batch: &[Applied], events: &[(u64, Event)], applied: u64) {
+        let mut follow_ups = FollowUps::default();
+        let mut operations = self.lock();
+        // In log order. Within one entry, notify the new holder before the client that released:
+        // the other waiting clients depend on what the new holder does next.
+        let mut events = events.iter().peekable();
+        for entry in batch {
+            while let Some((log_index, event)) =
+                events.next_if(|(log_index, _)| *log_index <= entry.log_index)
+            {
+                operations.on_event(*log_index, event, &mut follow_ups);
+            }
+            if let Some(operation) = entry.operation {
+                operations.decided(operation, &entry.decision, &mut follow_ups);
+            }
+        }
+        for (log_index, event) in events {
+            operations.on_event(*log_index, event, &mut follow_ups);
+        }
+        let has_unconfirmed = operations.has_unconfirmed();
+        drop(operations);
+        self.submit_follow_ups(follow_ups);
+        if has_unconfirmed {
+            self.resolve_unconfirmed(applied);
+        }
+    }
+
+    fn submit_follow_ups(&self, follow_ups: FollowUps) {
+        for attachment in follow_ups.abandon {
+            self.submit_internal(Action::Abandon(attachment));
+        }
+        evermind_lock::mutant!(NeverReattached: return);
+        for attachment in follow_ups.reattach {
+            self.submit_internal(Action::Reattach(attachment));
+        }
+    }
+
+    /// Handles a snapshot that replaced the table up to the entry `applied`.
+    pub(crate) fn table_replaced(&self, applied: u64) {
+        self.lock().mark_all_unconfirmed();
+        self.resolve_unconfirmed(applied);
+        self.abandon_cancelled();
+    }
+
+    /// Compares the waits whose end may have been missed with the table, and answers those that
+    /// ended.
+    fn resolve_unconfirmed(&self, applied: u64) {
+        let unconfirmed = self.lock().take_unconfirmed();
+        for (attachment, key) in unconfirmed {
+            let (state, allowed) = self.table.read(|table| {
+                let state = table.attachment(
+                    attachment.operation,
+                    &attachment.resource,
+                    &attachment.holder,
+                );
+                (state, table.check_key(key))
+            });
+            let answer = match state {
+                AttachmentState::Waiting => continue,
+                AttachmentState::Detached => {
+                    evermind_lock::mutant!(NeverReattached: continue);
+                    self.submit_internal(Action::Reattach(attachment));
+                    continue;
+                }
+                // The key was revoked, which ended the wait. It may have been granted before that,
+                // without a report, so it is abandoned too.
+                _ if allowed.is_err() => {
+                    self.submit_internal(Action::Abandon(attachment.clone()));
+                    Ok(Decision {
+                        log_index: applied,
+                        outcome: allowed.map_or_else(Outcome::Refused, |()| Outcome::Stale),
+                    })
+                }
+                AttachmentState::Holds(granted) => Ok(Decision {
+                    log_index: applied,
+                    outcome: Outcome::Granted(granted),
+                }),
+                // It was dropped, released, or granted with a lease that has ended. The acquisition
+                // resumes if its idempotency key can tell which.
+                AttachmentState::Gone => Err(NodeError::Unknown),
+            };
+            self.lock().resolve(attachment.operation.sequence, answer);
+        }
+    }
+}

@@ -1,0 +1,363 @@
+//! The operations of this node that have no answer yet.
+//!
+//! A client is answered from this node's own apply, no matter how the entry reached the log. So an
+//! operation survives the loss of a leader: it is sent again under the same id, and the state
+//! machine lets it take effect once.
+//!
+//! Invariants:
+//! - `answered_below` never exceeds the sequence number of an open operation. So no command of this
+//!   node makes an open operation stale.
+//! - An acquire that is cancelled before its first decision stays in `cancelled` until it can no
+//!   longer take effect. If it does, its grant or its place in the queue is released.
+
+mod applied;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::time::Duration;
+
+use evermind_lock::command::{Action, Attachment, Command, KeyId, NodeId, OpId, Operation};
+use evermind_lock::limits::OPEN_OPERATIONS_MAX;
+use evermind_lock::outcome::Decision;
+use tokio::sync::oneshot;
+
+pub(crate) use self::applied::FollowUps;
+
+use crate::api::NodeError;
+use crate::node::leader::leader_hint::LeaderHint;
+
+/// An operation without a decision is sent to the same leader again after this time, which doubles
+/// with each sending. Only a safety net: a new leader or a broken connection triggers a resend at
+/// once.
+const RESEND_AFTER: Duration = Duration::from_secs(1);
+const RESEND_AFTER_MAX: Duration = Duration::from_secs(8);
+/// The same while this node does not serve. It sees no decisions then, so it would resend all the
+/// time.
+const RESEND_NOT_SERVING_AFTER_MAX: Duration = Duration::from_mins(1);
+
+pub(crate) type Answer = Result<Decision, NodeError>;
+
+/// Receives the answer to one operation.
+pub(crate) type AnswerReceiver = oneshot::Receiver<Answer>;
+
+/// An operation without a decision.
+struct OpenOperation {
+    action: Action,
+    /// `answered_below` when it was first sent. It only rises, so later sendings carry at least
+    /// this.
+    answered_below: u64,
+    /// The leader and time of the last sending. `None`: it is to be sent.
+    sent: Option<(LeaderHint, Duration)>,
+    sendings: u32,
+    /// An earlier sending may have reached a log.
+    maybe_logged: bool,
+    /// From then on it is not sent, and counts as answered. `None` for the node's own commands: if
+    /// a disconnect were dropped, a lock would be left without a client.
+    expires: Option<Duration>,
+    caller: Option<oneshot::Sender<Answer>>,
+    attachment: Option<Attachment>,
+}
+
+impl OpenOperation {
+    fn maybe_proposed(&self) -> bool {
+        self.sent.is_some() || self.maybe_logged
+    }
+
+    /// The error for a caller whose operation ends without a decision.
+    fn undecided(&self, if_never_proposed: NodeError) -> NodeError {
+        if self.maybe_proposed() {
+            NodeError::Unknown
+        } else {
+            if_never_proposed
+        }
+    }
+}
+
+/// An acquire that waits in a lock's queue.
+struct Wait {
+    attachment: Attachment,
+    /// The API key of the request.
+    key: KeyId,
+    caller: oneshot::Sender<Answer>,
+    /// The end of the wait may have been missed: a snapshot was installed, or the decision answered
+    /// a repeated sending.
+    is_unconfirmed: bool,
+}
+
+/// See the module's text. All times are [`Clocks::since_boot`](crate::node::Clocks::since_boot).
+pub(crate) struct Operations {
+    node: NodeId,
+    incarnation: u64,
+    /// Every operation with a lower sequence number is answered.
+    answered_below: u64,
+    /// `open[i]` has the sequence number `answered_below + i`; `None` if it is answered.
+    open: VecDeque<Option<OpenOperation>>,
+    /// Commands of the node itself for which `open` has no room. Each follows from a client that
+    /// was admitted, and no client is admitted meanwhile.
+    internal: VecDeque<Action>,
+    waits: HashMap<u64, Wait>,
+    cancelled: BTreeMap<u64, Attachment>,
+    /// An upper bound of the unconfirmed `waits`.
+    unconfirmed: usize,
+    is_stopped: bool,
+}
+
+impl Operations {
+    pub(crate) fn new(node: NodeId, incarnation: u64) -> Self {
+        Self {
+            node,
+            incarnation,
+            answered_below: 1,
+            open: VecDeque::new(),
+            internal: VecDeque::new(),
+            waits: HashMap::new(),
+            cancelled: BTreeMap::new(),
+            unconfirmed: 0,
+            is_stopped: false,
+        }
+    }
+
+    /// Opens an operation for `caller`, to be sent until `expires`.
+    ///
+    /// # Errors
+    /// [`NodeError::TooManyOperations`] if [`OPEN_OPERATIONS_MAX`] are open,
+    /// [`NodeError::Stopping`] after [`stop`](Self::stop).
+    pub(crate) fn open(
+        &mut self,
+        action: Action,
+        expires: Duration,
+        caller: oneshot::Sender<Answer>,
+    ) -> Result<OpId, NodeError> {
+        let all = self.open.len() + self.waits.len() + self.internal.len();
+        if self.is_stopped {
+            Err(NodeError::Stopping)
+        } else if all as u64 >= OPEN_OPERATIONS_MAX {
+            Err(NodeError::TooManyOperations)
+        } else {
+            Ok(self.push(action, Some(expires), Some(caller)))
+        }
+    }
+
+    /// Opens a command of the node itself, even if the limit for clients is reached. Returns `None`
+    /// if it has to wait for room; it is opened as soon as there is some.
+    pub(crate) fn open_internal(&mut self, action: Action) -> Option<OpId> {
+        self.internal.push_back(action);
+        self.open_next_internal()
+    }
+
+    /// Opens internal commands as long as there is room. Returns the last one.
+    fn open_next_internal(&mut self) -> Option<OpId> {
+        let mut last = None;
+        while OPEN_OPERATIONS_MAX > self.open.len() as u64
+            && let Some(action) = self.internal.pop_front()
+        {
+            last = Some(self.push(action, None, None));
+        }
+        last
+    }
+
+    fn push(
+        &mut self,
+        action: Action,
+        expires: Option<Duration>,
+        caller: Option<oneshot::Sender<Answer>>,
+    ) -> OpId {
+        let id = self.id(self.answered_below + self.open.len() as u64);
+        self.open.push_back(Some(OpenOperation {
+            action,
+            answered_below: self.answered_below,
+            sent: None,
+            sendings: 0,
+            maybe_logged: false,
+            expires,
+            caller,
+            attachment: None,
+        }));
+        id
+    }
+
+    /// Notes the attachment of an acquire, which contains its id.
+    pub(crate) fn attach(&mut self, attachment: Attachment) {
+        let sequence = attachment.operation.sequence;
+        if let Some(open) = self.slot(sequence) {
+            open.attachment = Some(attachment);
+        }
+    }
+
+    /// Returns the command of an operation and marks it as sent to `leader`. `None` if it is
+    /// answered, has expired, or must not go to this leader now.
+    ///
+    /// Read `now` immediately before: the machine may have been suspended.
+    pub(crate) fn send(
+        &mut self,
+        sequence: u64,
+        leader: LeaderHint,
+        now: Duration,
+    ) -> Option<Command> {
+        if self.slot(sequence)?.expires.is_some_and(|at| now >= at) {
+            self.expire(sequence);
+            return None;
+        }
+        let answered_below = self.answered_below;
+        evermind_lock::mutant!(AllBelowAnswered: let answered_below = sequence);
+        let id = self.id(sequence);
+        let open = self.slot(sequence)?;
+        // Releases of clients are not sent either. This node would not learn their outcome, so
+        // "nothing was done" is the better answer: the client asks another node.
+        let gives_back = matches!(open.action, Action::Abandon(_) | Action::DetachNode { .. });
+        if matches!(leader, LeaderHint::NotServing { .. }) && !gives_back {
+            return None;
+        }
+        open.sent = Some((leader, now));
+        open.sendings += 1;
+        Some(Command {
+            operation: Some(Operation { id, answered_below }),
+            action: open.action.clone(),
+        })
+    }
+
+    /// Returns whether any operation is open.
+    pub(crate) fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Returns whether an operation was sent to a leader and has no decision yet.
+    pub(crate) fn is_sent(&mut self, sequence: u64) -> bool {
+        self.slot(sequence).is_some_and(|open| open.sent.is_some())
+    }
+
+    /// Notes that the last sending did not reach a log.
+    pub(crate) fn sending_rejected(&mut self, sequence: u64) {
+        if let Some(open) = self.slot(sequence) {
+            open.sent = None;
+        }
+    }
+
+    /// Notes that the last sending is lost, and may have reached a log.
+    pub(crate) fn sending_lost(&mut self, sequence: u64) {
+        if let Some(open) = self.slot(sequence) {
+            open.sent = None;
+            open.maybe_logged = true;
+        }
+    }
+
+    /// Returns the operations to send now, in order: those that were never sent, those sent to
+    /// another leader, and those whose decision is overdue. Ends the expired ones.
+    pub(crate) fn due(&mut self, leader: LeaderHint, now: Duration) -> Vec<u64> {
+        let base = self.answered_below;
+        let resend_max = match leader {
+            LeaderHint::NotServing { .. } => RESEND_NOT_SERVING_AFTER_MAX,
+            _ => RESEND_AFTER_MAX,
+        };
+        let mut due = Vec::new();
+        let mut expired = Vec::new();
+        for (slot, sequence) in self.open.iter_mut().zip(base..) {
+            let Some(open) = slot else { continue };
+            if open.expires.is_some_and(|expires| now >= expires) {
+                expired.push(sequence);
+                continue;
+            }
+            match open.sent {
+                None => due.push(sequence),
+                Some((to, at)) => {
+                    let resend_after = RESEND_AFTER * (1 << open.sendings.clamp(1, 7)) / 2;
+                    // A new leader may lack it. Sending it twice is safe, as it takes effect once.
+                    if to != leader || now >= at + resend_after.min(resend_max) {
+                        open.maybe_logged = true;
+                        due.push(sequence);
+                    }
+                }
+            }
+        }
+        for sequence in expired {
+            self.expire(sequence);
+        }
+        due
+    }
+
+    /// Ends an operation that must not be sent any more.
+    fn expire(&mut self, sequence: u64) {
+        if let Some(open) = self.slot(sequence)
+            && let Some(caller) = open.caller.take()
+        {
+            let _ = caller.send(Err(open.undecided(NodeError::no_leader())));
+        }
+        self.cancel(sequence);
+    }
+
+    /// Ends an operation if no log can have it. Returns whether it did.
+    pub(crate) fn cancel_unless_proposed(&mut self, sequence: u64) -> bool {
+        // "Nothing was done" is a promise: it needs proof that no leader got the operation.
+        let never_proposed = self
+            .slot(sequence)
+            .is_some_and(|open| !open.maybe_proposed());
+        never_proposed && self.take(sequence).is_some()
+    }
+
+    /// Ends an operation whose caller has disconnected. Returns its attachment if it was waiting in
+    /// a queue: the caller of this must abandon it.
+    pub(crate) fn cancel(&mut self, sequence: u64) -> Option<Attachment> {
+        if let Some(wait) = self.waits.remove(&sequence) {
+            return Some(wait.attachment);
+        }
+        let open = self.take(sequence)?;
+        // It may still be granted. Keep what is needed to release that grant.
+        let maybe_proposed = open.maybe_proposed();
+        if let Some(attachment) = open.attachment.filter(|_| maybe_proposed) {
+            self.cancelled.insert(sequence, attachment);
+        }
+        None
+    }
+
+    /// Takes the acquires that were cancelled before their decision and may have taken effect
+    /// unseen.
+    pub(crate) fn take_cancelled(&mut self) -> Vec<Attachment> {
+        std::mem::take(&mut self.cancelled).into_values().collect()
+    }
+
+    /// Answers every caller with an error. Nothing can be opened after this.
+    pub(crate) fn stop(&mut self) {
+        self.is_stopped = true;
+        self.internal.clear();
+        for mut open in self.open.drain(..).flatten() {
+            if let Some(caller) = open.caller.take() {
+                let _ = caller.send(Err(open.undecided(NodeError::Stopping)));
+            }
+        }
+        for (_, wait) in self.waits.drain() {
+            let _ = wait.caller.send(Err(NodeError::Unknown));
+        }
+    }
+
+    /// Returns whether [`stop`](Self::stop) was called.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_stopped
+    }
+
+    fn id(&self, sequence: u64) -> OpId {
+        OpId {
+            node: self.node,
+            incarnation: self.incarnation,
+            sequence,
+        }
+    }
+
+    fn slot(&mut self, sequence: u64) -> Option<&mut OpenOperation> {
+        let at = usize::try_from(sequence.checked_sub(self.answered_below)?).ok()?;
+        self.open.get_mut(at)?.as_mut()
+    }
+
+    /// Takes out an operation, which counts as answered from then on.
+    fn take(&mut self, sequence: u64) -> Option<OpenOperation> {
+        let at = usize::try_from(sequence.checked_sub(self.answered_below)?).ok()?;
+        let open = self.open.get_mut(at)?.take();
+        while let Some(None) = self.open.front() {
+            self.open.pop_front();
+            self.answered_below += 1;
+        }
+        // The proposer finds the newly opened ones at its next sweep.
+        self.open_next_internal();
+        open
+    }
+}

@@ -1,0 +1,288 @@
+//! Sends this node's operations to the leader, and again if they may be lost. On the leader, proposes
+//! them in the same batches as the commands that other nodes have forwarded.
+//!
+//! The same operation may reach the log more than once. It keeps its id, so it takes effect once.
+
+use std::iter::from_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_lock::command::{Command, NodeId};
+use evermind_storage::types::{ProposalResponder, TypeConfig};
+use openraft::errors::ClientWriteError;
+use openraft::raft::ClientWriteResult;
+
+use super::inflight::{InflightLimit, InflightPermit};
+use super::operation_tracker::{Forwarded, ProposerQueue};
+use crate::node::consensus::Raft;
+use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::state::NodeState;
+use crate::peer::{ForwardError, PeerClient};
+
+/// How often overdue and rejected operations are sent again. A leader rejects writes for a moment
+/// after its election, and while it has not heard a majority for an election timeout.
+const SWEEP_EVERY: Duration = Duration::from_millis(25);
+
+/// The most operations that are taken from the queue at once.
+const BATCH_MAX: usize = 1024;
+
+/// Runs until the node stops.
+pub(crate) async fn run(
+    state: Arc<NodeState>,
+    raft: Raft,
+    peers: PeerClient,
+    mut queue: ProposerQueue,
+) {
+    let mut leader_changes = state.leader.subscribe();
+    let mut sweep = tokio::time::interval(SWEEP_EVERY);
+    sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let inflight = Arc::new(InflightLimit::default());
+    let mut sequences = Vec::with_capacity(BATCH_MAX);
+    let mut forwarded = Vec::new();
+    let mut rejected = Vec::new();
+    let mut sweeps = true;
+    loop {
+        sequences.clear();
+        if matches!(state.leader(), LeaderHint::NotServing { .. }) {
+            // This node will not see their decisions.
+            state.operations.abandon_cancelled();
+        }
+
+        // 1. Decide what to wait for. Without open operations the sweep rests, so that an idle node
+        //    does not wake up. While the in-flight limit is reached, new operations wait and form a
+        //    batch.
+        let has_work = !rejected.is_empty() || state.operations.lock().has_open();
+        let is_full = matches!(state.leader(), LeaderHint::Local { .. }) && inflight.is_reached();
+        if (has_work || is_full) && !sweeps {
+            sweep.reset();
+        }
+        sweeps = has_work || is_full;
+
+        // 2. Collect the operations to send. Due ones are sent again. New ones may have been sent
+        //    by a sweep already, and are not sent twice.
+        let mut resend = true;
+        tokio::select! {
+            count = queue.unsent.recv_many(&mut sequences, BATCH_MAX), if !is_full => {
+                if count == 0 {
+                    return;
+                }
+                resend = false;
+            }
+            count = queue.forwarded.recv_many(&mut forwarded, BATCH_MAX), if !is_full => {
+                if count == 0 {
+                    return;
+                }
+                resend = false;
+            }
+            () = inflight.freed(), if is_full => continue,
+            count = queue.rejected.recv_many(&mut rejected, BATCH_MAX) => if count == 0 { return },
+            _ = sweep.tick(), if sweeps => {
+                forwarded.append(&mut rejected);
+                sequences = due(&state, &mut queue);
+            }
+            changed = leader_changes.changed() => {
+                if changed.is_err() {
+                    return;
+                }
+                sequences = due(&state, &mut queue);
+            }
+        }
+        if !resend {
+            // Let other tasks submit first: a channel wakes its reader at the first message, and
+            // what arrives at the same moment can share the batch.
+            tokio::task::yield_now().await;
+            let room = BATCH_MAX - sequences.len();
+            sequences.extend(from_fn(|| queue.unsent.try_recv().ok()).take(room));
+        }
+        let queued = queue.forwarded.len();
+        forwarded.extend(from_fn(|| queue.forwarded.try_recv().ok()).take(queued));
+
+        // 3. Send them to the leader as it is known now.
+        for command in forwarded.drain(..) {
+            propose_forwarded(&state, &raft, command, inflight.enter()).await;
+        }
+        let leader = state.leader();
+        if sequences.is_empty() || leader == LeaderHint::None {
+            continue;
+        }
+        let command = |sequence| {
+            let mut operations = state.operations.lock();
+            let is_wanted = resend || !operations.is_sent(sequence);
+            is_wanted.then(|| operations.send(sequence, leader, state.clock.since_boot()))?
+        };
+        for &sequence in &sequences {
+            let Some(command) = command(sequence) else {
+                continue;
+            };
+            match leader {
+                LeaderHint::None => unreachable!("checked above"),
+                LeaderHint::Local { term } => {
+                    let on_result = {
+                        let (state, permit) = (Arc::clone(&state), inflight.enter());
+                        move |is_rejected: bool| {
+                            if is_rejected {
+                                state.operations.lock().sending_rejected(sequence);
+                            }
+                            drop(permit);
+                        }
+                    };
+                    if !propose(&state, &raft, term, command, on_result).await {
+                        state.operations.lock().sending_rejected(sequence);
+                    }
+                }
+                LeaderHint::Remote { leader, .. } => {
+                    forward(&state, &peers, leader, sequence, &command);
+                }
+                LeaderHint::NotServing { leader, .. } => {
+                    forward_without_reply(&peers, leader, command);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the operations to send or resend now, and empties the queue. Queued operations are open,
+/// so they are due too. Leaving them in the queue would let it grow while the in-flight limit is
+/// reached.
+fn due(state: &NodeState, queue: &mut ProposerQueue) -> Vec<u64> {
+    while queue.unsent.try_recv().is_ok() {}
+    let mut operations = state.operations.lock();
+    operations.due(state.leader(), state.clock.since_boot())
+}
+
+/// Proposes a command of another node. It is dropped if its term has ended: its origin sends it to
+/// the next leader.
+async fn propose_forwarded(
+    state: &Arc<NodeState>,
+    raft: &Raft,
+    forwarded: Forwarded,
+    permit: InflightPermit,
+) {
+    let Forwarded { term, command } = forwarded.clone();
+    if state.leader() != (LeaderHint::Local { term }) {
+        return;
+    }
+    let shared = Arc::clone(state);
+    let on_result = move |is_rejected| {
+        if is_rejected {
+            shared.operations.retry_forwarded(forwarded);
+        }
+        drop(permit);
+    };
+    propose(state, raft, term, command, on_result).await;
+}
+
+/// Proposes a command with the current time. Returns `false` if it is certainly not in the log.
+///
+/// `on_result` is called when the entry is applied, or will not be by this leader, with whether
+/// consensus rejected the command. It is dropped without a call if consensus ends.
+pub(crate) async fn propose(
+    state: &NodeState,
+    raft: &Raft,
+    term: u64,
+    command: Command,
+    on_result: impl FnOnce(bool) + Send + 'static,
+) -> bool {
+    let Some(proposal) = state.stamped(term, command) else {
+        return false;
+    };
+    let responder = ProposalResponder::new(move |result: ClientWriteResult<TypeConfig>| {
+        // Any other error means that leadership is lost, and the leader hint will change.
+        on_result(matches!(result, Err(ClientWriteError::ForwardToLeader(_))));
+    });
+    raft.client_write_ff(proposal, Some(responder))
+        .await
+        .is_ok()
+}
+
+/// Sends a command to another node that leads.
+fn forward(
+    state: &Arc<NodeState>,
+    peers: &PeerClient,
+    leader: NodeId,
+    sequence: u64,
+    command: &Command,
+) {
+    let on_failure = {
+        let state = Arc::clone(state);
+        move |error| not_forwarded(&state, sequence, &error)
+    };
+    if let Err(error) = peers.forward_now(leader, command, on_failure) {
+        not_forwarded(state, sequence, &error);
+    }
+}
+
+fn not_forwarded(state: &NodeState, sequence: u64, error: &ForwardError) {
+    match error {
+        // A late command is sent again when its decision is overdue. At once would be too early:
+        // what delayed this sending would delay the next one too.
+        ForwardError::Late => {}
+        ForwardError::NotLeader { .. } | ForwardError::Unreachable(_) | ForwardError::Busy => {
+            state.operations.lock().sending_rejected(sequence);
+        }
+        ForwardError::Lost => state.operations.lock().sending_lost(sequence),
+    }
+}
+
+/// The same while this node does not serve clients. It may not know the newest leader, so it
+/// follows the first reply. A failed command is sent again when it is overdue: no client waits for
+/// it.
+fn forward_without_reply(peers: &PeerClient, leader: NodeId, command: Command) {
+    let peers = peers.clone();
+    tokio::spawn(async move {
+        if let Err(ForwardError::NotLeader { leader: Some(next) }) =
+            peers.forward(leader, &command).await
+            && next != peers.endpoint().identity.node
+        {
+            let _ = peers.forward(next, &command).await;
+        }
+    });
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use std::io;
+
+    use evermind_lock::command::{Action, LicenceId};
+    use openraft::base::BoxFuture;
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::node::membership::admission::NoMembers;
+    use crate::node::testing;
+    use crate::peer::{AddressBook, Connect, PeerEndpoint, PeerStream};
+
+    /// A network on which no connection comes up.
+    struct Connecting;
+
+    impl Connect for Connecting {
+        fn connect(&self, _address: String) -> BoxFuture<'static, io::Result<PeerStream>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    /// The machine can be suspended while a connection is opened. The command must not be sent on
+    /// it then without another look at its expiry.
+    #[tokio::test(start_paused = true)]
+    async fn a_command_does_not_wait_for_a_connection() {
+        let (state, _queue) = testing::state();
+        let book = AddressBook::new([(2, "two".into())]);
+        let mut endpoint =
+            PeerEndpoint::new(testing::identity(), book, Arc::<NoMembers>::default());
+        endpoint.connector = Arc::new(Connecting);
+        let peers = PeerClient::new(Arc::new(endpoint));
+
+        let (caller, _answer) = oneshot::channel();
+        let action = Action::RevokeLicence(LicenceId(1));
+        let expires = state.clock.since_boot() + Duration::from_secs(10);
+        let submitted = state.operations.submit(action, expires, caller, |_| None);
+        let sequence = submitted.unwrap().sequence;
+        let leader = LeaderHint::Remote { leader: 2, term: 1 };
+        let now = state.clock.since_boot();
+        let command = state.operations.lock().send(sequence, leader, now).unwrap();
+        forward(&state, &peers, 2, sequence, &command);
+        tokio::task::yield_now().await;
+        assert!(!state.operations.lock().is_sent(sequence), "it waits");
+    }
+}
