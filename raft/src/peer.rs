@@ -26,12 +26,8 @@
 //! Absent by design: threads, wall clocks and socket types. Streams come from [`Connect`] and
 //! [`Listen`], and time from `tokio::time`, so that a simulator can replace both.
 
-mod accepted;
-mod address;
-mod admission;
+pub(crate) mod auth;
 mod codec;
-mod commit_notices;
-mod config;
 mod endpoint;
 mod enrolment;
 mod enrolment_messages;
@@ -40,39 +36,32 @@ mod enrolment_messages;
 pub mod fuzzing;
 mod handler;
 mod handshake;
-mod heartbeat_acks;
-mod identity;
 mod inbound;
-mod join_token;
 mod limits;
-mod liveness;
-mod openraft_network;
-pub(crate) mod origin;
 mod outbound;
 mod purpose;
-mod stats;
 mod task;
 mod transport;
 
-pub use address::AddressBook;
-pub use admission::{Admission, PeerRejection};
-pub(crate) use commit_notices::CommitNotices;
-pub use config::PeerConfig;
+pub use auth::admission::{Admission, PeerRejection};
+pub use auth::identity::{Contact, Identity, Secret};
+pub use auth::join_token::{JoinTerms, JoinToken, NotAToken, Replaces};
+pub use endpoint::address::AddressBook;
+pub(crate) use endpoint::commit_notices::CommitNotices;
+pub use endpoint::config::PeerConfig;
+pub(crate) use endpoint::heartbeat_acks::HeartbeatAcks;
+pub use endpoint::stats::{PeerStats, StatsSnapshot};
 pub use endpoint::{LEADER_PREFERENCE_DEFAULT, Nonces, PeerEndpoint};
 pub(crate) use enrolment::{answers_at, ask, serve_questions};
 pub use enrolment_messages::{EnrolReply, EnrolRequest};
 pub use handler::{
     AppendReplies, AppendRequests, ForwardReply, HandlerError, NotLeader, PeerHandler, SnapshotSink,
 };
-pub(crate) use heartbeat_acks::HeartbeatAcks;
-pub use identity::{Contact, Identity, Secret};
 pub use inbound::{PeerServer, serve};
-pub use join_token::{JoinTerms, JoinToken, NotAToken, Replaces};
 pub use limits::*;
-pub use openraft_network::{PeerNetwork, PeerNetworkFactory};
+pub use outbound::openraft_network::{PeerNetwork, PeerNetworkFactory};
 pub use outbound::{ForwardError, PeerClient, ReadIndexError, SnapshotSource};
 pub use purpose::Purpose;
-pub use stats::{PeerStats, StatsSnapshot};
 pub use transport::{
     Connect, Listen, PeerStream, Plain, SecureSession, Side, Stream, Tcp, Wrap, Wrapped,
 };

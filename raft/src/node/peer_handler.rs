@@ -31,7 +31,7 @@ use super::membership::peer_witness::PeerWitness;
 use super::reads::read_index::confirmed;
 use super::state::NodeState;
 use super::writes::operation_tracker::Forwarded;
-use crate::peer::origin::is_plausible;
+use crate::peer::auth::origin::is_plausible;
 use crate::peer::{
     AppendReplies, AppendRequests, Contact, EnrolReply, EnrolRequest, ForwardReply, HandlerError,
     NotLeader, PeerEndpoint, PeerHandler, SnapshotSink, SnapshotSource,

@@ -1,21 +1,29 @@
 //! The state that a node's outbound and inbound connections share.
 
+pub(super) mod accepted;
+pub(super) mod address;
+pub(super) mod commit_notices;
+pub(super) mod config;
+pub(super) mod heartbeat_acks;
+pub(super) mod liveness;
+pub(super) mod stats;
+
 use std::sync::Arc;
 
 use evermind_lock::command::NodeId;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::accepted::AcceptedConnections;
-use super::address::AddressBook;
-use super::admission::Admission;
-use super::commit_notices::CommitNotices;
-use super::config::PeerConfig;
-use super::heartbeat_acks::HeartbeatAcks;
-use super::identity::Identity;
-use super::join_token::{JoinTerms, JoinToken, Replaces};
-use super::liveness::{Liveness, LivenessRecorder};
-use super::stats::PeerStats;
+use self::accepted::AcceptedConnections;
+use self::address::AddressBook;
+use self::commit_notices::CommitNotices;
+use self::config::PeerConfig;
+use self::heartbeat_acks::HeartbeatAcks;
+use self::liveness::{Liveness, LivenessRecorder};
+use self::stats::PeerStats;
+use super::auth::admission::Admission;
+use super::auth::identity::Identity;
+use super::auth::join_token::{JoinTerms, JoinToken, Replaces};
 use super::transport::{Connect, Plain, Tcp, Wrap};
 use crate::log_throttle::LogThrottle;
 

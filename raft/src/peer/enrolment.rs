@@ -11,12 +11,12 @@ use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
+use super::auth::identity::Contact;
 use super::codec::frame::{FrameError, FrameReader};
 use super::codec::messages::{Kind, MessageError, decode};
 use super::endpoint::PeerEndpoint;
 use super::enrolment_messages::{EnrolReply, EnrolRequest};
 use super::handshake::Handshake;
-use super::identity::Contact;
 use super::limits::{HANDSHAKE_FRAME_BYTES_MAX, UNAUTHENTICATED_CONNECTIONS_MAX};
 use super::outbound::{ConnectionError, dial};
 use super::purpose::Purpose;

@@ -5,7 +5,7 @@ use evermind_lock::member::Role;
 use evermind_storage::data_dir::ClusterId;
 use serde::{Deserialize, Serialize};
 
-use super::join_token::{JoinToken, Replaces};
+use super::auth::join_token::{JoinToken, Replaces};
 
 /// A question to a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

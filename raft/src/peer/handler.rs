@@ -12,8 +12,8 @@ use openraft::raft::{
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
+use super::auth::identity::Contact;
 use super::enrolment_messages::{EnrolReply, EnrolRequest};
-use super::identity::Contact;
 
 /// The append requests of one stream, in order.
 pub type AppendRequests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;

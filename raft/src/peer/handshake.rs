@@ -30,10 +30,10 @@ pub(super) use self::greeting::{HandshakeMessage, Hello};
 
 use self::greeting::ReadError;
 use self::proof::{Role, Transcript};
-use super::admission::PeerRejection;
+use super::auth::admission::PeerRejection;
+use super::auth::identity::{Contact, Secret};
 use super::codec::frame::{FrameError, FrameReader, PREFIX_BYTES};
 use super::endpoint::PeerEndpoint;
-use super::identity::{Contact, Secret};
 use super::purpose::Purpose;
 use super::transport::SecureSession;
 

@@ -8,6 +8,7 @@ mod dial;
 mod error;
 mod forward;
 mod in_flight;
+pub(super) mod openraft_network;
 mod reconnect;
 mod snapshot;
 

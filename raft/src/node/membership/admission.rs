@@ -11,7 +11,7 @@ use openraft::base::BoxFuture;
 use super::peer_witness::PeerWitness;
 use crate::node::lifecycle::shutdown::StopReason;
 use crate::node::state::NodeState;
-use crate::peer::origin::INCARNATION_STEP_MAX;
+use crate::peer::auth::origin::INCARNATION_STEP_MAX;
 use crate::peer::{Admission, Contact, PeerRejection};
 
 /// This node's decisions about its peers.

@@ -10,11 +10,11 @@ use openraft::base::BoxFuture;
 use tokio::io::{AsyncWriteExt as _, DuplexStream, duplex, split};
 
 use super::{Handshake, HandshakeMessage};
-use crate::peer::address::AddressBook;
-use crate::peer::admission::{Admission, PeerRejection};
+use crate::peer::auth::admission::{Admission, PeerRejection};
+use crate::peer::auth::identity::{Contact, Identity, Secret};
 use crate::peer::codec::frame::{FrameReader, frame};
 use crate::peer::endpoint::PeerEndpoint;
-use crate::peer::identity::{Contact, Identity, Secret};
+use crate::peer::endpoint::address::AddressBook;
 use crate::peer::limits::HANDSHAKE_FRAME_BYTES_MAX;
 use crate::peer::purpose::Purpose;
 use crate::peer::transport::SecureSession;

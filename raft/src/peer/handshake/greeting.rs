@@ -6,10 +6,10 @@ use evermind_storage::codec;
 use evermind_storage::data_dir::{ClusterId, DiskHistory};
 use serde::{Deserialize, Serialize};
 
-use crate::peer::admission::PeerRejection;
+use crate::peer::auth::admission::PeerRejection;
+use crate::peer::auth::identity::Contact;
 use crate::peer::codec::frame::frame;
 use crate::peer::endpoint::PeerEndpoint;
-use crate::peer::identity::Contact;
 use crate::peer::purpose::Purpose;
 
 /// The version of the handshake. It stays from version 0.1.0 on: what a connection may carry follows from

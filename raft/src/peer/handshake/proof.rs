@@ -4,8 +4,8 @@ use evermind_storage::codec;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
-use crate::peer::admission::PeerRejection;
-use crate::peer::identity::Secret;
+use crate::peer::auth::admission::PeerRejection;
+use crate::peer::auth::identity::Secret;
 
 /// Who makes a proof, and in which step.
 #[derive(Debug, Clone, Copy)]

@@ -11,11 +11,11 @@ use evermind_storage::data_dir::DiskHistory;
 use openraft::base::BoxFuture;
 
 use super::{Handshake, HandshakeError, HandshakeMessage, Hello};
-use crate::peer::address::AddressBook;
-use crate::peer::admission::{Admission, PeerRejection};
+use crate::peer::auth::admission::{Admission, PeerRejection};
+use crate::peer::auth::identity::{Contact, Identity, Secret};
 use crate::peer::codec::frame::FrameReader;
 use crate::peer::endpoint::PeerEndpoint;
-use crate::peer::identity::{Contact, Identity, Secret};
+use crate::peer::endpoint::address::AddressBook;
 use crate::peer::limits::HANDSHAKE_FRAME_BYTES_MAX;
 use crate::peer::purpose::Purpose;
 

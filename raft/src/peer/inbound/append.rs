@@ -9,12 +9,12 @@ use futures_util::StreamExt;
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::mpsc;
 
+use crate::peer::auth::origin::check_vote;
 use crate::peer::codec::append::read_append;
 use crate::peer::codec::frame_writer::{Closed, FrameWriter};
 use crate::peer::codec::messages::{AppendReply, AppendResult, Kind, MessageError};
 use crate::peer::handler::PeerHandler;
 use crate::peer::limits::{APPEND_BYTES_IN_FLIGHT_MAX, APPENDS_IN_FLIGHT_MAX};
-use crate::peer::origin::check_vote;
 
 struct Request {
     stream: u64,

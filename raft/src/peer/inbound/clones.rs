@@ -9,8 +9,8 @@
 
 use tokio::time::timeout;
 
+use crate::peer::auth::identity::Contact;
 use crate::peer::endpoint::PeerEndpoint;
-use crate::peer::identity::Contact;
 use crate::peer::outbound::dial;
 use crate::peer::purpose::Purpose;
 

@@ -15,6 +15,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{append, snapshot};
+use crate::peer::auth::identity::Contact;
+use crate::peer::auth::origin::{check_command, check_vote};
 use crate::peer::codec::append::read_append;
 use crate::peer::codec::frame::{FrameError, FrameReader};
 use crate::peer::codec::frame_writer::{Closed, FrameWriter};
@@ -22,13 +24,11 @@ use crate::peer::codec::messages::{
     Call, CallFrame, Forward, ForwardVerdict, Forwarded, Kind, MessageError, Reply, ReplyFrame,
     decode,
 };
-use crate::peer::config::PeerConfig;
+use crate::peer::endpoint::config::PeerConfig;
+use crate::peer::endpoint::liveness::LivenessRecorder;
 use crate::peer::enrolment::{AnswerError, answer};
 use crate::peer::handler::{ForwardReply, PeerHandler};
-use crate::peer::identity::Contact;
 use crate::peer::limits::{CALLS_IN_FLIGHT_MAX, FORWARDS_IN_FLIGHT_MAX, FORWARDS_PER_REPLY_MAX};
-use crate::peer::liveness::LivenessRecorder;
-use crate::peer::origin::{check_command, check_vote};
 use crate::peer::purpose::Purpose;
 use crate::peer::transport::PeerStream;
 

@@ -13,6 +13,7 @@ use super::connection::{InboundConnection, InboundError};
 use super::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};
 use crate::peer::codec::frame::FrameReader;
 use crate::peer::endpoint::PeerEndpoint;
+use crate::peer::endpoint::stats::PeerStats;
 use crate::peer::handler::PeerHandler;
 use crate::peer::handshake::{Handshake, HandshakeError};
 use crate::peer::limits::{
@@ -20,7 +21,6 @@ use crate::peer::limits::{
     UNAUTHENTICATED_CONNECTIONS_PER_ADDRESS_MAX,
 };
 use crate::peer::purpose::Purpose;
-use crate::peer::stats::PeerStats;
 use crate::peer::task::Task;
 use crate::peer::transport::{Listen, PeerStream, Side};
 

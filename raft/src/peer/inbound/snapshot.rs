@@ -7,13 +7,13 @@ use evermind_lock::command::NodeId;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, interval_at};
 
+use crate::peer::auth::origin::check_vote;
 use crate::peer::codec::frame_writer::FrameWriter;
 use crate::peer::codec::messages::{
     Kind, MessageError, SnapshotBegin, SnapshotReply, decode, read_snapshot_chunk, reason,
 };
 use crate::peer::handler::{HandlerError, PeerHandler};
 use crate::peer::limits::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_CHUNKS_IN_FLIGHT_MAX};
-use crate::peer::origin::check_vote;
 
 /// How often the sender is notified while the snapshot is being installed.
 const INSTALLING_EVERY: Duration = Duration::from_secs(5);

@@ -13,15 +13,15 @@ use tokio::time::{Instant, timeout};
 
 use super::dial::dial;
 use super::error::ConnectionError;
+use crate::peer::auth::identity::Contact;
 use crate::peer::codec::frame::FrameReader;
 use crate::peer::codec::frame_writer::{Closed, FrameWriter, NotQueued};
 use crate::peer::codec::messages::{Kind, MessageError};
-use crate::peer::config::PeerConfig;
 use crate::peer::endpoint::PeerEndpoint;
-use crate::peer::identity::Contact;
-use crate::peer::liveness::LivenessRecorder;
+use crate::peer::endpoint::config::PeerConfig;
+use crate::peer::endpoint::liveness::LivenessRecorder;
+use crate::peer::endpoint::stats::PeerStats;
 use crate::peer::purpose::Purpose;
-use crate::peer::stats::PeerStats;
 use crate::peer::transport::PeerStream;
 
 /// The requests and replies of one purpose.

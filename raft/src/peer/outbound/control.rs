@@ -7,12 +7,12 @@ use tokio::time::timeout;
 
 use super::connection::{OutboundProtocol, RequestSender};
 use super::in_flight::{InFlight, InFlightRequest, NotOpened};
+use crate::peer::auth::identity::Contact;
 use crate::peer::codec::frame_writer::NotQueued;
 use crate::peer::codec::messages::{
     Call, CallFrame, Kind, LEADER_PREFERENCE_LEVEL, MessageError, Reply, ReplyFrame, decode,
 };
 use crate::peer::endpoint::PeerEndpoint;
-use crate::peer::identity::Contact;
 use crate::peer::limits::CALLS_IN_FLIGHT_MAX;
 use crate::peer::purpose::Purpose;
 

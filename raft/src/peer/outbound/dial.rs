@@ -7,11 +7,11 @@ use tokio::io::{ReadHalf, WriteHalf, split};
 use tokio::time::timeout;
 
 use super::error::ConnectionError;
-use crate::peer::admission::PeerRejection;
+use crate::peer::auth::admission::PeerRejection;
+use crate::peer::auth::identity::Contact;
 use crate::peer::codec::frame::FrameReader;
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::handshake::{Handshake, HandshakeError};
-use crate::peer::identity::Contact;
 use crate::peer::limits::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX};
 use crate::peer::purpose::Purpose;
 use crate::peer::transport::{PeerStream, Side};

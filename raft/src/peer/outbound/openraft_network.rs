@@ -1,4 +1,4 @@
-//! openraft's network, over the connections of [`super::outbound`].
+//! openraft's network, over the connections of [`super`].
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use openraft::raft::{
 use openraft::{EmptyNode, OptionalSend};
 use tokio::time::Instant;
 
-use super::codec::append::append_body;
-use super::codec::messages::{Call, Reply};
-use super::origin::is_plausible;
-use super::outbound::{AppendError, CallError, Peer, PeerClient, SendError, SnapshotSource, send};
+use super::{AppendError, CallError, Peer, PeerClient, SendError, SnapshotSource, send};
+use crate::peer::auth::origin::is_plausible;
+use crate::peer::codec::append::append_body;
+use crate::peer::codec::messages::{Call, Reply};
 
 /// openraft's first pause before another request to an unreachable peer.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);

@@ -12,13 +12,13 @@ const WARN_EVERY: Duration = Duration::from_mins(1);
 /// Counters since the endpoint was made.
 #[derive(Debug, Default)]
 pub struct PeerStats {
-    pub(super) accepted: AtomicU64,
-    pub(super) dialed: AtomicU64,
-    pub(super) over_limit: AtomicU64,
-    pub(super) garbage: AtomicU64,
-    pub(super) too_slow: AtomicU64,
-    pub(super) refused: AtomicU64,
-    pub(super) violations: AtomicU64,
+    pub(crate) accepted: AtomicU64,
+    pub(crate) dialed: AtomicU64,
+    pub(crate) over_limit: AtomicU64,
+    pub(crate) garbage: AtomicU64,
+    pub(crate) too_slow: AtomicU64,
+    pub(crate) refused: AtomicU64,
+    pub(crate) violations: AtomicU64,
     warnings: Mutex<Warnings>,
 }
 
@@ -48,7 +48,7 @@ pub struct StatsSnapshot {
 }
 
 impl PeerStats {
-    pub(super) fn count(counter: &AtomicU64) {
+    pub(crate) fn count(counter: &AtomicU64) {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -68,7 +68,7 @@ impl PeerStats {
 
     /// Returns whether a warning may be logged now and, if so, how many were suppressed before it.
     /// Strangers decide how often there is a reason, and they must not fill the log.
-    pub(super) fn may_warn(&self) -> Option<u64> {
+    pub(crate) fn may_warn(&self) -> Option<u64> {
         let mut warnings = self.warnings.lock();
         let now = Instant::now();
         if warnings.logged_at.is_some_and(|at| now - at < WARN_EVERY) {

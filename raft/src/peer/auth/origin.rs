@@ -20,7 +20,7 @@ const TERM_STEP_MAX: u64 = 1 << 32;
 pub(crate) const INCARNATION_STEP_MAX: u64 = NODE_STEP_MAX;
 
 /// Returns why `command` must not come from this peer, if it must not.
-pub(super) fn check_command(from: &Contact, command: &Command) -> Result<(), &'static str> {
+pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'static str> {
     let Some(operation) = command.operation else {
         return Err("a command of the cluster itself");
     };
@@ -87,7 +87,7 @@ pub(super) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
 }
 
 /// Checks that a vote is the peer's own.
-pub(super) fn check_vote(from: NodeId, vote: &Vote) -> Result<(), &'static str> {
+pub(crate) fn check_vote(from: NodeId, vote: &Vote) -> Result<(), &'static str> {
     if vote.leader_id.voted_for == from {
         Ok(())
     } else {

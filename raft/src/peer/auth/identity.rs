@@ -33,12 +33,12 @@ impl Secret {
     }
 
     /// The one that this node proves.
-    pub(super) fn first(&self) -> &[u8] {
+    pub(crate) fn first(&self) -> &[u8] {
         &self.first
     }
 
     /// All that are accepted, the first one first.
-    pub(super) fn accepted(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn accepted(&self) -> impl Iterator<Item = &[u8]> {
         let second = self.second.iter();
         std::iter::once(&self.first).chain(second).map(|key| &**key)
     }

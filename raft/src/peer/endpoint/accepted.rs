@@ -6,17 +6,17 @@ use evermind_lock::command::NodeId;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::purpose::Purpose;
+use crate::peer::purpose::Purpose;
 
 /// The last connection of each peer for each purpose. If a peer opens another one, it has given up the one
 /// before, even if this side has not noticed.
 #[derive(Debug, Default)]
-pub(super) struct AcceptedConnections(Mutex<BTreeMap<(NodeId, Purpose), CancellationToken>>);
+pub(crate) struct AcceptedConnections(Mutex<BTreeMap<(NodeId, Purpose), CancellationToken>>);
 
 impl AcceptedConnections {
     /// Closes the connection that the peer opened before for this purpose. The new one ends when the
     /// returned token is cancelled.
-    pub(super) fn replace(&self, node: NodeId, purpose: Purpose) -> CancellationToken {
+    pub(crate) fn replace(&self, node: NodeId, purpose: Purpose) -> CancellationToken {
         let token = CancellationToken::new();
         // Several nodes without an id may ask at the same time.
         if purpose != Purpose::Enrol {
@@ -29,7 +29,7 @@ impl AcceptedConnections {
     }
 
     /// Closes every connection of a peer.
-    pub(super) fn close(&self, node: NodeId) {
+    pub(crate) fn close(&self, node: NodeId) {
         self.0.lock().retain(|(of, _), token| {
             let is_other = *of != node;
             if !is_other {

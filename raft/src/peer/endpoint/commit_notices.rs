@@ -35,7 +35,7 @@ impl CommitNotices {
     }
 
     /// Returns `requests` without the notices that a later request has replaced.
-    pub(super) fn coalesce<S>(
+    pub(crate) fn coalesce<S>(
         &self,
         follower: NodeId,
         requests: S,

@@ -25,12 +25,12 @@ struct Addresses {
 
 /// The IP addresses behind the current address of a node, as handshakes have shown them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct LastKnown {
+pub(crate) struct LastKnown {
     /// The `ip:port` of the last connection to the node.
-    pub(super) reached: Option<String>,
+    pub(crate) reached: Option<String>,
     /// The source IP address of the last connection from the node, with the port that the node
     /// advertises. Wrong behind NAT.
-    pub(super) source: Option<String>,
+    pub(crate) source: Option<String>,
 }
 
 impl AddressBook {
@@ -60,14 +60,14 @@ impl AddressBook {
     }
 
     /// Returns the last known IP addresses of `node`, if `address` is its current address.
-    pub(super) fn last_known(&self, node: NodeId, address: &str) -> LastKnown {
+    pub(crate) fn last_known(&self, node: NodeId, address: &str) -> LastKnown {
         let entries = self.entries.read();
         let known = entries.get(&node).filter(|known| known.current == address);
         known.map_or_else(LastKnown::default, |known| known.last_known.clone())
     }
 
     /// Changes the last known IP addresses of `node`, if `address` is its current address.
-    pub(super) fn update(&self, node: NodeId, address: &str, change: impl FnOnce(&mut LastKnown)) {
+    pub(crate) fn update(&self, node: NodeId, address: &str, change: impl FnOnce(&mut LastKnown)) {
         let mut entries = self.entries.write();
         if let Some(known) = entries
             .get_mut(&node)
@@ -78,7 +78,7 @@ impl AddressBook {
     }
 
     /// Records that `node`, which advertises `address`, has authenticated from `source`.
-    pub(super) fn record_source(&self, node: NodeId, address: &str, source: IpAddr) {
+    pub(crate) fn record_source(&self, node: NodeId, address: &str, source: IpAddr) {
         let is_name = address.parse::<SocketAddr>().is_err();
         let port = address
             .rsplit_once(':')
@@ -101,7 +101,7 @@ impl AddressBook {
     }
 
     /// Returns every address at which `node` may be, the likeliest first.
-    pub(super) fn all(&self, node: NodeId) -> Vec<String> {
+    pub(crate) fn all(&self, node: NodeId) -> Vec<String> {
         let Some(known) = self.entries.read().get(&node).cloned() else {
             return Vec::new();
         };

@@ -10,29 +10,29 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The time of the last frame from each peer, on any connection.
-pub(super) struct Liveness {
+pub(crate) struct Liveness {
     epoch: Instant,
     peers: Mutex<BTreeMap<NodeId, Arc<AtomicU64>>>,
 }
 
 impl Liveness {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             epoch: Instant::now(),
             peers: Mutex::default(),
         }
     }
 
-    pub(super) fn last_heard(&self, node: NodeId) -> Option<Instant> {
+    pub(crate) fn last_heard(&self, node: NodeId) -> Option<Instant> {
         let micros = self.peers.lock().get(&node)?.load(Ordering::Relaxed);
         Some(self.epoch + Duration::from_micros(micros))
     }
 
-    pub(super) fn forget(&self, node: NodeId) {
+    pub(crate) fn forget(&self, node: NodeId) {
         self.peers.lock().remove(&node);
     }
 
-    pub(super) fn recorder(&self, node: NodeId) -> LivenessRecorder {
+    pub(crate) fn recorder(&self, node: NodeId) -> LivenessRecorder {
         LivenessRecorder {
             epoch: self.epoch,
             micros: Arc::clone(self.peers.lock().entry(node).or_default()),
@@ -42,14 +42,14 @@ impl Liveness {
 
 /// Records that one peer was heard.
 #[derive(Clone)]
-pub(super) struct LivenessRecorder {
+pub(crate) struct LivenessRecorder {
     epoch: Instant,
     /// Since `epoch`.
     micros: Arc<AtomicU64>,
 }
 
 impl LivenessRecorder {
-    pub(super) fn record(&self, at: Instant) {
+    pub(crate) fn record(&self, at: Instant) {
         let micros = u64::try_from((at - self.epoch).as_micros()).unwrap_or(u64::MAX);
         self.micros.fetch_max(micros, Ordering::Relaxed);
     }
