@@ -1,20 +1,12 @@
 //! `evermind lock`: the lock API for shells, and commands that run under a lock.
 
 pub(crate) mod elect;
-mod exec;
-mod guard;
-mod held_lease;
-mod leftovers;
 mod oversight;
-mod own_lock;
 pub(crate) mod owner;
-mod processes;
 mod run;
 mod share;
 pub(crate) mod show;
-mod signals;
 mod watch;
-mod watchdog;
 
 use std::os::unix::process::parent_id;
 use std::process::ExitCode;
@@ -119,7 +111,7 @@ enum Command {
     Watchdog,
     /// Internal to `lock run`: replaces itself with the command
     #[command(hide = true)]
-    Exec(exec::Args),
+    Exec(run::exec::Args),
     /// Internal to `lock run`: detects signals to the whole process group
     #[command(hide = true)]
     Canary,
@@ -224,9 +216,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (client, json) = match &args.command {
         Command::Run(args) => return single_threaded()?.block_on(run::run(args)),
         Command::Watch(args) => return single_threaded()?.block_on(watch::run(args)),
-        Command::Watchdog => return watchdog::run(),
-        Command::Exec(args) => return exec::run(args),
-        Command::Canary => return watchdog::run_canary(),
+        Command::Watchdog => return run::watchdog::run(),
+        Command::Exec(args) => return run::exec::run(args),
+        Command::Canary => return run::watchdog::run_canary(),
         Command::Acquire { common, .. }
         | Command::Extend { common, .. }
         | Command::Release { common, .. }

@@ -1,5 +1,14 @@
 //! `evermind lock run`: runs a command while holding a lock.
 
+pub(super) mod exec;
+mod guard;
+mod held_lease;
+mod leftovers;
+mod own_lock;
+mod processes;
+mod signals;
+pub(super) mod watchdog;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -7,12 +16,12 @@ use evermind_client::{Acquire, Code, Error, Grant, Moment, Response, Share};
 use evermind_lock::limits::HOLDER_BYTES_MAX;
 use nix::sys::signal::Signal;
 
+use self::guard::{Exit, Guard, RunOutcome};
+use self::held_lease::HeldLease;
+use self::own_lock::{OwnLock, Released};
+use self::signals::{self, Signals};
+use self::watchdog::Watchdog;
 use super::AcquireArgs;
-use super::guard::{Exit, Guard, RunOutcome};
-use super::held_lease::HeldLease;
-use super::own_lock::{OwnLock, Released};
-use super::signals::{self, Signals};
-use super::watchdog::Watchdog;
 use crate::cli::connection::Connection;
 use crate::cli::exit::{self, Failure};
 use crate::cli::stderr::say;

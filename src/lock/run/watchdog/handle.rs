@@ -18,7 +18,7 @@ use tokio::net::UnixStream;
 
 use super::messages::{self, Event, KillSchedule, Request};
 use super::process::{KILL_TIMEOUT, become_subreaper};
-use crate::lock::processes::{self, Process};
+use crate::lock::run::processes::{self, Process};
 
 pub(in crate::lock) struct Watchdog {
     socket: UnixStream,

@@ -30,10 +30,10 @@ mod handle;
 mod messages;
 mod process;
 
-pub(super) use canary::{Canary, run as run_canary};
-pub(super) use handle::{Watchdog, kill_descendants};
-pub(super) use messages::{Event, KillSchedule, Request};
-pub(super) use process::{is_stopped, run};
+pub(in crate::lock) use canary::{Canary, run as run_canary};
+pub(in crate::lock) use handle::{Watchdog, kill_descendants};
+pub(in crate::lock) use messages::{Event, KillSchedule, Request};
+pub(in crate::lock) use process::{is_stopped, run};
 
 use std::process::Command;
 

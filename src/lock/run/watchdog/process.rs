@@ -19,9 +19,9 @@ use nix::unistd::{Pid, dup2_stderr, dup2_stdin, dup2_stdout, getppid, getsid};
 
 use super::messages::{self, Event, KillSchedule, Request};
 use crate::cli::exit::Failure;
-use crate::lock::leftovers::Leftovers;
-use crate::lock::processes::{self, ProcessStat};
-use crate::lock::signals;
+use crate::lock::run::leftovers::Leftovers;
+use crate::lock::run::processes::{self, ProcessStat};
+use crate::lock::run::signals;
 
 /// The time between SIGTERM and SIGKILL for processes that the command left running.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(2);

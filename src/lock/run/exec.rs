@@ -8,7 +8,7 @@ use super::signals;
 use crate::cli::exit::{self, Failure};
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(in crate::lock) struct Args {
     /// Process id of the watchdog
     #[arg(long)]
     parent: i32,
@@ -19,7 +19,7 @@ pub(super) struct Args {
     command: Vec<OsString>,
 }
 
-pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+pub(in crate::lock) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let Some((program, arguments)) = args.command.split_first() else {
         return Err(Failure::usage("no command given"));
     };

@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
 use crate::cli::exit::Failure;
-use crate::lock::signals;
+use crate::lock::run::signals;
 
 /// Time for the kernel to signal every member of the group, with an ample margin.
 const DELIVERY_TIME: Duration = Duration::from_millis(5);

@@ -12,7 +12,7 @@ use rustix::net::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::lock::leftovers::Leftovers;
+use crate::lock::run::leftovers::Leftovers;
 
 /// The times at which the command is terminated, unless the lock is extended first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
