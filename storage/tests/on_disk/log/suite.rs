@@ -1,5 +1,4 @@
 //! openraft's own test suite for log storage, on the real file system and on a simulated disk.
-#![allow(clippy::unwrap_used)]
 
 use std::io;
 use std::path::Path;

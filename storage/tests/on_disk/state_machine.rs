@@ -1,5 +1,4 @@
 //! The state machine on disk: checkpoints, snapshots and the data directory.
-#![allow(clippy::unwrap_used)]
 
 mod backup;
 mod checkpoint;

@@ -1,5 +1,4 @@
 //! A model of the log in memory, and random histories that compare the log with it across crashes.
-#![allow(dead_code, clippy::unwrap_used)]
 
 use std::io;
 
@@ -10,7 +9,7 @@ use futures_util::{FutureExt, StreamExt};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use tokio::sync::oneshot;
 
-use crate::log_support::{Rng, append, entries, entry, id, open};
+use super::support::{Rng, append, entries, entry, id, open};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Model {

@@ -11,7 +11,7 @@ use evermind_storage::disk::RealDisk;
 use evermind_storage::restore::{self, NewCluster, OldState, RestoreError};
 use evermind_storage::state_machine::{BackupFile, BackupOrigin, SnapshotError};
 
-use crate::support::{Log, Node, Place};
+use super::support::{Log, Node, Place};
 
 const NEW: NewCluster = NewCluster {
     id: [9; 16],

@@ -1,16 +1,12 @@
 //! Random histories with power cuts, kills and faults, compared with a log in memory.
 //!
-//! A failure prints its seed. `LOG_SEED=n cargo test -p evermind-storage --test log_crash` replays
+//! A failure prints its seed. `LOG_SEED=n cargo test -p evermind-storage log::crash` replays
 //! it.
-#![allow(clippy::unwrap_used)]
-
-mod log_support;
-#[path = "log_support/model.rs"]
-mod model;
 
 use evermind_storage::testing::Fault;
-use log_support::{Rng, run};
-use model::{Crash, History};
+
+use super::model::{Crash, History};
+use super::support::{Rng, run};
 
 fn seeds(count: u64) -> Vec<u64> {
     match std::env::var("LOG_SEED") {

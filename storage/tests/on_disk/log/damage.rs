@@ -1,12 +1,10 @@
 //! Opening a log whose files were changed since it was closed.
-#![allow(clippy::unwrap_used)]
-
-mod log_support;
 
 use evermind_storage::testing::SimDisk;
 use evermind_storage::types::Vote;
-use log_support::{append_synced, dir, entries, entry, id, open, refused, run, segments};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
+
+use super::support::{append_synced, dir, entries, entry, id, open, refused, run, segments};
 
 const SECTOR: usize = 512;
 

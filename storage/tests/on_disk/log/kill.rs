@@ -1,7 +1,4 @@
 //! Repeated kill -9 on the real file system.
-#![allow(clippy::unwrap_used)]
-
-mod log_support;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -13,8 +10,9 @@ use evermind_storage::blocking::ThreadExecutor;
 use evermind_storage::disk::RealDisk;
 use evermind_storage::log::{LogOptions, LogStore};
 use evermind_storage::types::Vote;
-use log_support::{Rng, append, entries, entry, run};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
+
+use super::support::{Rng, append, entries, entry, run};
 
 const DIR: &str = "EVERMIND_TEST_LOG_KILL_DIR";
 
@@ -50,7 +48,7 @@ fn child() {
             next += 5;
             writeln!(out, "disk {}", next - 1).unwrap();
             if next % 100 == 0 {
-                let upto = log_support::id(1, next - 50);
+                let upto = super::support::id(1, next - 50);
                 log.purge(upto).await.unwrap();
             }
         }
@@ -67,7 +65,7 @@ fn acknowledged_data_survives_kill_9() {
     let mut index = 0;
     while kills < 3 || (Instant::now() < end && kills < 60) {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["child", "--exact", "--nocapture"])
+            .args(["log::kill::child", "--exact", "--nocapture"])
             .env(DIR, &dir)
             .stdout(Stdio::piped())
             .spawn()

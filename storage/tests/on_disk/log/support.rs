@@ -1,5 +1,4 @@
 //! Helpers for the tests of the log: a simulated disk, small segments and distinguishable entries.
-#![allow(dead_code, clippy::unwrap_used, clippy::missing_panics_doc)]
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

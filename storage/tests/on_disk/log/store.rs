@@ -1,7 +1,4 @@
 //! The behaviour of an intact log.
-#![allow(clippy::unwrap_used)]
-
-mod log_support;
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,10 +9,11 @@ use evermind_storage::log::{LogOptions, LogStore};
 use evermind_storage::testing::{Op, SimDisk};
 use evermind_storage::types::Vote;
 use futures_util::{FutureExt, StreamExt};
-use log_support::{
+use openraft::storage::{RaftLogReader, RaftLogStorage};
+
+use super::support::{
     append, append_synced, dir, entries, entry, id, open, open_with, run, segments, small,
 };
-use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 /// Counts the calls of one kind from now on.
 fn count(disk: &SimDisk, op: Op) -> Arc<AtomicU64> {

@@ -1,15 +1,13 @@
 //! Reading segments without opening their log.
-#![allow(clippy::unwrap_used)]
-
-mod log_support;
 
 use std::path::PathBuf;
 
 use evermind_storage::disk::{Disk, write_all_at};
 use evermind_storage::log::archive::{LogEvent, read, segments};
 use evermind_storage::testing::SimDisk;
-use log_support::{append_synced, dir, entry, id, open, run};
 use openraft::storage::RaftLogStorage;
+
+use super::support::{append_synced, dir, entry, id, open, run};
 
 fn indexes(disk: &SimDisk, paths: &[PathBuf]) -> Vec<u64> {
     let mut found = Vec::new();

@@ -1,22 +1,20 @@
 //! Each seeded bug in the log has its intended effect.
 //!
-//! `RUSTFLAGS="--cfg evermind_mutants" cargo test -p evermind-storage --test log_mutants`
-#![cfg(evermind_mutants)]
-#![allow(clippy::unwrap_used)]
-
-mod log_support;
+//! `RUSTFLAGS="--cfg evermind_mutants" cargo test -p evermind-storage log::mutants`
 
 use std::sync::{Mutex, PoisonError};
 
 use evermind_lock::mutant::{self, Mutant};
 use evermind_storage::testing::SimDisk;
 use evermind_storage::types::Vote;
-use log_support::{append_synced, entry, open, run, segments};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
+
+use super::support::{append_synced, entry, open, run, segments};
 
 const SECTOR: usize = 512;
 
-/// The selected bug is global to the process, so these tests run one at a time.
+/// The selected bug is global to the process, so these tests run one at a time. Under `cargo test`,
+/// run them without the other tests of this binary.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// Runs a scenario without any seeded bug and with `mutant`, and returns both results.

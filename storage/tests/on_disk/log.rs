@@ -1,0 +1,12 @@
+//! The Raft log.
+
+mod archive;
+mod crash;
+mod damage;
+mod kill;
+mod model;
+#[cfg(evermind_mutants)]
+mod mutants;
+mod store;
+mod suite;
+mod support;

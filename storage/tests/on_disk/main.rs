@@ -1,0 +1,5 @@
+//! The integration tests of the storage crate, in one binary so that they are linked once.
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+mod log;
+mod state_machine;
