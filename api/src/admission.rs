@@ -4,7 +4,6 @@ pub(crate) mod browsers;
 pub(crate) mod pages;
 pub(crate) mod rate_limit;
 pub(crate) mod refusal_log;
-pub(crate) mod retry_costs;
 pub(crate) mod shares;
 pub(crate) mod slots;
 pub(crate) mod time_shares;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use evermind_advice::SharedStatistics;
 use evermind_lock::claim::Details;
 use evermind_lock::command::{Acquire, Action, NodeId};
 use evermind_lock::level::LEVEL_MIN;
@@ -15,7 +16,6 @@ use evermind_lock::view::{LocksPage, PageSize};
 use evermind_raft::api::{ClusterStatus, Consistency, NodeError};
 use evermind_raft::node::{Acquisition, EventPosition, LockEventLog, Node, NodeMetrics};
 use evermind_raft::peer::Replaces;
-use evermind_raft::statistics::SharedStatistics;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
 /// The operations that the HTTP API needs from a node. Implemented by [`Node`], and by a fake node

@@ -6,4 +6,3 @@ pub mod api;
 mod log_throttle;
 pub mod node;
 pub mod peer;
-pub mod statistics;

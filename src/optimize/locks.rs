@@ -1,7 +1,7 @@
 //! Lock usage statistics and recommended settings.
 
+use evermind_advice::advice::SAMPLES_MIN;
 use evermind_client::{Client, KeyStatistics, LockAdvice, LockStatistics, Times};
-use evermind_raft::statistics::advice::SAMPLES_MIN;
 
 use super::ask_all;
 use crate::cli::exit::Failure;

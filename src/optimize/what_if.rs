@@ -2,12 +2,12 @@
 
 use std::str::FromStr;
 
+use evermind_advice::replay::{ARRIVALS_MIN, Replay, jobs, run};
+use evermind_advice::{Arrival, ArrivalEnd};
 use evermind_client::{Client, KeyStatistics};
 use evermind_lock::limits::{LEASE_MS_MAX, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
 use evermind_lock::lock_event::Asked;
 use evermind_lock::metering::fewest_retries;
-use evermind_raft::statistics::replay::{ARRIVALS_MIN, Replay, jobs, run};
-use evermind_raft::statistics::{Arrival, ArrivalEnd};
 use serde_json::{Value, json};
 
 use super::{ask_all, locks};

@@ -21,11 +21,12 @@ const PAGES_WITH_FIGURES: [&str; 5] = [
 ];
 
 /// What the figures are about.
-const PRODUCT: [&str; 8] = [
+const PRODUCT: [&str; 9] = [
     "lock/src",
     "storage/src",
     "raft/src",
     "api/src",
+    "advice/src",
     "client/src",
     "src",
     ":(exclude,glob)**/tests.rs",

@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
+use evermind_advice::advice::{Advice, Goal, advise, is_confident};
+use evermind_advice::{Arrival, LockSummary, Times};
 use evermind_lock::names::Key;
-use evermind_raft::statistics::advice::{Advice, Goal, advise, is_confident};
-use evermind_raft::statistics::{Arrival, LockSummary, Times};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use evermind_lock::metering::fewest_retries;
-use evermind_lock::names::Key;
-use evermind_raft::statistics::advice::Goal;
+use evermind_advice::advice::Goal;
+use evermind_advice::retry_costs::{Cost, RetrySettings};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -36,56 +35,6 @@ impl Parameters for OptimizeQuery {
             prefix: prefix.unwrap_or_default(),
             goal: goal.transpose()?,
         })
-    }
-}
-
-/// How a request waits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct RetrySettings {
-    pub(crate) attempts: u32,
-    pub(crate) delay_ms: u64,
-    pub(crate) jitter_ms: u64,
-}
-
-impl RetrySettings {
-    /// The settings that wait as long for the fewest attempts. A lock is handed over at once in either case, so more
-    /// retries gain nothing.
-    pub(crate) fn advised(self) -> Self {
-        let window_ms = u64::from(self.attempts) * (2 * self.delay_ms + self.jitter_ms) / 2;
-        let attempts = advised_attempts(window_ms);
-        Self {
-            attempts,
-            delay_ms: window_ms.div_ceil(u64::from(attempts)),
-            jitter_ms: 0,
-        }
-    }
-}
-
-/// The fewest retries that fill the window of a request that waits.
-pub(crate) fn advised_attempts(window_ms: u64) -> u32 {
-    fewest_retries(window_ms).max(1)
-}
-
-/// All waits with the same settings.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Cost {
-    pub(crate) waits: u64,
-    /// Those of them that ended without the lock.
-    pub(crate) refused: u64,
-    pub(crate) attempts: u64,
-    /// With [`RetrySettings::advised`].
-    pub(crate) advised_attempts: u64,
-    /// One of the locks.
-    pub(crate) key: Key,
-}
-
-impl Cost {
-    pub(crate) fn add(&mut self, other: &Self) {
-        self.waits += other.waits;
-        self.refused += other.refused;
-        self.attempts += other.attempts;
-        self.advised_attempts += other.advised_attempts;
-        self.key.clone_from(&other.key);
     }
 }
 
@@ -165,28 +114,5 @@ impl<'a> RetryCostsReply<'a> {
             settings: settings.collect(),
             locks,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_advised_settings_wait_as_long() {
-        let advised = |attempts, delay_ms, jitter_ms| {
-            let settings = RetrySettings {
-                attempts,
-                delay_ms,
-                jitter_ms,
-            };
-            let advised = settings.advised();
-            (advised.attempts, advised.delay_ms, advised.jitter_ms)
-        };
-        assert_eq!(advised(10, 500, 0), (1, 5_000, 0));
-        assert_eq!(advised(10, 500, 100), (1, 5_500, 0));
-        assert_eq!(advised(1, 60_000, 0), (1, 60_000, 0));
-        assert_eq!(advised(100, 601, 0), (2, 30_050, 0));
-        assert_eq!(advised(10, 60_000, 0), (10, 60_000, 0));
     }
 }

@@ -1,6 +1,6 @@
 //! `GET /v1/locks`, `/v1/locks/{key}`, `/v1/cluster`, `/livez`, `/readyz`.
 
-use evermind_raft::statistics::advice::Goal;
+use evermind_advice::advice::Goal;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::path::{HttpMethod, Parameter};
 use utoipa::openapi::schema::Object;

@@ -10,6 +10,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use evermind_advice::retry_costs::{RetrySettings, Wait};
 use evermind_lock::claim::{Details, Share};
 use evermind_lock::command::{
     Acquire, Action, Description, Extend, Idempotency, OfSeveral, Release,
@@ -31,7 +32,6 @@ use super::respond::{self, decided, refused};
 use super::state::AppState;
 use super::{body, window};
 use crate::admission::Purpose;
-use crate::admission::retry_costs::Wait;
 use crate::backend::{Backend, PendingAcquire};
 use crate::contract::code::Code;
 use crate::contract::fields::read_body;
@@ -42,7 +42,6 @@ use crate::contract::lock_replies::{
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
 use crate::contract::operation::LockOperation;
 use crate::contract::problem::Problem;
-use crate::contract::retry_advice::RetrySettings;
 
 const ADVICE: HeaderName = HeaderName::from_static("evermind-advice");
 
@@ -292,7 +291,7 @@ fn note_wait<B: Backend>(
     (window_ms, waited_ms): (u64, Option<u64>),
     attempts: u32,
 ) {
-    state.retry_costs.note(&Wait {
+    let wait = Wait {
         identity: &caller.identity,
         key: &config.key,
         width: config.keys.as_ref().map_or(1, KeySet::count),
@@ -304,7 +303,8 @@ fn note_wait<B: Backend>(
         window_ms,
         waited_ms,
         attempts,
-    });
+    };
+    state.retry_costs.note(&wait, std::time::Instant::now());
 }
 
 pub(crate) async fn extend<B: Backend>(

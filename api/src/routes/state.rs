@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use evermind_advice::retry_costs::RetryCosts;
 use evermind_lock::table::LockTable;
 use evermind_raft::api::Consistency;
 use futures_util::FutureExt as _;
@@ -13,7 +14,6 @@ use crate::admission::browsers::Browsers;
 use crate::admission::pages::Pages;
 use crate::admission::rate_limit::{AddressRate, LicenceRate};
 use crate::admission::refusal_log::RefusalLog;
-use crate::admission::retry_costs::RetryCosts;
 use crate::admission::shares::Shares;
 use crate::admission::time_shares::TimeShares;
 use crate::admission::unknown_keys::UnknownKeys;
@@ -88,7 +88,7 @@ impl<B: Backend> AppState<B> {
             gauges: access.gauges,
             advises: access.advises,
             browsers: Arc::new(Browsers::new()),
-            retry_costs: RetryCosts::new(),
+            retry_costs: RetryCosts::new(std::time::Instant::now()),
             licence_rate: limits.licence_requests_per_second.map(LicenceRate::new),
             address_rate: AddressRate::new(limits.address_requests_per_second),
             refusal_log: RefusalLog::default(),

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
+use evermind_advice::LockSummary;
+use evermind_advice::advice::Goal;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::{IdentityId, Resource};
-use evermind_raft::statistics::LockSummary;
-use evermind_raft::statistics::advice::Goal;
 use http::Response;
 
 use super::extract::{Query, Reader};
@@ -49,7 +49,9 @@ pub(crate) async fn optimize<B: Backend>(
     let (since_ms, locks) = summaries(&state, identity, &prefix).await;
     let encode = || {
         let locks = StatisticsReply::advised(since_ms, &locks, goal);
-        let (since, mut costs) = state.retry_costs.of(identity, &prefix);
+        let (since, mut costs) = state
+            .retry_costs
+            .of(identity, &prefix, std::time::Instant::now());
         if goal.is_some_and(|goal| goal != Goal::Cost) {
             costs.clear();
         }

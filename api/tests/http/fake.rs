@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use evermind_advice::SharedStatistics;
 use evermind_api::{Backend, Clock, Events, NewJoinToken, NodeStatus, PendingAcquire};
 use evermind_lock::claim::{Detailed, Details};
 use evermind_lock::command::{
@@ -19,7 +20,6 @@ use evermind_lock::view::{LocksPage, PageSize};
 use evermind_raft::api::{ClusterStatus, Consistency, MemberStatus, NodeError, Role, WantedRole};
 use evermind_raft::node::{EventPosition, LockEventLog, NodeMetrics};
 use evermind_raft::peer::Replaces;
-use evermind_raft::statistics::SharedStatistics;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::watch;
 

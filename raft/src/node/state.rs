@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use evermind_advice::SharedStatistics;
 use evermind_lock::command::{Command, NodeId};
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::outcome::{Event, Outcome};
@@ -22,7 +23,6 @@ use super::watch::LockEventLog;
 use super::writes::operation_tracker::{OperationTracker, ProposerQueue};
 use crate::log_throttle::LogThrottle;
 use crate::peer::{AddressBook, CommitNotices};
-use crate::statistics::SharedStatistics;
 
 /// See the module's text. Each part has its own type, with its own lock if it needs one.
 pub(crate) struct NodeState {

@@ -14,12 +14,12 @@
 
 use std::thread;
 
+use evermind_advice::advice::{Advice, advise};
+use evermind_advice::replay::{self, Job, Replay, run};
+use evermind_advice::{LockStatistics, LockSummary};
 use evermind_lock::lock_event::Asked;
 use evermind_lock::metering::retries;
 use evermind_lock::names::IdentityId;
-use evermind_raft::statistics::advice::{Advice, advise};
-use evermind_raft::statistics::replay::{self, Job, Replay, run};
-use evermind_raft::statistics::{LockStatistics, LockSummary};
 
 /// The number of jobs that a node keeps for a replay.
 const JOBS: usize = 4_000;

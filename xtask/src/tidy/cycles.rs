@@ -11,11 +11,12 @@ use anyhow::{Result, bail, ensure};
 use super::sources::{Name, Source, read_crate};
 use crate::workspace::Workspace;
 
-const SOURCES: [&str; 6] = [
+const SOURCES: [&str; 7] = [
     "lock/src",
     "storage/src",
     "raft/src",
     "api/src",
+    "advice/src",
     "client/src",
     "src",
 ];

@@ -15,6 +15,11 @@ const LINE: [&str; 5] = [
     "evermind",
 ];
 
+/// Libraries outside the line: a package, the packages that it may use, and the lowest package of
+/// the line that may use it.
+const LIBRARIES: [(&str, &[&str], &str); 1] =
+    [("evermind-advice", &["evermind-lock"], "evermind-raft")];
+
 /// The client uses only HTTP, and none of the server's packages.
 const CLIENT: &str = "evermind-client";
 
@@ -61,6 +66,13 @@ fn is_allowed(from: &str, to: &str, kind: Kind) -> bool {
     let is_proof = |name: &str| PROOFS.contains(&name);
     if is_proof(to) {
         return is_proof(from) || (from == "evermind" && kind == Kind::TestsOnly);
+    }
+    let library = |name: &str| LIBRARIES.iter().find(|library| library.0 == name);
+    if let Some((_, _, lowest)) = library(to) {
+        return is_proof(from) || rank(from) >= rank(lowest);
+    }
+    if let Some((_, allowed, _)) = library(from) {
+        return allowed.contains(&to);
     }
     if is_proof(from) || kind == Kind::TestsOnly {
         return rank(to).is_some() || to == CLIENT;
@@ -117,6 +129,9 @@ mod tests {
         assert!(ships("evermind-api", "evermind-lock"));
         assert!(!ships("evermind-storage", "evermind-raft"));
         assert!(!ships("evermind-lock", "evermind-lock"));
+        assert!(ships("evermind-api", "evermind-advice"));
+        assert!(!ships("evermind-storage", "evermind-advice"));
+        assert!(!ships("evermind-advice", "evermind-storage"));
     }
 
     #[test]

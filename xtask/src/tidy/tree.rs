@@ -41,6 +41,12 @@ const ABSENCES: &[Absence] = &[
         control: &["serde", "thiserror"],
     },
     Absence {
+        package: "evermind-advice",
+        depth: Depth::Whole,
+        absent: &["tokio", "openraft", "getrandom", "hyper", "tracing"],
+        control: &["evermind-lock"],
+    },
+    Absence {
         package: "evermind-storage",
         depth: Depth::Whole,
         absent: &["axum", "hyper"],

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use evermind_advice::SharedStatistics;
 use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_storage::data_dir::ClusterId;
@@ -9,7 +10,6 @@ use evermind_storage::data_dir::ClusterId;
 use crate::node::state::applied_index;
 use crate::node::{EventPosition, LockEventLog, Node};
 use crate::api::NodeError;
-use crate::statistics::SharedStatistics;
 
 impl Node {
     /// The cluster to which event positions belong. A cluster that was restored from a backup has another id.

@@ -1,6 +1,6 @@
 //! What happened to one lock in a quarter of an hour.
 
-use super::histogram::Histogram;
+use crate::histogram::Histogram;
 
 /// In cluster time, in ms.
 pub(super) const PERIOD_MS: u64 = 15 * 60 * 1_000;

@@ -5,6 +5,8 @@
 //!
 //! The memory is bounded, whatever the number of locks: see [`RECORDS_MAX`] and [`ARRIVALS_OF_MAX`].
 
+#![warn(clippy::disallowed_methods, clippy::disallowed_types)]
+
 pub mod advice;
 mod arrivals;
 mod failovers;
@@ -14,6 +16,7 @@ mod lock_record;
 mod lock_statistics;
 mod period;
 pub mod replay;
+pub mod retry_costs;
 mod shared;
 mod summary;
 

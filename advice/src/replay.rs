@@ -12,7 +12,7 @@ use evermind_lock::names::{Holder, IdentityId, Key};
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
 use evermind_lock::table::{EntryContext, LockTable};
 
-use super::arrivals::{Arrival, ArrivalEnd};
+use crate::arrivals::{Arrival, ArrivalEnd};
 
 /// Fewer acquires would say little.
 pub const ARRIVALS_MIN: usize = 1_000;

@@ -6,9 +6,9 @@ use evermind_lock::lock_event::LockEvent;
 use evermind_lock::names::{IdentityId, Resource};
 use parking_lot::Mutex;
 
-use super::arrivals::Arrival;
-use super::lock_statistics::LockStatistics;
-use super::summary::LockSummary;
+use crate::arrivals::Arrival;
+use crate::lock_statistics::LockStatistics;
+use crate::summary::LockSummary;
 
 /// [`LockStatistics`] behind a lock.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl SharedStatistics {
     }
 
     /// Notes how long the cluster had no leader. `now_ms` is cluster time.
-    pub(crate) fn note_failover(&self, lasted: Duration, now_ms: u64) {
+    pub fn note_failover(&self, lasted: Duration, now_ms: u64) {
         let lasted_ms = u64::try_from(lasted.as_millis()).unwrap_or(u64::MAX);
         self.statistics.lock().failovers.note(lasted_ms, now_ms);
     }

@@ -1,6 +1,6 @@
 //! The costs of one identity, in bounded memory however many locks it has.
 
-use crate::contract::retry_advice::{Cost, RetrySettings};
+use super::settings::{Cost, RetrySettings};
 
 /// With one more, the two most similar rows become one.
 const ROWS_MAX: usize = 32;

@@ -3,9 +3,9 @@
 use evermind_lock::lock_event::Asked;
 use evermind_lock::names::Resource;
 
-use super::histogram::Histogram;
-use super::lock_record::LockRecord;
-use super::period::Counts;
+use crate::histogram::Histogram;
+use crate::lock_record::LockRecord;
+use crate::period::Counts;
 
 /// How long something took, in ms, rounded up by at most 12.5 %. `None` where that is not known.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

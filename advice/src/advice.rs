@@ -2,7 +2,7 @@
 
 use evermind_lock::limits::{LEASE_MS_MAX, SEVERAL_WINDOW_MS_MAX, WINDOW_MS_MAX};
 
-use super::summary::LockSummary;
+use crate::summary::LockSummary;
 
 /// Fewer acquires say little about the next ones.
 pub const SAMPLES_MIN: u64 = 200;
@@ -148,9 +148,9 @@ mod tests {
     use evermind_lock::lock_event::Asked;
     use evermind_lock::names::{IdentityId, Key, Resource};
 
-    use super::super::period::Counts;
-    use super::super::summary::Times;
     use super::*;
+    use crate::period::Counts;
+    use crate::summary::Times;
 
     /// A lock with the default settings, whose clients never wait and hold it for up to 400 ms.
     fn lock(grants: u32) -> LockSummary {

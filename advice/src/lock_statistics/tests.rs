@@ -2,8 +2,8 @@ use evermind_lock::lock_event::{Asked, LockChange, LockEvent, LockUse, WaitEnd};
 use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::HeldReason;
 
-use super::super::arrivals::ArrivalEnd;
 use super::{LockStatistics, LockSummary, PERIOD_MS, RECORDS_MAX};
+use crate::arrivals::ArrivalEnd;
 
 fn resource(identity: &str, key: &str) -> Resource {
     Resource {

@@ -4,6 +4,7 @@
 //! answered, and forgets them when it stops.
 
 mod by_prefix;
+mod settings;
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
@@ -13,7 +14,8 @@ use evermind_lock::names::{IdentityId, Key};
 use parking_lot::Mutex;
 
 use self::by_prefix::CostsByPrefix;
-use crate::contract::retry_advice::{Cost, RetrySettings, advised_attempts};
+use self::settings::advised_attempts;
+pub use self::settings::{Cost, RetrySettings};
 
 /// The counts go back for one to two periods.
 const PERIOD: Duration = Duration::from_hours(1);
@@ -21,23 +23,27 @@ const PERIOD: Duration = Duration::from_hours(1);
 const IDENTITIES_MAX: usize = 1_024;
 
 /// One wait that has ended.
-pub(crate) struct Wait<'a> {
-    pub(crate) identity: &'a IdentityId,
-    pub(crate) key: &'a Key,
+pub struct Wait<'a> {
+    /// Identity that owns the lock.
+    pub identity: &'a IdentityId,
+    /// Key of the lock; the first key of a multi-key request.
+    pub key: &'a Key,
     /// How many locks the request waited for. Each is charged.
-    pub(crate) width: u32,
-    pub(crate) settings: RetrySettings,
-    pub(crate) window_ms: u64,
+    pub width: u32,
+    /// Retry settings of the request.
+    pub settings: RetrySettings,
+    /// Maximum wait that the settings allowed, in ms.
+    pub window_ms: u64,
     /// `None` if the lock was not granted within the window.
-    pub(crate) waited_ms: Option<u64>,
+    pub waited_ms: Option<u64>,
     /// What was charged.
-    pub(crate) attempts: u32,
+    pub attempts: u32,
 }
 
 type Costs = HashMap<IdentityId, CostsByPrefix>;
 
 /// See the module's text.
-pub(crate) struct RetryCosts(Mutex<Periods>);
+pub struct RetryCosts(Mutex<Periods>);
 
 struct Periods {
     began: Instant,
@@ -47,15 +53,17 @@ struct Periods {
 }
 
 impl RetryCosts {
-    pub(crate) fn new() -> Self {
+    /// Starts the first period at `now`.
+    pub fn new(now: Instant) -> Self {
         Self(Mutex::new(Periods {
-            began: Instant::now(),
+            began: now,
             present: Costs::new(),
             last: None,
         }))
     }
 
-    pub(crate) fn note(&self, wait: &Wait<'_>) {
+    /// Records a wait that finished at `now`.
+    pub fn note(&self, wait: &Wait<'_>, now: Instant) {
         let (window_ms, attempts) = (wait.window_ms, wait.settings.attempts);
         let charged = |attempts| {
             let waited_ms = wait.waited_ms.unwrap_or(window_ms);
@@ -66,7 +74,7 @@ impl RetryCosts {
             return;
         }
         let mut periods = self.0.lock();
-        periods.turn(Instant::now());
+        periods.turn(now);
         let known = &mut periods.present;
         if known.len() >= IDENTITIES_MAX && !known.contains_key(wait.identity) {
             return;
@@ -83,13 +91,14 @@ impl RetryCosts {
     }
 
     /// The costs of an identity's locks that start with `prefix`, and how far they go back.
-    pub(crate) fn of(
+    pub fn of(
         &self,
         identity: &IdentityId,
         prefix: &str,
+        now: Instant,
     ) -> (Duration, BTreeMap<RetrySettings, Cost>) {
         let mut periods = self.0.lock();
-        periods.turn(Instant::now());
+        periods.turn(now);
         let began = periods
             .last
             .as_ref()
@@ -107,7 +116,7 @@ impl RetryCosts {
                 .and_modify(|sum| sum.add(cost))
                 .or_insert_with(|| cost.clone());
         }
-        (began.elapsed(), costs)
+        (now.duration_since(began), costs)
     }
 }
 
@@ -126,7 +135,11 @@ impl Periods {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
+#[allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "a test may panic and read the clock"
+)]
 mod tests {
     use super::*;
 
@@ -138,30 +151,36 @@ mod tests {
 
     fn note(costs: &RetryCosts, identity: &IdentityId, settings: RetrySettings, waited_ms: u64) {
         let window_ms = u64::from(settings.attempts) * settings.delay_ms;
-        costs.note(&Wait {
-            identity,
-            key: &Key::new("k").unwrap(),
-            width: 1,
-            settings,
-            window_ms,
-            waited_ms: (waited_ms < window_ms).then_some(waited_ms),
-            attempts: 1 + retries(waited_ms, settings.attempts, window_ms),
-        });
+        costs.note(
+            &Wait {
+                identity,
+                key: &Key::new("k").unwrap(),
+                width: 1,
+                settings,
+                window_ms,
+                waited_ms: (waited_ms < window_ms).then_some(waited_ms),
+                attempts: 1 + retries(waited_ms, settings.attempts, window_ms),
+            },
+            Instant::now(),
+        );
     }
 
     #[test]
     fn the_cost_of_the_same_waits_is_known() {
-        let (costs, acme) = (RetryCosts::new(), IdentityId::new("acme").unwrap());
+        let (costs, acme) = (
+            RetryCosts::new(Instant::now()),
+            IdentityId::new("acme").unwrap(),
+        );
         for waited_ms in [100, 1_200, 4_900, 5_000] {
             note(&costs, &acme, DEFAULT, waited_ms);
         }
-        let (_, known) = costs.of(&acme, "");
+        let (_, known) = costs.of(&acme, "", Instant::now());
         let cost = &known[&DEFAULT];
         assert_eq!((cost.waits, cost.refused), (4, 1));
         assert_eq!((cost.attempts, cost.advised_attempts), (2 + 4 + 11 + 11, 8));
         assert!(
             costs
-                .of(&IdentityId::new("other").unwrap(), "")
+                .of(&IdentityId::new("other").unwrap(), "", Instant::now())
                 .1
                 .is_empty()
         );
@@ -169,7 +188,10 @@ mod tests {
 
     #[test]
     fn old_waits_are_forgotten() {
-        let (costs, acme) = (RetryCosts::new(), IdentityId::new("acme").unwrap());
+        let (costs, acme) = (
+            RetryCosts::new(Instant::now()),
+            IdentityId::new("acme").unwrap(),
+        );
         let turn_after = |hours| {
             let mut periods = costs.0.lock();
             let over = periods.began + PERIOD * hours;
@@ -181,19 +203,22 @@ mod tests {
         note(&costs, &acme, DEFAULT, 100);
         turn();
         note(&costs, &acme, DEFAULT, 100);
-        assert_eq!(costs.of(&acme, "").1[&DEFAULT].waits, 2);
+        assert_eq!(costs.of(&acme, "", Instant::now()).1[&DEFAULT].waits, 2);
         turn();
-        assert_eq!(costs.of(&acme, "").1[&DEFAULT].waits, 1);
+        assert_eq!(costs.of(&acme, "", Instant::now()).1[&DEFAULT].waits, 1);
         turn();
-        assert!(costs.of(&acme, "").1.is_empty());
+        assert!(costs.of(&acme, "", Instant::now()).1.is_empty());
         note(&costs, &acme, DEFAULT, 100);
         turn_after(2);
-        assert!(costs.of(&acme, "").1.is_empty(), "both periods have ended");
+        assert!(
+            costs.of(&acme, "", Instant::now()).1.is_empty(),
+            "both periods have ended"
+        );
     }
 
     #[test]
     fn the_memory_is_bounded() {
-        let costs = RetryCosts::new();
+        let costs = RetryCosts::new(Instant::now());
         for number in 0..=u32::try_from(IDENTITIES_MAX).unwrap() {
             let identity = IdentityId::new(&number.to_string()).unwrap();
             note(&costs, &identity, DEFAULT, 100);

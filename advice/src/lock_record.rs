@@ -8,8 +8,8 @@ use evermind_lock::lock_event::{Asked, LockChange, LockEvent, LockUse, WaitEnd};
 use evermind_lock::names::Resource;
 use evermind_lock::outcome::HeldReason;
 
-use super::arrivals::{ArrivalEnd, Arrivals};
-use super::period::{PERIOD_MS, Period};
+use crate::arrivals::{ArrivalEnd, Arrivals};
+use crate::period::{PERIOD_MS, Period};
 
 /// Grants of one lock whose ends are awaited. More holders of a semaphore are not measured.
 const OPEN_MAX: usize = 32;

@@ -6,13 +6,13 @@ use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
 use evermind_lock::lock_event::{LockChange, LockEvent, LockUse};
 use evermind_lock::names::{IdentityId, Resource};
 
-use super::advice::{Advice, advise};
-use super::arrivals::Arrival;
-use super::failovers::Failovers;
-use super::hot_keys::HotKeys;
-use super::lock_record::LockRecord;
-use super::period::PERIOD_MS;
-use super::summary::LockSummary;
+use crate::advice::{Advice, advise};
+use crate::arrivals::Arrival;
+use crate::failovers::Failovers;
+use crate::hot_keys::HotKeys;
+use crate::lock_record::LockRecord;
+use crate::period::PERIOD_MS;
+use crate::summary::LockSummary;
 
 /// The locks that are used most have a record each.
 pub const RECORDS_MAX: usize = 1_024;

@@ -1,0 +1,83 @@
+//! Retry settings of acquire requests, and the cost of waiting with them.
+
+use evermind_lock::metering::fewest_retries;
+use evermind_lock::names::Key;
+
+/// How a request waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RetrySettings {
+    /// Maximum number of retries.
+    pub attempts: u32,
+    /// Delay between retries, in ms.
+    pub delay_ms: u64,
+    /// Maximum random addition to each delay, in ms.
+    pub jitter_ms: u64,
+}
+
+impl RetrySettings {
+    /// The settings that wait as long for the fewest attempts. A lock is handed over at once in either case, so more
+    /// retries gain nothing.
+    #[must_use]
+    pub fn advised(self) -> Self {
+        let window_ms = u64::from(self.attempts) * (2 * self.delay_ms + self.jitter_ms) / 2;
+        let attempts = advised_attempts(window_ms);
+        Self {
+            attempts,
+            delay_ms: window_ms.div_ceil(u64::from(attempts)),
+            jitter_ms: 0,
+        }
+    }
+}
+
+/// The fewest retries that fill the window of a request that waits.
+pub(crate) fn advised_attempts(window_ms: u64) -> u32 {
+    fewest_retries(window_ms).max(1)
+}
+
+/// All waits with the same settings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Cost {
+    /// Number of requests that waited.
+    pub waits: u64,
+    /// Those of them that ended without the lock.
+    pub refused: u64,
+    /// Attempts that these requests were charged.
+    pub attempts: u64,
+    /// With [`RetrySettings::advised`].
+    pub advised_attempts: u64,
+    /// One of the locks.
+    pub key: Key,
+}
+
+impl Cost {
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.waits += other.waits;
+        self.refused += other.refused;
+        self.attempts += other.attempts;
+        self.advised_attempts += other.advised_attempts;
+        self.key.clone_from(&other.key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advised_settings_wait_as_long() {
+        let advised = |attempts, delay_ms, jitter_ms| {
+            let settings = RetrySettings {
+                attempts,
+                delay_ms,
+                jitter_ms,
+            };
+            let advised = settings.advised();
+            (advised.attempts, advised.delay_ms, advised.jitter_ms)
+        };
+        assert_eq!(advised(10, 500, 0), (1, 5_000, 0));
+        assert_eq!(advised(10, 500, 100), (1, 5_500, 0));
+        assert_eq!(advised(1, 60_000, 0), (1, 60_000, 0));
+        assert_eq!(advised(100, 601, 0), (2, 30_050, 0));
+        assert_eq!(advised(10, 60_000, 0), (10, 60_000, 0));
+    }
+}
