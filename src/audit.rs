@@ -4,13 +4,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use evermind_client::{AuditEvent, Client};
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
 use serde_json::Value;
 
 use crate::cli::admin_connection::AdminConnection;
-use crate::cli::exit::Failure;
+use crate::cli::client_error::to_failure;
 use crate::cli::output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::runtime::single_threaded;
 
 /// Poll interval of `--follow`.
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -53,7 +54,9 @@ async fn show(args: &Args, client: &Client) -> Result<(), Failure> {
     let mut pending = None;
     loop {
         let reading = client.audit_events(after, args.limit);
-        let page = progress::wait_for(client, NO_RESPONSE_YET, reading).await?;
+        let page = progress::wait_for(client, NO_RESPONSE_YET, reading)
+            .await
+            .map_err(to_failure)?;
         let bodies: Value = serde_json::from_str(&page.body).expect("the client has parsed it");
         for (position, event) in page.value.events.iter().enumerate() {
             if args.follow && event.outcome.is_none() && pending != Some(event.id) {

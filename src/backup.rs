@@ -11,6 +11,7 @@ mod store;
 mod summary;
 mod terms;
 
+use crate::cli::client_error::to_failure;
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
 use std::path::{Path, PathBuf};
@@ -20,13 +21,13 @@ use clap::Subcommand;
 use evermind_client::Client;
 use evermind_storage::state_machine::{BackupFile, SNAPSHOT_BYTES_MAX, SnapshotError};
 
+use self::new_file::{NewFile, incomplete};
+use self::summary::Summary;
 use crate::cli::admin_connection::AdminConnection;
-use crate::cli::exit::Failure;
 use crate::cli::output;
-use crate::cli::runtime::single_threaded;
-use crate::cli::stderr::say;
-use new_file::{NewFile, incomplete};
-use summary::Summary;
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 
 pub(crate) use recover::{Args as RecoverArgs, run as recover};
 pub(crate) use restore::{Args as RestoreArgs, run as restore};
@@ -106,8 +107,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 
 async fn save(client: &Client, path: &Path) -> Result<(), Failure> {
     let mut file = NewFile::create(path)?;
-    let mut backup = client.backup().await?;
-    while let Some(bytes) = backup.next().await? {
+    let mut backup = client.backup().await.map_err(to_failure)?;
+    while let Some(bytes) = backup.next().await.map_err(to_failure)? {
         file.write(&bytes)?;
     }
     file.finish()
@@ -120,8 +121,8 @@ async fn save_to_stdout(client: &Client, json: bool) -> Result<ExitCode, Failure
         )
         .hint("example: evermind backup save - > FILE; run `docker exec` without -t"));
     }
-    let (mut backup, mut bytes) = (client.backup().await?, Vec::new());
-    while let Some(more) = backup.next().await? {
+    let (mut backup, mut bytes) = (client.backup().await.map_err(to_failure)?, Vec::new());
+    while let Some(more) = backup.next().await.map_err(to_failure)? {
         bytes.extend_from_slice(&more);
         if bytes.len() as u64 > SNAPSHOT_BYTES_MAX {
             return Err(incomplete(&io::Error::from(io::ErrorKind::FileTooLarge)));

@@ -16,16 +16,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use evermind_process::exit::{self, Failure};
+use evermind_process::runtime::{no_randomness, raise_open_file_limit, single_threaded};
 use tokio::task::{JoinSet, LocalSet};
 
+use self::progress::Progress;
+use self::results::Results;
+use self::target::Target;
+use self::worker::{Benchmark, Once, Worker};
+use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::exit::{self, Failure};
 use crate::cli::output;
-use crate::cli::runtime::{no_randomness, raise_open_file_limit, single_threaded};
-use progress::Progress;
-use results::Results;
-use target::Target;
-use worker::{Benchmark, Once, Worker};
 
 /// Grace period for requests in flight at the end of the run, after which they are cancelled.
 const OVERTIME_MAX: Duration = Duration::from_secs(20);
@@ -279,7 +280,7 @@ async fn targets(args: &Args) -> Result<Vec<Target>, Failure> {
         targets.push(Target::new(endpoint, &tls));
     }
     match (targets.is_empty(), last_error) {
-        (true, Some(error)) => return Err(error.into()),
+        (true, Some(error)) => return Err(to_failure(error)),
         _ => targets.swap(0, leader.unwrap_or(0)),
     }
     Ok(targets)

@@ -10,10 +10,10 @@ mod wait;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use evermind_process::exit::Failure;
 
 use crate::backup::RecoverArgs;
 use crate::cli::connection::Connection;
-use crate::cli::exit::Failure;
 
 /// Show cluster status and manage members
 ///

@@ -11,18 +11,18 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use evermind_api::Origin;
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::cli::exit::Failure;
+use self::announce::Credentials;
+use self::directory::Directory;
+use self::node::{Node, NodeExit, Stop};
 use crate::cli::output;
-use crate::cli::runtime::single_threaded;
-use crate::cli::stderr::say;
 use crate::serve::RateLimit;
-use announce::Credentials;
-use directory::Directory;
-use node::{Node, NodeExit, Stop};
 
 /// A node stops within 10 s of SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);

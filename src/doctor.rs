@@ -8,12 +8,13 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use evermind_process::escape;
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
+
 use self::finding::{Finding, Severity};
 use crate::cli::connection::Connection;
-use crate::cli::escape;
-use crate::cli::exit::Failure;
 use crate::cli::output;
-use crate::cli::runtime::single_threaded;
 
 /// Diagnose cluster and node problems, and suggest fixes
 ///

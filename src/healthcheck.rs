@@ -5,9 +5,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use evermind_client::{Client, ConnectError, Resolver};
+use evermind_process::exit::{Failure, UNAVAILABLE};
+use evermind_process::runtime::single_threaded;
 
-use crate::cli::exit::{Failure, UNAVAILABLE};
-use crate::cli::runtime::single_threaded;
+use crate::cli::client_error::to_failure;
 use crate::tls::local_config;
 
 /// Longer than a healthy node ever takes.
@@ -89,10 +90,12 @@ fn client(args: &Args, url: &str) -> Result<Client, Failure> {
     };
     let pem = args.ca_file.as_ref().map(read).transpose()?;
     // /readyz needs no API key.
-    let client = Client::without_key([url])?.with_response_timeout(TIMEOUT);
+    let client = Client::without_key([url])
+        .map_err(to_failure)?
+        .with_response_timeout(TIMEOUT);
     Ok(match (&args.url, pem) {
         (None, pem) => client.with_tls(local_config(pem.as_deref()).map_err(unusable)?),
-        (Some(_), Some(pem)) => client.with_ca(&pem)?,
+        (Some(_), Some(pem)) => client.with_ca(&pem).map_err(to_failure)?,
         (Some(_), None) => client,
     })
 }

@@ -6,14 +6,16 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use evermind_api::SecretKind;
 use evermind_client::{ApiKeyTerms, Client, Code, Error};
+use evermind_process::exit::{self, Failure};
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 use serde_json::json;
 
+use crate::cli::client_error::to_failure;
 use crate::cli::connection::Nodes;
-use crate::cli::exit::{self, Failure};
+use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::runtime::single_threaded;
-use crate::cli::stderr::say;
 use crate::licences::key_table;
 
 /// Longer than any API key.
@@ -21,7 +23,7 @@ const STDIN_BYTES_MAX: u64 = 4096;
 
 /// Create, list and delete API keys
 #[derive(Debug, clap::Args)]
-#[command(after_help = exit::KEYS_TABLE)]
+#[command(after_help = help::KEYS_TABLE)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -108,7 +110,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     | Command::List { common }
     | Command::Delete { common, .. }) = &args.command;
     let licence_key = common.licence_key()?;
-    let client = Client::without_key(common.nodes.urls())?.fail_fast();
+    let client = Client::without_key(common.nodes.urls())
+        .map_err(to_failure)?
+        .fail_fast();
     let client = common.nodes.trusted_by(client)?;
     let runtime = single_threaded()?;
     let outcome = match &args.command {
@@ -199,14 +203,15 @@ fn failure(error: Error) -> Failure {
         Some(Code::OutcomeUnknown) => "run the command again: deleting a key twice is harmless",
         _ => return error.into(),
     };
-    Failure::from(error).hint(hint)
+    to_failure(error).hint(hint)
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
-    use super::*;
     use evermind_api::Secret;
+
+    use super::*;
 
     #[test]
     fn a_mistyped_key_is_rejected_and_not_printed() {

@@ -4,6 +4,8 @@ mod same_name;
 mod update;
 mod view;
 
+use crate::cli::client_error::to_failure;
+use crate::cli::help;
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -13,17 +15,17 @@ use serde_json::{Value, json};
 pub(crate) use view::key_table;
 
 use crate::cli::admin_connection::AdminConnection;
-use crate::cli::exit::{self, Failure};
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::runtime::single_threaded;
-use crate::cli::stderr::say;
+use evermind_process::exit::{self, Failure};
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 
 const ID: &str = "Licence id, for example lic_2; see `evermind licences list`";
 
 /// Issue, show, update and revoke licences
 #[derive(Debug, clap::Args)]
-#[command(after_help = exit::KEYS_TABLE)]
+#[command(after_help = help::KEYS_TABLE)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -273,5 +275,5 @@ fn failure(error: Error) -> Failure {
         ),
         _ => return error.into(),
     };
-    Failure::from(error).hint(hint).code(code)
+    to_failure(error).hint(hint).code(code)
 }

@@ -14,20 +14,22 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use evermind_client::{Acquire, Client, Error, Grant, Locks, Response, WAIT_MAX, Wait};
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 use humantime::parse_duration;
 
 use self::share::ShareArgs;
+use crate::cli::client_error::to_failure;
 use crate::cli::connection::ClientArgs;
 use crate::cli::duration;
-use crate::cli::exit::{self, Failure};
+use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::runtime::single_threaded;
-use crate::cli::stderr::say;
 
 /// Acquire, extend, release and show locks; run a command under a lock
 #[derive(Debug, clap::Args)]
-#[command(after_help = exit::LOCK_TABLE)]
+#[command(after_help = help::LOCK_TABLE)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -231,7 +233,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     };
     let client = client.fail_fast();
     let outcome = single_threaded()?.block_on(execute(&client, &args.command));
-    output::print(json, outcome, Failure::from)
+    output::print(json, outcome, to_failure)
 }
 
 async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {

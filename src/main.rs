@@ -1,6 +1,6 @@
 //! `evermind`: a replicated lock server and its command-line tools.
 
-// These macros panic on a closed pipe or a full disk. `cli::output` and `cli::stderr` do not.
+// These macros panic on a closed pipe or a full disk. `cli::output` and `say!` do not.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 #[cfg(windows)]

@@ -8,15 +8,16 @@ use std::process::ExitCode;
 
 use clap::ValueEnum as _;
 use evermind_client::{Client, Endpoint, Error, LockStatistics, Response};
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 use futures_util::future::join_all;
 use serde_json::json;
 
 use self::what_if::Changes;
+use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::exit::Failure;
 use crate::cli::output;
-use crate::cli::runtime::single_threaded;
-use crate::cli::stderr::say;
 use crate::cluster::views;
 
 /// Recommend lease and retry settings from observed lock usage
@@ -150,7 +151,7 @@ async fn ask_all<T>(
     if known.is_empty()
         && let Some(error) = failed.next()
     {
-        return Err(error.into());
+        return Err(to_failure(error));
     }
     for error in failed {
         say!("warning: a node did not respond, so the statistics are incomplete: {error}");

@@ -25,13 +25,13 @@ use evermind_raft::node::{LogKept, Node, NodeConfig, StartError, StopReason};
 use evermind_raft::peer::{Plain, Wrap};
 use nix::sys::stat::{Mode, umask};
 
-use crate::cli::exit::{Failure, NODE_UNFIT};
-use crate::cli::runtime::{disable_core_dumps, raise_open_file_limit, run_with_workers};
+use self::audit_file::JsonLines;
+use self::config::ServeConfig;
+use self::connector::TcpWithDns;
+use self::settings::Settings;
 use crate::tls::{Credentials, HttpListener, PeerTls};
-use audit_file::JsonLines;
-use config::ServeConfig;
-use connector::TcpWithDns;
-use settings::Settings;
+use evermind_process::exit::{Failure, NODE_UNFIT};
+use evermind_process::runtime::{disable_core_dumps, raise_open_file_limit, run_with_workers};
 
 pub(crate) use config::BOOTSTRAP_IDENTITY;
 pub(crate) use disk_space::free_bytes;

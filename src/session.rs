@@ -7,16 +7,18 @@ use std::time::Duration;
 use clap::Subcommand;
 use evermind_client::{Client, Error, Response, Session};
 use evermind_lock::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 use humantime::parse_duration;
 use serde_json::json;
 
+use crate::cli::client_error::to_failure;
 use crate::cli::connection::ClientArgs;
 use crate::cli::duration;
-use crate::cli::exit::{self, Failure};
+use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::runtime::single_threaded;
-use crate::cli::stderr::say;
 use crate::lock::owner;
 
 /// Manage sessions, which keep many locks alive with one keep-alive
@@ -30,7 +32,7 @@ use crate::lock::owner;
     evermind lock acquire shard-1 --session \"$session\"\n  \
     evermind lock acquire shard-2 --session \"$session\"\n  \
     ...\n  \
-    evermind session close \"$session\"\n\n{}", exit::LOCK_TABLE))]
+    evermind session close \"$session\"\n\n{}", help::LOCK_TABLE))]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -88,12 +90,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     } = &args.command
     {
         return match runtime.block_on(keep(&client, id)) {
-            Some(error) => Err(error.into()),
+            Some(error) => Err(to_failure(error)),
             None => Ok(ExitCode::SUCCESS),
         };
     }
     let outcome = runtime.block_on(execute(&client.fail_fast(), &args.command));
-    output::print(common.json, outcome, Failure::from)
+    output::print(common.json, outcome, to_failure)
 }
 
 async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use evermind_client::{Client, Error, Watch};
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
 use parking_lot::Mutex;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
 use tokio::sync::mpsc::{Sender, channel};
@@ -16,9 +18,8 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use self::draw::draw;
 use self::picture::Picture;
+use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::exit::Failure;
-use crate::cli::runtime::single_threaded;
 use crate::cluster::views::query_all;
 
 /// Refresh interval.
@@ -47,7 +48,10 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let watcher = args.connection.client()?;
     single_threaded()?.block_on(async {
         // Report an invalid API key before the screen is cleared.
-        client.list(&args.prefix, None, Some(1), true).await?;
+        client
+            .list(&args.prefix, None, Some(1), true)
+            .await
+            .map_err(to_failure)?;
         let mut terminal = ratatui::init();
         let ended = show(args, &client, watcher, &mut terminal).await;
         ratatui::restore();

@@ -14,10 +14,9 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use evermind_process::exit::Failure;
+use evermind_process::file_owner::FileOwner;
 use evermind_storage::data_dir::{IN_PLACE_DIR, NO_DATA};
-
-use crate::cli::exit::Failure;
-use crate::cli::file_owner::FileOwner;
 
 const NODE_FILE: &str = "node";
 const NEW: &str = "new";

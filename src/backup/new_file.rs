@@ -5,10 +5,9 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use evermind_process::exit::Failure;
+use evermind_process::file_owner::FileOwner;
 use evermind_storage::state_machine::BackupFile;
-
-use crate::cli::exit::Failure;
-use crate::cli::file_owner::FileOwner;
 
 /// Appended to the name until the file is complete.
 pub(super) const UNFINISHED: &str = ".unfinished";

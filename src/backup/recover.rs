@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use evermind_process::exit::Failure;
 use evermind_storage::restore::OldState;
 
 use super::restore::{in_place, read_only};
 use super::summary::date;
 use super::terms::Terms;
-use crate::cli::exit::Failure;
 use crate::cli::output;
 
 /// Create a new cluster from a surviving node after permanent loss of quorum

@@ -8,16 +8,16 @@ use data_encoding::HEXLOWER;
 use evermind_lock::audit::{AuditEntry, AuditEvent};
 use evermind_lock::command::NodeId;
 use evermind_lock::names::AuditText;
+use evermind_process::exit::Failure;
+use evermind_process::file_owner::FileOwner;
+use evermind_process::say;
 use evermind_storage::restore::{NewCluster, OldState};
 use serde_json::json;
 
 use super::summary::date;
 use super::terms::Terms;
 use crate::cli::duration::{as_ms, show};
-use crate::cli::exit::Failure;
-use crate::cli::file_owner::FileOwner;
 use crate::cli::output;
-use crate::cli::stderr::say;
 
 pub(super) struct Report {
     node: NodeId,

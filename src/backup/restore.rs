@@ -3,6 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use evermind_process::exit::Failure;
+use evermind_process::file_owner::{FileOwner, foreign_link};
+use evermind_process::runtime::single_threaded;
 use evermind_storage::data_dir::{DataDir, DirLock, IN_PLACE_DIR, NO_DATA};
 use evermind_storage::disk::DryRunDisk;
 use evermind_storage::restore::{self, OldState, RestoreError};
@@ -10,9 +13,6 @@ use evermind_storage::restore::{self, OldState, RestoreError};
 use super::report::Report;
 use super::terms::Terms;
 use super::{aside, damaged, open};
-use crate::cli::exit::Failure;
-use crate::cli::file_owner::{FileOwner, foreign_link};
-use crate::cli::runtime::single_threaded;
 
 /// Create a new cluster from a backup
 ///

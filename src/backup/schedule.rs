@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use evermind_api::Gauges;
+use evermind_process::exit::Failure;
 use evermind_raft::api::Role;
 use evermind_raft::node::Node;
 use tokio::runtime::Handle;
@@ -15,7 +16,6 @@ use tokio::time::{sleep, timeout};
 use super::retention::Retention;
 use super::store;
 use crate::cli::duration::AtLeast;
-use crate::cli::exit::Failure;
 
 const EVERY: Duration = Duration::from_hours(1);
 const KEEP: u32 = 48;
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_directory_that_hangs_takes_one_thread_and_delays_no_shutdown() {
-        let runtime = crate::cli::runtime::single_threaded().unwrap();
+        let runtime = evermind_process::runtime::single_threaded().unwrap();
         let (worker, long) = (Worker::new(), Duration::from_mins(1));
         let (thaw, frozen) = std::sync::mpsc::channel::<()>();
         let hangs = worker.run(Duration::from_millis(1), move || Ok(frozen.recv()));
@@ -171,7 +171,7 @@ mod tests {
         drop(runtime);
 
         drop(thaw);
-        let runtime = crate::cli::runtime::single_threaded().unwrap();
+        let runtime = evermind_process::runtime::single_threaded().unwrap();
         drop(runtime.block_on(worker.idle.acquire()));
         assert_eq!(runtime.block_on(worker.run(long, || Ok(7))), Ok(7));
     }

@@ -7,11 +7,11 @@ use std::io::{self, BufRead as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
+use evermind_process::exit::Failure;
 use evermind_storage::state_machine::BackupFile;
 
 use super::new_file::{NewFile, incomplete};
 use super::retention::Retention;
-use crate::cli::exit::Failure;
 
 /// Pipes a backup to a child process, which saves it as `path` and retains `keep` backups. Blocks.
 pub(super) fn in_child(

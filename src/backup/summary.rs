@@ -6,12 +6,12 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use data_encoding::HEXLOWER;
 use evermind_lock::table::LockTable;
+use evermind_process::exit::Failure;
 use evermind_storage::state_machine::BackupFile;
 use serde_json::json;
 
 use super::{damaged, open};
 use crate::cli::duration::show;
-use crate::cli::exit::Failure;
 use crate::cli::output;
 
 pub(super) struct Summary {

@@ -4,12 +4,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use evermind_lock::limits::{FENCING_TOKEN_MAX, LEASE_MS_MAX};
 use evermind_lock::table::{Frozen, Restoration};
+use evermind_process::exit::Failure;
+use evermind_process::runtime::no_randomness;
 use evermind_storage::restore::NewCluster;
 
 use super::summary::date;
 use crate::cli::duration::as_ms;
-use crate::cli::exit::Failure;
-use crate::cli::runtime::no_randomness;
 
 /// Lower bound of the default hold-off.
 const HOLD_OFF_MS_MIN: u64 = 30_000;

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
+use evermind_process::exit::Failure;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use super::cpu;
 use super::plot::Picture;
 use super::timeline::Timeline;
-use crate::cli::exit::Failure;
 use crate::cli::table;
 
 /// Longer latencies are counted as one minute.

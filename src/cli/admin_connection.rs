@@ -5,10 +5,11 @@ use std::path::PathBuf;
 
 use evermind_api::AdminTokens;
 use evermind_client::Client;
+use evermind_process::exit::Failure;
+use evermind_process::secret;
 
+use super::client_error::to_failure;
 use super::connection::Nodes;
-use super::exit::Failure;
-use super::secret;
 
 const TOKEN: &str = "EVERMIND_ADMIN_TOKEN";
 
@@ -48,7 +49,7 @@ impl AdminConnection {
 impl AdminToken {
     pub(crate) fn client(&self, nodes: &Nodes) -> Result<Client, Failure> {
         let token = self.read(|name| std::env::var_os(name))?;
-        let client = Client::admin(nodes.urls(), &token)?;
+        let client = Client::admin(nodes.urls(), &token).map_err(to_failure)?;
         nodes.trusted_by(client)
     }
 
@@ -129,7 +130,7 @@ mod tests {
             (&["--admin-token-file", "/nowhere/x"], &[]),
         ] {
             let failure = token(flags, variables).unwrap_err();
-            assert_eq!(failure.code, crate::cli::exit::USAGE);
+            assert_eq!(failure.code, evermind_process::exit::USAGE);
             assert!(failure.hint.is_some() && !failure.message.contains("short"));
         }
     }

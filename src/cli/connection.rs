@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use evermind_client::{Client, Trust, tls_config};
+use evermind_process::exit::Failure;
+use evermind_process::secret;
 
-use super::exit::Failure;
-use super::secret;
+use super::client_error::to_failure;
 
 /// Response timeout for commands that query every node.
 const ANSWER_GRACE: Duration = Duration::from_secs(3);
@@ -42,7 +43,7 @@ impl Nodes {
     /// Configures `client` to trust the CA in `--ca-file`, if set.
     pub(crate) fn trusted_by(&self, client: Client) -> Result<Client, Failure> {
         match self.ca()? {
-            Some(pem) => Ok(client.with_ca(&pem)?),
+            Some(pem) => client.with_ca(&pem).map_err(to_failure),
             None => Ok(client),
         }
     }
@@ -117,7 +118,7 @@ impl Connection {
     }
 
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let client = Client::new(self.nodes.urls(), &self.api_key()?)?;
+        let client = Client::new(self.nodes.urls(), &self.api_key()?).map_err(to_failure)?;
         self.nodes.trusted_by(client)
     }
 

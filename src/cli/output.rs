@@ -4,9 +4,8 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use evermind_client::Error;
-
-use super::escape;
-use super::exit::Failure;
+use evermind_process::escape;
+use evermind_process::exit::Failure;
 
 /// Writes lines of text, escaped for a terminal.
 pub(crate) fn write(text: &str) -> Result<(), Failure> {

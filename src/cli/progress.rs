@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use evermind_client::Client;
-
-use super::stderr::say;
+use evermind_process::say;
 
 const FIRST_MESSAGE_AFTER: Duration = Duration::from_secs(2);
 /// Interval at which the cause of the delay is checked again.

@@ -1,8 +1,7 @@
 //! Tables of text.
 
+use evermind_process::escape;
 use unicode_width::UnicodeWidthStr as _;
-
-use super::escape;
 
 /// Formats rows under a header, in left-aligned columns two spaces apart.
 pub(crate) fn render(header: &[&str], rows: &[Vec<String>]) -> String {

@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use evermind_client::{Client, ClusterInfo, Code, Error, JoinToken, Response};
+use evermind_process::exit::{Failure, UNAVAILABLE};
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 use serde_json::json;
 
 use super::quorum::Quorum;
 use super::views::{self, View, query_all};
 use super::wait::{Goal, wait};
 use crate::cli::admin_connection::AdminConnection;
-use crate::cli::exit::{Failure, UNAVAILABLE};
+use crate::cli::client_error::to_failure;
 use crate::cli::output::{self, Output};
-use crate::cli::runtime::single_threaded;
-use crate::cli::stderr::say;
 
 /// Timeout for a node to apply the new cluster version.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -152,7 +153,7 @@ pub(super) fn run(command: &Command) -> Result<ExitCode, Failure> {
     let observer = common.connection.client()?;
     let observer = observer.with_response_timeout(QUERY_TIMEOUT);
     let outcome = single_threaded()?.block_on(carry_out(command, &client, &observer))?;
-    output::print(common.json, outcome, Failure::from)
+    output::print(common.json, outcome, to_failure)
 }
 
 /// Runs the command. Server errors are returned in the inner result.

@@ -4,15 +4,16 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use evermind_client::{ClusterInfo, Error, MemberInfo};
+use evermind_process::exit::{Failure, UNAVAILABLE};
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 use serde_json::{Value, json};
 
 use super::mixture;
 use super::quorum::{LIST_ALL, Quorum, UNKNOWN};
 use super::views::{self, View, query_all};
+use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::exit::{Failure, UNAVAILABLE};
-use crate::cli::runtime::single_threaded;
-use crate::cli::stderr::say;
 use crate::cli::{output, table};
 
 pub(super) fn run(connection: &Connection, json: bool) -> Result<ExitCode, Failure> {
@@ -23,7 +24,7 @@ pub(super) fn run(connection: &Connection, json: bool) -> Result<ExitCode, Failu
         let refused = |(_, view): &View| matches!(view, Err(Error::Refused(_)));
         let which = views.iter().position(refused).unwrap_or(0);
         if let (_, Err(error)) = views.swap_remove(which) {
-            return Err(error.into());
+            return Err(to_failure(error));
         }
     }
     if json {

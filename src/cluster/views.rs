@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use evermind_client::{Client, ClusterInfo, Endpoint, Error, Response};
+use evermind_process::exit::{Failure, UNAVAILABLE};
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
-
-use crate::cli::exit::{Failure, UNAVAILABLE};
 
 /// Queries per address. A random load balancer over 5 nodes misses the leader in all of them with a
 /// probability below 0.1 %.

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use evermind_client::{Client, ClusterInfo, Error, MemberInfo, Moment};
+use evermind_process::exit::{Failure, UNAVAILABLE};
+use evermind_process::say;
 use tokio::time::sleep;
 
 use super::quorum::{LIST_ALL, Quorum, UNKNOWN, follows};
 use super::views::{self, View, query_all};
-use crate::cli::exit::{Failure, UNAVAILABLE};
-use crate::cli::stderr::say;
+use crate::cli::client_error::to_failure;
 
 const QUERY_EVERY: Duration = Duration::from_millis(250);
 
@@ -48,7 +49,7 @@ pub(super) async fn wait(
             if views.iter().all(is_refused)
                 && let Some((_, Err(error))) = views.pop()
             {
-                return Err(error.into());
+                return Err(to_failure(error));
             }
             let hint = if why == UNKNOWN {
                 LIST_ALL

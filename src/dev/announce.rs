@@ -2,11 +2,11 @@
 
 use std::fmt::Write as _;
 
+use evermind_process::exit::Failure;
 use serde::Serialize;
 
 use super::directory::Directory;
 use super::node::{Node, shell_line};
-use crate::cli::exit::Failure;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use data_encoding::HEXLOWER;
 use evermind_api::{Secret, SecretKind};
 use evermind_client::Client;
+use evermind_process::exit::Failure;
+use evermind_process::runtime::no_randomness;
+use evermind_process::say;
 use tempfile::TempDir;
 
-use crate::cli::exit::Failure;
-use crate::cli::runtime::no_randomness;
-use crate::cli::stderr::say;
+use crate::cli::client_error::to_failure;
 use crate::tls::{Authority, FILES};
 
 /// The data directories of three nodes, their logs, and the files with credentials.
@@ -135,7 +136,7 @@ impl Directory {
             Failure::new(format!("cannot read {}: {error}", file.display()))
                 .hint("do not change the directory while the cluster runs")
         })?;
-        Ok(client.with_ca(&pem)?)
+        client.with_ca(&pem).map_err(to_failure)
     }
 
     fn licence_key_file(&self) -> PathBuf {
@@ -216,8 +217,9 @@ fn write_secret(path: &Path, secret: &str) -> Result<(), Failure> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
-    use super::*;
     use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
 
     fn mode(path: &Path) -> u32 {
         fs::metadata(path).unwrap().permissions().mode() & 0o777

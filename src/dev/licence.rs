@@ -2,11 +2,12 @@
 
 use evermind_api::{Secret, SecretKind};
 use evermind_client::{Client, Code, Error, NewLicence};
+use evermind_process::exit::Failure;
+use evermind_process::runtime::no_randomness;
 
 use super::directory::Directory;
 use super::node::Node;
-use crate::cli::exit::Failure;
-use crate::cli::runtime::no_randomness;
+use crate::cli::client_error::to_failure;
 
 /// The name in `evermind licences list`.
 const NAME: &str = "dev";
@@ -19,7 +20,11 @@ pub(super) async fn valid_key(
 ) -> Result<String, Failure> {
     let urls = || nodes.iter().map(|(node, _)| &node.http);
     if let Some(key) = directory.licence_key()
-        && is_valid(&directory.trusted_by(Client::without_key(urls())?)?, &key).await?
+        && is_valid(
+            &directory.trusted_by(Client::without_key(urls()).map_err(to_failure)?)?,
+            &key,
+        )
+        .await?
     {
         return Ok(key);
     }
@@ -29,8 +34,13 @@ pub(super) async fn valid_key(
         identity: Some(crate::serve::BOOTSTRAP_IDENTITY.to_owned()),
         ..NewLicence::default()
     };
-    let admin = directory.trusted_by(Client::admin(urls(), admin_token)?)?;
-    let key = admin.create_licence(&licence).await?.value.licence_key;
+    let admin = directory.trusted_by(Client::admin(urls(), admin_token).map_err(to_failure)?)?;
+    let key = admin
+        .create_licence(&licence)
+        .await
+        .map_err(to_failure)?
+        .value
+        .licence_key;
     directory.write_licence_key(&key)?;
     Ok(key)
 }
@@ -48,6 +58,6 @@ async fn is_valid(client: &Client, licence_key: &str) -> Result<bool, Failure> {
         {
             Ok(false)
         }
-        Err(error) => Err(error.into()),
+        Err(error) => Err(to_failure(error)),
     }
 }

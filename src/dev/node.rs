@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 
 use evermind_api::Origin;
+use evermind_process::exit::Failure;
+use evermind_process::say;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
 use super::directory::Directory;
-use crate::cli::exit::Failure;
-use crate::cli::stderr::say;
 use crate::serve::RateLimit;
 
 pub(super) const COUNT: u16 = 3;

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use evermind_client::{Client, Code};
+use evermind_process::exit::Failure;
 
 use super::directory::Directory;
 use super::node::Node;
-use crate::cli::exit::Failure;
+use crate::cli::client_error::to_failure;
 
 const POLL: Duration = Duration::from_millis(25);
 /// The probe key. It is only read, so that the user's first lock gets the first fencing token.
@@ -20,8 +21,9 @@ pub(super) async fn wait(
     admin_token: &str,
 ) -> Result<(), Failure> {
     for (node, _) in nodes {
-        let client = directory.trusted_by(Client::new([&node.http], key)?)?;
-        let admin = directory.trusted_by(Client::admin([&node.http], admin_token)?)?;
+        let client = directory.trusted_by(Client::new([&node.http], key).map_err(to_failure)?)?;
+        let admin =
+            directory.trusted_by(Client::admin([&node.http], admin_token).map_err(to_failure)?)?;
         while !is_ready(&client, &admin).await? {
             tokio::time::sleep(POLL).await;
         }

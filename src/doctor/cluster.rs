@@ -6,11 +6,12 @@ use std::time::{Duration, SystemTime};
 use evermind_client::{Client, ClusterInfo, Code, ConnectError, Endpoint, Error, MemberInfo};
 use evermind_client::{LOOKUP_TIMEOUT, Resolver};
 use evermind_lock::level::LEVEL_MAX;
+use evermind_process::exit::Failure;
 use futures_util::future::join_all;
 
 use super::finding::Finding;
+use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::exit::Failure;
 use crate::cluster::mixture;
 use crate::cluster::quorum::{LIST_ALL, Quorum, UNKNOWN};
 use crate::cluster::status::hold_off;
@@ -87,7 +88,7 @@ fn silent((endpoint, view): View) -> Option<Finding> {
     let is_down = matches!(error, Error::Unreachable { .. })
         && matches!(error.connect_error(), None | Some(ConnectError::NotTls));
     if !is_down {
-        let failure = Failure::from(error);
+        let failure = to_failure(error);
         let mend = failure.hint.unwrap_or_default();
         return Some(Finding::warning("node", failure.message, mend));
     }

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use evermind_client::{Client, LicenceInfo};
+use evermind_process::say;
 
 use super::all_pages;
-use crate::cli::stderr::say;
 
 /// A short timeout, because the change has already succeeded.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,8 +42,9 @@ fn warning(id: &str, name: &str, licences: &[LicenceInfo]) -> Option<String> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     fn licence(id: &str, name: &str, status: &str) -> LicenceInfo {
         serde_json::from_value(json!({

@@ -3,8 +3,9 @@
 use std::fmt::Write as _;
 
 use evermind_client::{ApiKeyInfo, LicenceInfo, UsageInfo};
+use evermind_process::escape;
 
-use crate::cli::{escape, table};
+use crate::cli::table;
 
 const NONE: &str = "-";
 
@@ -127,8 +128,9 @@ fn time(text: Option<&str>, absent: &str) -> String {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     fn licence() -> LicenceInfo {
         serde_json::from_value(json!({

@@ -5,16 +5,18 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use evermind_client::{Client, LockEvent, Watch};
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
 use humantime::parse_duration;
 
 use super::AcquireArgs;
 use super::oversight::shown;
 use super::run::Args as LockRun;
 use super::share::ShareArgs;
+use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::exit::{self, Failure};
+use crate::cli::help;
 use crate::cli::output;
-use crate::cli::runtime::single_threaded;
 
 /// Elect a leader and run a command only on the leader
 ///
@@ -26,7 +28,7 @@ use crate::cli::runtime::single_threaded;
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 #[command(after_help = format!("The command's environment has the name of the election in \
-    EVERMIND_LOCK_KEY and the\nfencing token of the leader in EVERMIND_FENCING_TOKEN.\n\n{}", exit::LOCK_TABLE))]
+    EVERMIND_LOCK_KEY and the\nfencing token of the leader in EVERMIND_FENCING_TOKEN.\n\n{}", help::LOCK_TABLE))]
 pub(crate) struct Args {
     /// Election name, also used as the lock name
     name: String,
@@ -84,7 +86,7 @@ async fn observe(args: &Args) -> Result<ExitCode, Failure> {
     });
     let mut observer = Observer::default();
     loop {
-        let event = events.next().await?;
+        let event = events.next().await.map_err(to_failure)?;
         if let Some(text) = observer.see(&event) {
             output::line(&if args.json { event.body } else { text })?;
         }

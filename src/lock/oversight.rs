@@ -1,14 +1,14 @@
 //! `evermind lock waiters`, `break`, `evict` and `limit`: lock administration.
 
 use evermind_client::{Client, Error, LockOf, WaiterInfo};
+use evermind_process::exit::Failure;
+use evermind_process::say;
 
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::connection::Connection;
 use crate::cli::duration;
-use crate::cli::exit::Failure;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::cli::stderr::say;
 use crate::cli::table;
 
 /// The lock to administer, and the credentials to use.

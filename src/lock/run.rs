@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use evermind_client::{Acquire, Code, Error, Grant, Moment, Response, Share};
 use evermind_lock::limits::HOLDER_BYTES_MAX;
+use evermind_process::exit::{self, Failure};
+use evermind_process::say;
 use nix::sys::signal::Signal;
 
 use self::guard::{Exit, Guard, RunOutcome};
@@ -22,9 +24,9 @@ use self::own_lock::{OwnLock, Released};
 use self::signals::{self, Signals};
 use self::watchdog::Watchdog;
 use super::AcquireArgs;
+use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::exit::{self, Failure};
-use crate::cli::stderr::say;
+use crate::cli::help;
 
 /// The round trips to the cluster would take up too much of a shorter lease.
 const LEASE_MIN: Duration = Duration::from_secs(1);
@@ -55,7 +57,7 @@ const CREDENTIALS: &[&str] = &[
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 #[command(after_help = format!("The command's environment has the names of the locks in \
-    EVERMIND_LOCK_KEY, one per\nline, and the fencing token in EVERMIND_FENCING_TOKEN. With shared locks, a resource should\nreject tokens below the highest EVERMIND_FENCE_FROM that it has seen.\n\n{}", exit::LOCK_TABLE))]
+    EVERMIND_LOCK_KEY, one per\nline, and the fencing token in EVERMIND_FENCING_TOKEN. With shared locks, a resource should\nreject tokens below the highest EVERMIND_FENCE_FROM that it has seen.\n\n{}", help::LOCK_TABLE))]
 pub(super) struct Args {
     #[command(flatten)]
     lock: AcquireArgs,
@@ -156,7 +158,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
             if !matches!(error.code(), Some(Code::LockHeld | Code::Evicted)) {
                 lock.release().await;
             }
-            return Err(error.into());
+            return Err(to_failure(error));
         }
     };
     match run_command(args, &lock, &grant, &mut signals).await {
@@ -246,7 +248,7 @@ async fn run_command(
     if Moment::now() >= held.extend_at() {
         // The grant arrived late, or after a long wait.
         let extension = lock.extend(held.extend_by_ms(Moment::now())).await;
-        let extension = extension.map_err(|e| Failure::from(e).code(exit::NOT_ACQUIRED))?;
+        let extension = extension.map_err(|e| to_failure(e).code(exit::NOT_ACQUIRED))?;
         held.extended(&extension);
     }
     let token = grant.value.fencing_token;

@@ -4,14 +4,15 @@ use std::process::ExitCode;
 use std::time::SystemTime;
 
 use evermind_client::{Client, LockEvent, Watch};
+use evermind_process::exit::Failure;
+use evermind_process::say;
 use humantime::format_rfc3339_seconds;
 
 use super::oversight::shown;
 use crate::cli::admin_connection::AdminToken;
+use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::exit::Failure;
 use crate::cli::output;
-use crate::cli::stderr::say;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -62,7 +63,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         is_operator: args.all_identities,
     });
     loop {
-        let event = events.next().await?;
+        let event = events.next().await.map_err(to_failure)?;
         if event.kind == "progress" {
             continue;
         }

@@ -2,9 +2,9 @@
 
 use evermind_advice::advice::SAMPLES_MIN;
 use evermind_client::{Client, KeyStatistics, LockAdvice, LockStatistics, Times};
+use evermind_process::exit::Failure;
 
 use super::ask_all;
-use crate::cli::exit::Failure;
 use crate::cli::{duration, table};
 
 /// Maximum number of locks in the table. The rest are only counted.

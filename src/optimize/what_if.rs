@@ -8,10 +8,10 @@ use evermind_client::{Client, KeyStatistics};
 use evermind_lock::limits::{LEASE_MS_MAX, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
 use evermind_lock::lock_event::Asked;
 use evermind_lock::metering::fewest_retries;
+use evermind_process::exit::Failure;
 use serde_json::{Value, json};
 
 use super::{ask_all, locks};
-use crate::cli::exit::Failure;
 use crate::cli::table;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

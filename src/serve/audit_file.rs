@@ -8,11 +8,10 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use evermind_api::AuditFile;
+use evermind_process::exit::Failure;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
-
-use crate::cli::exit::Failure;
 
 /// Maximum number of queued lines. Further changes are rejected.
 const WAITING_MAX: usize = 64;

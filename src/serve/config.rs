@@ -22,8 +22,8 @@ pub(super) use self::listen_address::ListenAddress;
 use super::rate_limit::RateLimit;
 use super::settings::{LogFormat, Settings, TimingProfile};
 use crate::backup::Schedule;
-use crate::cli::exit::Failure;
 use crate::tls;
+use evermind_process::exit::Failure;
 
 const LISTEN: &str = "127.0.0.1:7600";
 const PEER_LISTEN: &str = "127.0.0.1:7610";

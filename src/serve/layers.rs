@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use clap::{ArgMatches, Args as _};
+use evermind_process::exit::Failure;
 
 use super::settings::{Settings, variable};
 use super::unknown_variables;
-use crate::cli::exit::Failure;
 
 pub(super) fn settings(flags: &ArgMatches, file: Option<&Path>) -> Result<Settings, Failure> {
     unknown_variables::check(std::env::vars_os())?;

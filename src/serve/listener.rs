@@ -4,11 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use evermind_process::exit::Failure;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::config::ListenAddress;
-use crate::cli::exit::Failure;
 
 /// The listen backlog. Tokio's default of 128 overflows when a few hundred clients reconnect after
 /// a failover, and each dropped client loses a second.

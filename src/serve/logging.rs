@@ -4,6 +4,9 @@ use std::fmt;
 use std::io::{self, IsTerminal as _, Write};
 use std::sync::Arc;
 
+use evermind_process::escape;
+use evermind_process::exit::Failure;
+use evermind_process::stderr::Stderr;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
@@ -11,9 +14,6 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 use super::log_writer::LogWriter;
 use super::settings::LogFormat;
-use crate::cli::escape;
-use crate::cli::exit::Failure;
-use crate::cli::stderr::Stderr;
 
 /// Starts logging for the whole process.
 pub(super) fn start(format: LogFormat, level: &str) -> Result<(), Failure> {

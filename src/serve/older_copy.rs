@@ -6,9 +6,8 @@
 use std::fs::File;
 use std::path::Path;
 
+use evermind_process::exit::{Failure, NODE_UNFIT};
 use evermind_storage::data_dir::REPLACE_OR_RESTORE;
-
-use crate::cli::exit::{Failure, NODE_UNFIT};
 
 const MARK: &str = "older-copy";
 

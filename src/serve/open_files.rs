@@ -1,8 +1,7 @@
 //! Divides the open file limit among clients, peers and the node itself.
 
 use evermind_api::{CLOSING_CONNECTIONS_MAX, HEALTH_CONNECTIONS_MAX, Limits};
-
-use crate::cli::exit::Failure;
+use evermind_process::exit::Failure;
 
 /// Reserved for connections from and to other nodes.
 const PEERS: usize = 256 + 32;

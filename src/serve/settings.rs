@@ -5,14 +5,14 @@ use std::path::PathBuf;
 
 use clap::{ArgMatches, FromArgMatches as _};
 use evermind_api::Origin;
+use evermind_process::exit::{Failure, OTHER};
+use evermind_process::secret;
 use evermind_raft::node::Timing;
 use serde::Deserialize;
 
 use super::rate_limit::RateLimit;
 use crate::backup::Every;
 use crate::cli::duration::AtLeast;
-use crate::cli::exit::{Failure, OTHER};
-use crate::cli::secret;
 
 /// The settings from flags, environment variables and the configuration file. All are optional,
 /// because each layer may set only some. `ServeConfig` checks for required settings.

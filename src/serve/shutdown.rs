@@ -3,10 +3,9 @@
 use std::io::Read as _;
 use std::time::Duration;
 
+use evermind_process::exit::Failure;
+use evermind_process::say;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-
-use crate::cli::exit::Failure;
-use crate::cli::stderr::say;
 
 /// The longest graceful shutdown. Supervisors commonly send SIGKILL after 10 s.
 pub(super) const TIMEOUT: Duration = Duration::from_millis(9_500);

@@ -3,9 +3,9 @@
 use std::ffi::OsString;
 
 use clap::{Args as _, CommandFactory as _};
+use evermind_process::exit::Failure;
 
 use super::settings::{Settings, variable};
-use crate::cli::exit::Failure;
 
 const PREFIX: &str = "EVERMIND_";
 
@@ -109,7 +109,7 @@ mod tests {
             ("EVERMIND_BOOTSTRAP_KEY", "EVERMIND_BOOTSTRAP_API_KEY"),
         ] {
             let failure = checked(&[(name, "5/s")]).unwrap_err();
-            assert_eq!(failure.code, crate::cli::exit::USAGE);
+            assert_eq!(failure.code, evermind_process::exit::USAGE);
             assert_eq!(
                 failure.message,
                 format!("unknown environment variable: {name}")

@@ -6,6 +6,8 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use evermind_lock::command::NodeId;
+use evermind_process::exit::Failure;
+use evermind_process::file_owner::FileOwner;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SignatureAlgorithm,
@@ -13,8 +15,6 @@ use rcgen::{
 use time::{Duration, OffsetDateTime};
 
 use super::certificate::node_name;
-use crate::cli::exit::Failure;
-use crate::cli::file_owner::FileOwner;
 
 /// File names of the CA certificate and key. Nodes and clients need only the certificate.
 pub(crate) const FILES: [&str; 2] = ["ca.crt", "ca.key"];

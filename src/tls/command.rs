@@ -7,12 +7,12 @@ use std::str::FromStr;
 
 use clap::Subcommand;
 use evermind_lock::command::NodeId;
+use evermind_process::exit::Failure;
 
 use super::authority::{Authority, FILES};
 use super::certificate::Certificate;
 use super::chain::certificates;
 use super::credentials::Files;
-use crate::cli::exit::Failure;
 use crate::cli::{output, table};
 
 /// Create and check the TLS certificates of a cluster

@@ -5,6 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use evermind_api::Gauges;
+use evermind_process::exit::Failure;
 use evermind_raft::peer::PeerStream;
 use rustls::pki_types::UnixTime;
 use tokio::signal::unix::{SignalKind, signal};
@@ -12,7 +13,6 @@ use tokio::time::{Instant, sleep};
 
 use super::connections::{Connections, PeerChain};
 use super::loaded::{Loaded, load};
-use crate::cli::exit::Failure;
 
 /// Reload interval. Certificate managers replace the files without notice.
 const READ_EVERY: Duration = Duration::from_mins(1);

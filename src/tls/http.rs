@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use evermind_api::{Listen, Socket};
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,8 +18,6 @@ use tokio_rustls::server::TlsStream;
 use tokio_rustls::{Accept, TlsAcceptor};
 
 use super::credentials::Credentials;
-use crate::cli::exit::Failure;
-use crate::cli::runtime::single_threaded;
 
 /// First byte of a TLS handshake record (RFC 8446, section 5.1). No HTTP request starts with it.
 const HANDSHAKE: u8 = 0x16;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use evermind_client::LockInfo;
+use evermind_process::escape;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Style, Stylize as _};
@@ -10,7 +11,7 @@ use ratatui::text::{Line, Text};
 use ratatui::widgets::{Block, Borders, Row, Sparkline, Table};
 
 use super::picture::Picture;
-use crate::cli::{duration, escape};
+use crate::cli::duration;
 use crate::cluster::quorum::Quorum;
 use crate::cluster::views::{self, View};
 use crate::lock::show::owners;

@@ -21,12 +21,13 @@ const PAGES_WITH_FIGURES: [&str; 5] = [
 ];
 
 /// What the figures are about.
-const PRODUCT: [&str; 9] = [
+const PRODUCT: [&str; 10] = [
     "lock/src",
     "storage/src",
     "raft/src",
     "api/src",
     "advice/src",
+    "process/src",
     "client/src",
     "src",
     ":(exclude,glob)**/tests.rs",

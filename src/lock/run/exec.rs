@@ -4,8 +4,9 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
+use evermind_process::exit::{self, Failure};
+
 use super::signals;
-use crate::cli::exit::{self, Failure};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::lock) struct Args {

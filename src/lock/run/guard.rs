@@ -4,6 +4,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use evermind_client::{Error, Extended, Moment, Response};
+use evermind_process::exit::{self, Failure};
+use evermind_process::say;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 
@@ -14,8 +16,6 @@ use super::signals::{self, Received, Signals};
 use super::watchdog::{
     Canary, Event, KillSchedule, Request, Watchdog, is_stopped, kill_descendants,
 };
-use crate::cli::exit::{self, Failure};
-use crate::cli::stderr::say;
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Maximum sleep. The runtime's timers stop while the machine is suspended, but leases do not.

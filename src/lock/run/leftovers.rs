@@ -1,9 +1,9 @@
 //! The processes that a command leaves running.
 
+use evermind_process::say;
 use serde::{Deserialize, Serialize};
 
 use super::processes::{self, Process};
-use crate::cli::stderr::say;
 
 #[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Leftovers {

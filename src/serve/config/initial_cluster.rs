@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use evermind_lock::command::NodeId;
-
-use crate::cli::exit::Failure;
+use evermind_process::exit::Failure;
 
 /// Parses `1=host:port,2=host:port`.
 pub(super) fn parse_initial_cluster(text: &str) -> Result<BTreeMap<NodeId, String>, Failure> {

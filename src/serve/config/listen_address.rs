@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 
-use crate::cli::exit::Failure;
+use evermind_process::exit::Failure;
 
 /// An address to listen on. Its name is resolved once, so the node binds the IP addresses that its
 /// security settings were checked against.

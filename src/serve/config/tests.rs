@@ -15,7 +15,7 @@ fn rejected(change: impl FnOnce(&mut Settings)) -> String {
     let failure = ServeConfig::new(settings)
         .err()
         .expect("the settings are invalid");
-    assert_eq!(failure.code, crate::cli::exit::USAGE);
+    assert_eq!(failure.code, evermind_process::exit::USAGE);
     assert!(failure.hint.is_some(), "no hint: {}", failure.message);
     failure.message
 }

@@ -11,12 +11,13 @@ use anyhow::{Result, bail, ensure};
 use super::sources::{Name, Source, read_crate};
 use crate::workspace::Workspace;
 
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 8] = [
     "lock/src",
     "storage/src",
     "raft/src",
     "api/src",
     "advice/src",
+    "process/src",
     "client/src",
     "src",
 ];

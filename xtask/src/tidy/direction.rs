@@ -17,8 +17,10 @@ const LINE: [&str; 5] = [
 
 /// Libraries outside the line: a package, the packages that it may use, and the lowest package of
 /// the line that may use it.
-const LIBRARIES: [(&str, &[&str], &str); 1] =
-    [("evermind-advice", &["evermind-lock"], "evermind-raft")];
+const LIBRARIES: [(&str, &[&str], &str); 2] = [
+    ("evermind-advice", &["evermind-lock"], "evermind-raft"),
+    ("evermind-process", &[], "evermind"),
+];
 
 /// The client uses only HTTP, and none of the server's packages.
 const CLIENT: &str = "evermind-client";

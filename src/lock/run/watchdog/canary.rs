@@ -8,12 +8,12 @@ use std::os::unix::net::UnixStream as StdStream;
 use std::process::{Child, ExitCode, Stdio};
 use std::time::Duration;
 
+use evermind_process::exit::Failure;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::SfdFlags;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-use crate::cli::exit::Failure;
 use crate::lock::run::signals;
 
 /// Time for the kernel to signal every member of the group, with an ample margin.

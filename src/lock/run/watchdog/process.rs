@@ -11,6 +11,7 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use evermind_client::Moment;
+use evermind_process::exit::Failure;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -18,7 +19,6 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, dup2_stderr, dup2_stdin, dup2_stdout, getppid, getsid};
 
 use super::messages::{self, Event, KillSchedule, Request};
-use crate::cli::exit::Failure;
 use crate::lock::run::leftovers::Leftovers;
 use crate::lock::run::processes::{self, ProcessStat};
 use crate::lock::run::signals;

@@ -37,8 +37,14 @@ mod tests {
     #[test]
     fn the_server_has_these_messages() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        let source =
-            ["src", "storage/src", "raft/src", "client/src"].map(|dir| source(&root.join(dir)));
+        let source = [
+            "src",
+            "process/src",
+            "storage/src",
+            "raft/src",
+            "client/src",
+        ]
+        .map(|dir| source(&root.join(dir)));
         for message in [
             STOPPED,
             TORN_BATCH_CUT,

@@ -8,7 +8,7 @@
 use std::fmt::Write as _;
 
 /// Escapes control characters (including newlines), invisible characters and bidi controls.
-pub(crate) fn line(text: &str) -> String {
+pub fn line(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
         if !is_unsafe(character) {
@@ -23,7 +23,7 @@ pub(crate) fn line(text: &str) -> String {
 }
 
 /// Escapes like [`line()`], but keeps newlines.
-pub(crate) fn lines(text: &str) -> String {
+pub fn lines(text: &str) -> String {
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 

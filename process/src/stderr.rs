@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use super::escape;
+use crate::escape;
 
 /// `PIPE_BUF`: a pipe that is writable accepts this many bytes without blocking.
 const CHUNK_BYTES_MAX: usize = 4096;
@@ -19,7 +19,7 @@ static IS_STUCK: AtomicBool = AtomicBool::new(false);
 /// The stderr of this process. Every write succeeds: if the reader has exited or has stopped
 /// reading, or the disk is full, the bytes are dropped.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Stderr;
+pub struct Stderr;
 
 impl Write for Stderr {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -51,17 +51,16 @@ fn is_writable(stderr: &io::StderrLock<'_>) -> bool {
 
 /// Writes a message, escaped for a terminal. Continuation lines are indented, so that text from a
 /// server cannot pose as a separate message.
-pub(crate) fn message(text: &str) {
+pub fn message(text: &str) {
     let text = escape::lines(text).replace('\n', "\n  ") + "\n";
     // `Stderr` never returns an error.
     let _ = Stderr.write_all(text.as_bytes());
 }
 
 /// Writes a [`message`] to stderr like `eprintln!`, but does not panic on a write error.
+#[macro_export]
 macro_rules! say {
     ($($message:tt)*) => {
-        $crate::cli::stderr::message(&format!($($message)*))
+        $crate::stderr::message(&format!($($message)*))
     };
 }
-
-pub(crate) use say;

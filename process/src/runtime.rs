@@ -6,15 +6,15 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
-use super::exit::Failure;
+use crate::exit::Failure;
 
 /// The async runtime of every command except `serve`. One thread is enough.
-pub(crate) fn single_threaded() -> Result<Runtime, Failure> {
+pub fn single_threaded() -> Result<Runtime, Failure> {
     build(&mut Builder::new_current_thread())
 }
 
 /// Runs `main` on this thread and its tasks on `worker_threads` others. Drops leftover tasks.
-pub(crate) fn run_with_workers<T>(
+pub fn run_with_workers<T>(
     worker_threads: usize,
     main: impl Future<Output = T>,
 ) -> Result<T, Failure> {
@@ -49,7 +49,7 @@ fn not_started(error: &io::Error) -> Failure {
 ///
 /// The usual soft limit is 1024, because of select(2). A node or a benchmark may have 10,000
 /// connections.
-pub(crate) fn raise_open_file_limit() -> u64 {
+pub fn raise_open_file_limit() -> u64 {
     let raised = getrlimit(Resource::RLIMIT_NOFILE)
         .and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));
     if let Err(error) = raised {
@@ -59,7 +59,7 @@ pub(crate) fn raise_open_file_limit() -> u64 {
 }
 
 /// Disables core dumps, which would write the secrets in memory to disk.
-pub(crate) fn disable_core_dumps() {
+pub fn disable_core_dumps() {
     let disabled = getrlimit(Resource::RLIMIT_CORE)
         .and_then(|(_, hard)| setrlimit(Resource::RLIMIT_CORE, 0, hard));
     if let Err(error) = disabled {
@@ -68,7 +68,7 @@ pub(crate) fn disable_core_dumps() {
 }
 
 /// Returns the failure for an error of the system's random number generator.
-pub(crate) fn no_randomness(error: impl std::fmt::Display) -> Failure {
+pub fn no_randomness(error: impl std::fmt::Display) -> Failure {
     Failure::new(format!("cannot read random bytes from the kernel: {error}"))
         .hint("check that getrandom(2) is available")
 }

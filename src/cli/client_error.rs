@@ -1,202 +1,94 @@
-//! Exit codes and error messages of the commands.
+//! Exit codes and hints for client errors.
 
-use std::process::ExitCode;
-
-use evermind_client::{Code, ConnectError, Error};
+use evermind_client::{Code, Error};
+use evermind_process::exit::{
+    Failure, NO_SUCH, NOT_ACQUIRED, NOT_HELD, OTHER, REFUSED, UNAVAILABLE, USAGE,
+};
 
 use super::duration;
-use super::stderr::say;
 
-/// Any other error.
-pub(crate) const OTHER: u8 = 1;
-/// Invalid arguments; clap uses the same code.
-pub(crate) const USAGE: u8 = 2;
-/// The lock is not held, or not by this uuid.
-pub(crate) const NOT_HELD: u8 = 3;
-/// No such licence or API key.
-pub(crate) const NO_SUCH: u8 = 3;
-/// `EX_UNAVAILABLE`: no reachable node, no leader, or an unknown outcome.
-pub(crate) const UNAVAILABLE: u8 = 69;
-/// `EX_TEMPFAIL`: still held by another client after the wait, or a limit was reached.
-pub(crate) const NOT_ACQUIRED: u8 = 75;
-/// The lock was lost while the command ran.
-pub(crate) const LOST: u8 = 76;
-/// `EX_NOPERM`: the API key, its licence, the licence key or the admin token was rejected.
-pub(crate) const REFUSED: u8 = 77;
-/// `EX_CONFIG`: restarting the node will not help. Its data directory is damaged or an older copy,
-/// or the node was removed from the cluster.
-pub(crate) const NODE_UNFIT: u8 = 78;
-/// The command cannot be executed; shells use the same code.
-pub(crate) const NOT_STARTED: u8 = 126;
-/// The command does not exist; shells use the same code.
-pub(crate) const NOT_FOUND: u8 = 127;
-
-/// The exit codes in `evermind lock --help`.
-pub(crate) const LOCK_TABLE: &str = "\
-Exit codes:
-  0    success
-  1    any other error
-  2    invalid arguments
-  3    the lock is not held, or not by this uuid; the session has expired or was closed
-  69   no node is reachable, there is no leader, or the outcome is unknown
-  75   not acquired: still held by another client after the wait, or a limit was reached
-  76   run: the lock was lost while the command ran; the command was terminated
-  77   the API key or its licence was rejected, or the licence's quota is used up
-  126  run: the command cannot be executed
-  127  run: command not found
-  else run: the command's own exit code, or 128 + the signal that killed it";
-
-/// The exit codes in `evermind keys --help` and `evermind licences --help`.
-pub(crate) const KEYS_TABLE: &str = "\
-Exit codes:
-  0    success
-  1    any other error
-  2    invalid arguments, including a mistyped key
-  3    no such licence or API key
-  69   no node is reachable, there is no leader, or the outcome is unknown
-  75   too many requests, or a limit was reached
-  77   the licence key or the admin token was rejected";
-
-/// A failed command: what happened, what to do next, and the exit code.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    pub(crate) message: String,
-    pub(crate) hint: Option<String>,
-    pub(crate) code: u8,
-}
-
-impl Failure {
-    pub(crate) fn new(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            hint: None,
-            code: OTHER,
+/// Converts a client error to a message, a hint and an exit code.
+#[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
+pub(crate) fn to_failure(error: Error) -> Failure {
+    let (code, hint) = match &error {
+        Error::Endpoint { .. } => (USAGE, "example: --url http://127.0.0.1:7601"),
+        Error::NoEndpoint => (USAGE, "set --url or EVERMIND_BASE_URL"),
+        Error::ApiKey => (USAGE, "set --api-key-file or EVERMIND_API_KEY"),
+        Error::AdminToken => (
+            USAGE,
+            "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN",
+        ),
+        Error::MaybeCreated { .. } => (UNAVAILABLE, MAYBE_CREATED),
+        Error::NoMajority { answered, .. } if !answered.is_empty() => (UNAVAILABLE, NO_MAJORITY),
+        Error::Authority(_) => (
+            USAGE,
+            "set --ca-file or EVERMIND_CA_FILE to a PEM file, such as the ca.crt from `evermind tls init`",
+        ),
+        error if error.connect_error() == Some(ConnectError::UnknownIssuer) => (
+            UNAVAILABLE,
+            "set --ca-file or EVERMIND_CA_FILE to the cluster's CA certificate, ca.crt",
+        ),
+        error if error.connect_error() == Some(ConnectError::NotTls) => (
+            UNAVAILABLE,
+            "the node does not use TLS: use http:// instead of https://",
+        ),
+        error if error.connect_error() == Some(ConnectError::Dns) => (
+            UNAVAILABLE,
+            "check the host names in --url or EVERMIND_BASE_URL, and the name servers in /etc/resolv.conf",
+        ),
+        Error::Unreachable { .. } | Error::NoMajority { .. } => (
+            UNAVAILABLE,
+            "check that the cluster is running at the addresses in --url or EVERMIND_BASE_URL; `evermind dev` starts a local one",
+        ),
+        Error::Unavailable { .. } => (
+            UNAVAILABLE,
+            "check the node behind this proxy, or list all nodes in --url or EVERMIND_BASE_URL",
+        ),
+        Error::Redirected { .. } => (
+            OTHER,
+            "set --url or EVERMIND_BASE_URL to the redirect's target, or to the node's own address",
+        ),
+        Error::UnexpectedResponse { .. } => {
+            (OTHER, "check that --url is the address of an Evermind node")
         }
-    }
-
-    /// Creates a failure whose message is `what`, followed by the error and its sources.
-    pub(crate) fn caused_by(what: &str, error: &dyn std::error::Error) -> Self {
-        let mut message = format!("{what}: {error}");
-        let mut source = error.source();
-        while let Some(error) = source {
-            message.push_str(": ");
-            message.push_str(&error.to_string());
-            source = error.source();
+        Error::Request(_) => (OTHER, "see --help for the allowed values"),
+        Error::Refused(problem) if problem.code == Code::Unauthorized && problem.is_admin_route => {
+            (
+                REFUSED,
+                "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to a token that the nodes were started with",
+            )
         }
-        Self::new(message)
+        Error::Refused(problem) => of_code(&problem.code),
+    };
+    let id = match &error {
+        Error::Refused(problem) => problem.request_id.as_ref(),
+        _ => None,
+    };
+    let mut message = error.to_string();
+    if let Error::Refused(problem) = &error
+        && problem.code == Code::Restoring
+        && let Some(after) = problem.retry_after
+    {
+        let after = humantime::format_duration(after);
+        message = format!("{message}; new locks are granted in {after}");
     }
-
-    pub(crate) fn usage(message: impl Into<String>) -> Self {
-        Self::new(message).code(USAGE)
-    }
-
-    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
-        self.hint = Some(hint.into());
-        self
-    }
-
-    pub(crate) fn code(mut self, code: u8) -> Self {
-        self.code = code;
-        self
-    }
-
-    /// Prints the message and the hint on stderr.
-    pub(crate) fn report(&self) -> ExitCode {
-        say!("error: {}", self.message);
-        if let Some(hint) = &self.hint {
-            say!("hint: {hint}");
-        }
-        ExitCode::from(self.code)
-    }
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        let (code, hint) = match &error {
-            Error::Endpoint { .. } => (USAGE, "example: --url http://127.0.0.1:7601"),
-            Error::NoEndpoint => (USAGE, "set --url or EVERMIND_BASE_URL"),
-            Error::ApiKey => (USAGE, "set --api-key-file or EVERMIND_API_KEY"),
-            Error::AdminToken => (
-                USAGE,
-                "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN",
-            ),
-            Error::MaybeCreated { .. } => (UNAVAILABLE, MAYBE_CREATED),
-            Error::NoMajority { answered, .. } if !answered.is_empty() => {
-                (UNAVAILABLE, NO_MAJORITY)
-            }
-            Error::Authority(_) => (
-                USAGE,
-                "set --ca-file or EVERMIND_CA_FILE to a PEM file, such as the ca.crt from `evermind tls init`",
-            ),
-            error if error.connect_error() == Some(ConnectError::UnknownIssuer) => (
-                UNAVAILABLE,
-                "set --ca-file or EVERMIND_CA_FILE to the cluster's CA certificate, ca.crt",
-            ),
-            error if error.connect_error() == Some(ConnectError::NotTls) => (
-                UNAVAILABLE,
-                "the node does not use TLS: use http:// instead of https://",
-            ),
-            error if error.connect_error() == Some(ConnectError::Dns) => (
-                UNAVAILABLE,
-                "check the host names in --url or EVERMIND_BASE_URL, and the name servers in /etc/resolv.conf",
-            ),
-            Error::Unreachable { .. } | Error::NoMajority { .. } => (
-                UNAVAILABLE,
-                "check that the cluster is running at the addresses in --url or EVERMIND_BASE_URL; `evermind dev` starts a local one",
-            ),
-            Error::Unavailable { .. } => (
-                UNAVAILABLE,
-                "check the node behind this proxy, or list all nodes in --url or EVERMIND_BASE_URL",
-            ),
-            Error::Redirected { .. } => (
-                OTHER,
-                "set --url or EVERMIND_BASE_URL to the redirect's target, or to the node's own address",
-            ),
-            Error::UnexpectedResponse { .. } => {
-                (OTHER, "check that --url is the address of an Evermind node")
-            }
-            Error::Request(_) => (OTHER, "see --help for the allowed values"),
-            Error::Refused(problem)
-                if problem.code == Code::Unauthorized && problem.is_admin_route =>
-            {
-                (
-                    REFUSED,
-                    "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to a token that the nodes were started with",
-                )
-            }
-            Error::Refused(problem) => of_code(&problem.code),
+    if let Error::Refused(problem) = &error
+        && let Some(holder) = &problem.holder
+    {
+        let who = match problem.delay_ms() {
+            Some(_) => "the lock delay of an expired lease",
+            None => holder.owner.as_deref().unwrap_or("an unnamed client"),
         };
-        let id = match &error {
-            Error::Refused(problem) => problem.request_id.as_ref(),
-            _ => None,
-        };
-        let mut message = error.to_string();
-        if let Error::Refused(problem) = &error
-            && problem.code == Code::Restoring
-            && let Some(after) = problem.retry_after
-        {
-            let after = humantime::format_duration(after);
-            message = format!("{message}; new locks are granted in {after}");
-        }
-        if let Error::Refused(problem) = &error
-            && let Some(holder) = &problem.holder
-        {
-            let who = match problem.delay_ms() {
-                Some(_) => "the lock delay of an expired lease",
-                None => holder.owner.as_deref().unwrap_or("an unnamed client"),
-            };
-            let left = duration::show(holder.expires_in_ms);
-            let token = holder.fencing_token;
-            let what = holder.key.as_deref().unwrap_or("it");
-            message = format!(
-                "{message}: {who} holds {what} for another {left}, with fencing token {token}"
-            );
-        }
-        if let Some(id) = id {
-            message = format!("{message} (request {id})");
-        }
-        Self::new(message).hint(hint).code(code)
+        let left = duration::show(holder.expires_in_ms);
+        let token = holder.fencing_token;
+        let what = holder.key.as_deref().unwrap_or("it");
+        message =
+            format!("{message}: {who} holds {what} for another {left}, with fencing token {token}");
     }
+    if let Some(id) = id {
+        message = format!("{message} (request {id})");
+    }
+    Failure::new(message).hint(hint).code(code)
 }
 
 /// A key whose secret was never received is useless, but it counts towards the limits.
@@ -401,7 +293,7 @@ mod tests {
             ),
             (maybe_created, UNAVAILABLE),
         ] {
-            let failure = Failure::from(error);
+            let failure = to_failure(error);
             assert_eq!(failure.code, code);
             assert!(failure.hint.is_some());
         }

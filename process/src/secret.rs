@@ -5,11 +5,11 @@ use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use super::exit::Failure;
+use crate::exit::Failure;
 
 /// Returns a secret given as text or as a file, trimmed of white space. `flag` names the text flag;
 /// the file flag is `{flag}-file`.
-pub(crate) fn read(
+pub fn read(
     flag: &str,
     text: Option<String>,
     file: Option<&Path>,
@@ -30,7 +30,7 @@ pub(crate) fn read(
 
 /// Returns `true` if the modes of a file and all its parent directories let other users read it.
 /// Returns `false` if a mode cannot be read.
-pub(crate) fn is_readable_by_others(file: &Path) -> bool {
+pub fn is_readable_by_others(file: &Path) -> bool {
     // A mounted Kubernetes secret is a symbolic link.
     let Ok(file) = file.canonicalize() else {
         return false;
@@ -43,7 +43,7 @@ pub(crate) fn is_readable_by_others(file: &Path) -> bool {
 
 /// Reads a secret from its text or file flag, or else from the matching environment variables. With
 /// clap's `env`, a flag in one form would conflict with the variable of the other form.
-pub(crate) fn read_or_variable(
+pub fn read_or_variable(
     flag: &str,
     variable: &str,
     flags: (Option<String>, Option<PathBuf>),

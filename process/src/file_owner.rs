@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 /// The user and the group of a file.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct FileOwner {
+pub struct FileOwner {
     uid: u32,
     gid: u32,
 }
@@ -15,14 +15,14 @@ pub(crate) struct FileOwner {
 impl FileOwner {
     /// Returns the owner of `path` if this process is root and the owner is not. Only root can
     /// chown.
-    pub(crate) fn to_keep(path: &Path) -> Option<Self> {
+    pub fn to_keep(path: &Path) -> Option<Self> {
         let found = fs::metadata(path).ok()?;
         let (uid, gid) = (found.uid(), found.gid());
         (rustix::process::geteuid().is_root() && uid != 0).then_some(Self { uid, gid })
     }
 
     /// Changes the owner of a file or directory tree. Does not follow symbolic links.
-    pub(crate) fn give(self, path: &Path) -> io::Result<()> {
+    pub fn give(self, path: &Path) -> io::Result<()> {
         let found = fs::symlink_metadata(path)?;
         // Change a directory last: once the user owns it, the user can replace its entries.
         if found.is_dir() {
@@ -42,7 +42,7 @@ impl FileOwner {
 }
 
 /// Finds a symbolic link below `dir` that `uid` does not own. Skips unreadable directories.
-pub(crate) fn foreign_link(dir: &Path, uid: u32) -> Option<PathBuf> {
+pub fn foreign_link(dir: &Path, uid: u32) -> Option<PathBuf> {
     fs::read_dir(dir).ok()?.flatten().find_map(|entry| {
         // This does not follow links.
         let found = entry.metadata().ok()?;

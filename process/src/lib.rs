@@ -1,0 +1,14 @@
+//! Process-level facilities that the server and the commands share: exit codes, stderr, secrets,
+//! file ownership and resource limits.
+//!
+//! Absent by design: the other Evermind crates.
+
+// These macros panic when the reader of a pipe has exited or the disk is full. `say!` does not.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod escape;
+pub mod exit;
+pub mod file_owner;
+pub mod runtime;
+pub mod secret;
+pub mod stderr;

@@ -1,0 +1,27 @@
+//! Help texts that several subcommands share.
+
+/// The exit codes in `evermind lock --help`.
+pub(crate) const LOCK_TABLE: &str = "\
+Exit codes:
+  0    success
+  1    any other error
+  2    invalid arguments
+  3    the lock is not held, or not by this uuid; the session has expired or was closed
+  69   no node is reachable, there is no leader, or the outcome is unknown
+  75   not acquired: still held by another client after the wait, or a limit was reached
+  76   run: the lock was lost while the command ran; the command was terminated
+  77   the API key or its licence was rejected, or the licence's quota is used up
+  126  run: the command cannot be executed
+  127  run: command not found
+  else run: the command's own exit code, or 128 + the signal that killed it";
+
+/// The exit codes in `evermind keys --help` and `evermind licences --help`.
+pub(crate) const KEYS_TABLE: &str = "\
+Exit codes:
+  0    success
+  1    any other error
+  2    invalid arguments, including a mistyped key
+  3    no such licence or API key
+  69   no node is reachable, there is no leader, or the outcome is unknown
+  75   too many requests, or a limit was reached
+  77   the licence key or the admin token was rejected";
