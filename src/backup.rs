@@ -1,13 +1,9 @@
-//! `evermind backup`, `evermind restore`, `evermind cluster recover`, and scheduled backups.
+//! Backups: `evermind backup`, `evermind restore` and `evermind cluster recover`.
 
 mod aside;
-mod new_file;
 mod recover;
 mod report;
 mod restore;
-mod retention;
-mod schedule;
-mod store;
 mod summary;
 mod terms;
 
@@ -21,17 +17,16 @@ use clap::Subcommand;
 use evermind_client::Client;
 use evermind_storage::state_machine::{BackupFile, SNAPSHOT_BYTES_MAX, SnapshotError};
 
-use self::new_file::{NewFile, incomplete};
 use self::summary::Summary;
 use crate::cli::admin_connection::AdminConnection;
 use crate::cli::output;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
+use evermind_server::backup::{NewFile, incomplete, store_from_stdin};
 
 pub(crate) use recover::{Args as RecoverArgs, run as recover};
 pub(crate) use restore::{Args as RestoreArgs, run as restore};
-pub(crate) use schedule::{Every, Schedule};
 
 /// Save, inspect and verify cluster backups
 ///
@@ -94,7 +89,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             single_threaded()?.block_on(save(&client, file))?;
             Summary::of_header(file, &open(file)?)?.print(*json)
         }
-        Command::Store { keep, file } => store::run(file, *keep),
+        Command::Store { keep, file } => store_from_stdin(file, *keep),
         Command::Inspect { file, json } => Summary::of_file(file)?.print(*json),
         Command::Verify { file } => {
             let backup = open(file)?;

@@ -14,6 +14,7 @@ use evermind_api::Origin;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
+use evermind_server::RateLimit;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -22,7 +23,6 @@ use self::announce::Credentials;
 use self::directory::Directory;
 use self::node::{Node, NodeExit, Stop};
 use crate::cli::output;
-use crate::serve::RateLimit;
 
 /// A node stops within 10 s of SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,9 +7,9 @@ use std::time::Duration;
 use evermind_client::{Client, ConnectError, Resolver};
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::runtime::single_threaded;
+use evermind_server::tls::local_config;
 
 use crate::cli::client_error::to_failure;
-use crate::tls::local_config;
 
 /// Longer than a healthy node ever takes.
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -20,7 +20,6 @@ mod keys;
 mod licences;
 mod lock;
 mod optimize;
-mod serve;
 mod session;
 mod tls;
 mod top;
@@ -46,7 +45,7 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     Dev(dev::Args),
-    Serve(Box<serve::Args>),
+    Serve(Box<evermind_server::Args>),
     Lock(lock::Args),
     Session(session::Args),
     Elect(lock::elect::Args),
@@ -72,7 +71,8 @@ fn main() -> ExitCode {
         Command::Dev(args) => dev::run(&args),
         Command::Serve(args) => {
             let flags = matches.subcommand_matches("serve");
-            serve::run(&args, flags.expect("`serve` was parsed from them"))
+            let flags = flags.expect("`serve` was parsed from them");
+            evermind_server::run(&args, flags, &Cli::command())
         }
         Command::Lock(args) => lock::run(&args),
         Command::Session(args) => session::run(&args),

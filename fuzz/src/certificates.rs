@@ -8,9 +8,9 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 
 use crate::damage::{Damage, damaged};
 
-// The program has no library that could be a dependency.
+// Included by path: `load` is private to the server crate.
 #[allow(dead_code, reason = "the program uses the rest")]
-#[path = "../../src/tls"]
+#[path = "../../server/src/tls"]
 mod tls {
     mod certificate;
     mod chain;

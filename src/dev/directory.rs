@@ -11,10 +11,10 @@ use evermind_client::Client;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::no_randomness;
 use evermind_process::say;
+use evermind_server::tls::{Authority, FILES};
 use tempfile::TempDir;
 
 use crate::cli::client_error::to_failure;
-use crate::tls::{Authority, FILES};
 
 /// The data directories of three nodes, their logs, and the files with credentials.
 pub(super) struct Directory {

@@ -9,13 +9,13 @@ use std::process::{ExitStatus, Stdio};
 use evermind_api::Origin;
 use evermind_process::exit::Failure;
 use evermind_process::say;
+use evermind_server::RateLimit;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
 use super::directory::Directory;
-use crate::serve::RateLimit;
 
 pub(super) const COUNT: u16 = 3;
 const PEER_OFFSET: u16 = 10;

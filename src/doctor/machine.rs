@@ -5,13 +5,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
+use evermind_server::tls::{Certificate, Chain};
+use evermind_server::{connections_max, free_bytes};
 use evermind_storage::data_dir::DataDir;
 use evermind_storage::disk::RealDisk;
 use nix::sys::resource::{Resource, getrlimit};
 
 use super::finding::Finding;
-use crate::serve::{connections_max, free_bytes};
-use crate::tls::{Certificate, Chain};
 
 /// Size of each test write: about one small log batch.
 const WRITE_BYTES: usize = 4_096;

@@ -21,13 +21,14 @@ const PAGES_WITH_FIGURES: [&str; 5] = [
 ];
 
 /// What the figures are about.
-const PRODUCT: [&str; 10] = [
+const PRODUCT: [&str; 11] = [
     "lock/src",
     "storage/src",
     "raft/src",
     "api/src",
     "advice/src",
     "process/src",
+    "server/src",
     "client/src",
     "src",
     ":(exclude,glob)**/tests.rs",

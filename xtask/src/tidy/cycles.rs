@@ -11,13 +11,14 @@ use anyhow::{Result, bail, ensure};
 use super::sources::{Name, Source, read_crate};
 use crate::workspace::Workspace;
 
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     "lock/src",
     "storage/src",
     "raft/src",
     "api/src",
     "advice/src",
     "process/src",
+    "server/src",
     "client/src",
     "src",
 ];

@@ -1,5 +1,5 @@
-//! Checks the direction of dependencies: `lock <- storage <- raft <- api <- evermind`. The packages under
-//! `tests/` may use all of them, and no shipped package uses those.
+//! Checks the direction of dependencies: `lock <- storage <- raft <- api <- server <- evermind`. The
+//! packages under `tests/` may use all of them, and no shipped package uses those.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -7,11 +7,12 @@ use serde_json::Value;
 use crate::workspace::Workspace;
 
 /// A package may depend only on those before it.
-const LINE: [&str; 5] = [
+const LINE: [&str; 6] = [
     "evermind-lock",
     "evermind-storage",
     "evermind-raft",
     "evermind-api",
+    "evermind-server",
     "evermind",
 ];
 
@@ -19,7 +20,7 @@ const LINE: [&str; 5] = [
 /// the line that may use it.
 const LIBRARIES: [(&str, &[&str], &str); 2] = [
     ("evermind-advice", &["evermind-lock"], "evermind-raft"),
-    ("evermind-process", &[], "evermind"),
+    ("evermind-process", &[], "evermind-server"),
 ];
 
 /// The client uses only HTTP, and none of the server's packages.
@@ -141,6 +142,7 @@ mod tests {
         assert!(ships("evermind", "evermind-client"));
         assert!(!ships("evermind-client", "evermind-lock"));
         assert!(!ships("evermind-api", "evermind-client"));
+        assert!(!ships("evermind-server", "evermind-client"));
         assert!(!ships("xtask", "evermind-lock"));
         assert!(!ships("evermind", "xtask"));
     }

@@ -40,6 +40,7 @@ mod tests {
         let source = [
             "src",
             "process/src",
+            "server/src",
             "storage/src",
             "raft/src",
             "client/src",

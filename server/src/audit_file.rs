@@ -1,0 +1,134 @@
+//! `--audit-log`: a JSON line before and after each administrative change made via this node.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::time::Duration;
+
+use evermind_api::AuditFile;
+use evermind_process::exit::Failure;
+use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+/// Maximum number of queued lines. Further changes are rejected.
+const WAITING_MAX: usize = 64;
+/// Write timeout. A slower write counts as failed.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+type Line = (String, oneshot::Sender<io::Result<()>>);
+
+/// The audit file. It is reopened for each line, so that `logrotate` can rename it at any time. A
+/// hung disk blocks only the writer thread.
+pub(crate) struct JsonLines {
+    lines: SyncSender<Line>,
+    patience: Duration,
+}
+
+impl JsonLines {
+    pub(crate) fn create(path: PathBuf) -> Result<Self, Failure> {
+        if let Err(error) = open(&path) {
+            return Err(Failure::new(format!(
+                "cannot open --audit-log {}: {error}",
+                path.display()
+            ))
+            .hint("the directory must exist and be writable by this user"));
+        }
+        Ok(Self::start(path))
+    }
+
+    fn start(path: PathBuf) -> Self {
+        let (lines, waiting) = sync_channel::<Line>(WAITING_MAX);
+        std::thread::spawn(move || {
+            for (line, written) in waiting {
+                // The receiver is gone if the write timed out.
+                let _ = written.send(append(&path, &line));
+            }
+        });
+        Self {
+            lines,
+            patience: PATIENCE,
+        }
+    }
+}
+
+impl AuditFile for JsonLines {
+    fn append(&self, line: String) -> BoxFuture<'_, io::Result<()>> {
+        let (written, outcome) = oneshot::channel();
+        let queued = self.lines.try_send((line, written));
+        Box::pin(async move {
+            queued.map_err(|_| io::Error::other("the audit log write queue is full"))?;
+            let outcome = timeout(self.patience, outcome).await?;
+            outcome.map_err(io::Error::other)?
+        })
+    }
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    OpenOptions::new()
+        .read(true)
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(path)
+}
+
+fn append(path: &Path, line: &str) -> io::Result<()> {
+    let mut file = open(path)?;
+    let mut text = format!("{line}\n");
+    // A full disk or a power failure may have left a partial line.
+    if file.seek(SeekFrom::End(0))? > 0 {
+        let mut last = [0];
+        file.seek(SeekFrom::End(-1))?;
+        file.read_exact(&mut last)?;
+        if last != *b"\n" {
+            text.insert(0, '\n');
+        }
+    }
+    file.write_all(text.as_bytes())?;
+    file.sync_data()?;
+    // Sync the directory too, because the file may be new.
+    let directory = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
+    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_line_is_whole_after_a_torn_one_and_after_a_rotation() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit.jsonl");
+        std::fs::write(&path, r#"{"half"#).unwrap();
+        let lines = JsonLines::create(path.clone()).unwrap();
+        lines.append("{}".to_owned()).await.unwrap();
+        lines.append("[]".to_owned()).await.unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "{\"half\n{}\n[]\n");
+
+        std::fs::rename(&path, directory.path().join("audit.jsonl.1")).unwrap();
+        lines.append("{}".to_owned()).await.unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "{}\n");
+    }
+
+    #[tokio::test]
+    async fn a_disk_that_is_full_or_hangs_is_an_error() {
+        let full = JsonLines::start("/dev/full".into());
+        assert!(full.append("{}".to_owned()).await.is_err());
+        assert!(JsonLines::create("/nowhere/audit.jsonl".into()).is_err());
+
+        let (lines, _never_written) = sync_channel(1);
+        let hanging = JsonLines {
+            lines,
+            patience: Duration::from_millis(10),
+        };
+        let late = hanging.append("{}".to_owned()).await.unwrap_err();
+        assert_eq!(late.kind(), io::ErrorKind::TimedOut);
+        assert!(hanging.append("{}".to_owned()).await.is_err());
+    }
+}

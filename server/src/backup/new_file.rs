@@ -1,0 +1,113 @@
+//! A backup that is being written.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use evermind_process::exit::Failure;
+use evermind_process::file_owner::FileOwner;
+use evermind_storage::state_machine::BackupFile;
+
+/// Appended to the name until the file is complete.
+pub(super) const UNFINISHED: &str = ".unfinished";
+
+/// Bytes between two syncs, so that a log sync on the same disk never waits for the whole backup.
+const SYNC_EVERY_BYTES: usize = 2 << 20;
+
+/// A temporary file that is renamed to its final path when complete, or deleted on drop.
+pub struct NewFile {
+    path: PathBuf,
+    unfinished: PathBuf,
+    file: File,
+    unsynced_bytes: usize,
+    is_finished: bool,
+}
+
+impl NewFile {
+    /// Creates the file with mode 0600, because a backup contains the hashes of all keys.
+    pub fn create(path: &Path) -> Result<Self, Failure> {
+        let mut unfinished = path.as_os_str().to_owned();
+        unfinished.push(UNFINISHED);
+        let unfinished = PathBuf::from(unfinished);
+        // A rename would replace a link, a pipe or a device such as /dev/stdout itself.
+        for path in [path, &unfinished] {
+            if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
+                let what = format!("{} exists and is not a regular file", path.display());
+                return Err(Failure::usage(what).hint("specify a regular file, or - for stdout"));
+            }
+        }
+        // An interrupted backup may have left this file, with any mode.
+        let file = match fs::remove_file(&unfinished) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => File::options()
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(&unfinished),
+        };
+        let file = file.map_err(|error| failed(path, &error))?;
+        Ok(Self {
+            path: path.to_owned(),
+            unfinished,
+            file,
+            unsynced_bytes: 0,
+            is_finished: false,
+        })
+    }
+
+    /// Appends bytes to the file.
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        let mut written = self.file.write_all(bytes);
+        self.unsynced_bytes += bytes.len();
+        if self.unsynced_bytes >= SYNC_EVERY_BYTES {
+            self.unsynced_bytes = 0;
+            written = written.and_then(|()| self.file.sync_data());
+        }
+        written.map_err(|error| failed(&self.path, &error))
+    }
+
+    /// Syncs and verifies the file, then renames it to its final path.
+    pub fn finish(mut self) -> Result<(), Failure> {
+        let synced = self.file.sync_all();
+        synced.map_err(|error| failed(&self.path, &error))?;
+        let verified = BackupFile::open(&self.unfinished).and_then(|backup| backup.verify());
+        verified.map_err(|error| incomplete(&error))?;
+        self.rename().map_err(|error| failed(&self.path, &error))
+    }
+
+    fn rename(&mut self) -> io::Result<()> {
+        if let Some(owner) = FileOwner::to_keep(&self.path) {
+            owner.give(&self.unfinished)?;
+        }
+        fs::rename(&self.unfinished, &self.path)?;
+        self.is_finished = true;
+        let parent = self.path.parent();
+        let parent = parent.filter(|parent| !parent.as_os_str().is_empty());
+        match File::open(parent.unwrap_or(Path::new(".")))?.sync_all() {
+            // Some network file systems cannot sync a directory: fsync(2), EINVAL.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+            synced => synced,
+        }
+    }
+}
+
+impl Drop for NewFile {
+    fn drop(&mut self) {
+        if !self.is_finished {
+            // If this fails, the next backup with this name deletes it.
+            let _ = fs::remove_file(&self.unfinished);
+        }
+    }
+}
+
+/// Returns the error for a downloaded backup that fails verification.
+pub fn incomplete(error: &dyn std::error::Error) -> Failure {
+    Failure::caused_by("the downloaded backup is incomplete", error)
+        .hint("nothing was saved: try again, or select another node with --url")
+}
+
+fn failed(path: &Path, error: &io::Error) -> Failure {
+    Failure::new(format!("cannot write {}: {error}", path.display()))
+        .hint("check that the directory exists, is writable and has free space")
+}

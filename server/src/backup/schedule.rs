@@ -1,0 +1,186 @@
+//! Scheduled backups, which the leader writes.
+
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use evermind_api::Gauges;
+use evermind_process::exit::Failure;
+use evermind_raft::api::Role;
+use evermind_raft::node::Node;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::{sleep, timeout};
+
+use super::retention::Retention;
+use super::store;
+use crate::at_least::AtLeast;
+
+const EVERY: Duration = Duration::from_hours(1);
+const KEEP: u32 = 48;
+/// Delay before the first backup. It is short, so that a misconfiguration shows up early.
+const FIRST_AFTER: Duration = Duration::from_mins(1);
+/// Timeout of one backup, unless the backup interval is shorter.
+const SAVE_TIMEOUT: Duration = Duration::from_mins(10);
+const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The backup interval: at least 60 s.
+pub(crate) type Every = AtLeast<60>;
+
+/// The directory, interval and retention count of scheduled backups.
+#[derive(Debug, Clone)]
+pub(crate) struct Schedule {
+    dir: PathBuf,
+    every: Duration,
+    keep: usize,
+}
+
+impl Schedule {
+    pub(crate) fn new(
+        dir: Option<PathBuf>,
+        every: Option<Every>,
+        keep: Option<NonZeroU32>,
+    ) -> Result<Option<Self>, Failure> {
+        let Some(dir) = dir else {
+            if every.is_some() || keep.is_some() {
+                return Err(Failure::usage("--backup-dir is required")
+                    .hint("example: --backup-dir /var/backups/evermind --backup-every 1h"));
+            }
+            return Ok(None);
+        };
+        let keep = keep.map_or(KEEP, NonZeroU32::get);
+        Ok(Some(Self {
+            dir,
+            every: every.map_or(EVERY, |every| every.0),
+            keep: usize::try_from(keep).unwrap_or(usize::MAX),
+        }))
+    }
+
+    /// Runs until the node stops. A failed backup is logged and counted, but not retried early.
+    pub(crate) async fn run(self, node: Node, gauges: Arc<Gauges>) {
+        let retention = Retention {
+            dir: self.dir.clone(),
+            cluster: node.cluster_id(),
+            keep: self.keep,
+        };
+        let worker = Worker::new();
+        let report = |failure: Failure| {
+            gauges.count_backup_failure();
+            tracing::warn!(
+                dir = %self.dir.display(), error = %failure.message,
+                "scheduled backup failed; hint: {}",
+                failure.hint.as_deref().unwrap_or("the next backup runs as scheduled")
+            );
+        };
+        // Neither a restart nor a file dated in the future may silence the stale-backup alert.
+        let (scanned, now) = (retention.clone(), SystemTime::now());
+        let last = worker.run(SCAN_TIMEOUT, move || Ok(scanned.last_saved()));
+        let last = last.await.map_err(report).ok().flatten();
+        gauges.set_backup(last.map_or(now, |last| last.min(now)), self.every);
+        let mut pause = FIRST_AFTER.min(self.every);
+        loop {
+            sleep(pause).await;
+            pause = self.every;
+            if node.status().role != Role::Leader {
+                continue;
+            }
+            let saved = self.save(&node, retention.clone(), &worker, Arc::clone(&gauges));
+            saved.await.unwrap_or_else(report);
+        }
+    }
+
+    async fn save(
+        &self,
+        node: &Node,
+        retention: Retention,
+        worker: &Worker,
+        gauges: Arc<Gauges>,
+    ) -> Result<(), Failure> {
+        let backup = node.backup().await;
+        let mut backup = backup.map_err(|error| Failure::new(error.to_string()))?;
+        let (every, runtime) = (self.every, Handle::current());
+        let save = move || {
+            let now = SystemTime::now();
+            let path = retention.path(now);
+            let chunks = std::iter::from_fn(|| runtime.block_on(backup.next()));
+            store::in_child(&path, retention.keep, chunks)?;
+            // Set in the job, so that a backup that finishes after its timeout still counts.
+            gauges.set_backup(now, every);
+            tracing::info!(path = %path.display(), "saved a backup");
+            Ok(())
+        };
+        worker.run(SAVE_TIMEOUT.min(every), save).await
+    }
+}
+
+/// Runs I/O on the backup directory, which can hang on a dead NFS mount or a frozen file system.
+/// Such a call cannot be cancelled, so there is at most one thread, and it is never joined.
+struct Worker {
+    idle: Arc<Semaphore>,
+}
+
+impl Worker {
+    fn new() -> Self {
+        Self {
+            idle: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        limit: Duration,
+        job: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let hangs = |what: String| {
+            Failure::new(what).hint("check whether the file system of --backup-dir is responding")
+        };
+        let permit = Arc::clone(&self.idle).try_acquire_owned();
+        let permit = permit.map_err(|_| hangs("an earlier attempt is still running".to_owned()))?;
+        let (done, result) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("backup-file".to_owned());
+        let started = thread.spawn(move || {
+            let result = job();
+            drop(permit);
+            let _ = done.send(result);
+        });
+        started.map_err(|error| Failure::new(format!("cannot start a thread: {error}")))?;
+        match timeout(limit, result).await {
+            Ok(Ok(result)) => result,
+            _ => Err(hangs(format!("not finished after {limit:?}"))),
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_that_hangs_takes_one_thread_and_delays_no_shutdown() {
+        let runtime = evermind_process::runtime::single_threaded().unwrap();
+        let (worker, long) = (Worker::new(), Duration::from_mins(1));
+        let (thaw, frozen) = std::sync::mpsc::channel::<()>();
+        let hangs = worker.run(Duration::from_millis(1), move || Ok(frozen.recv()));
+        let failure = runtime.block_on(hangs).unwrap_err();
+        assert!(failure.message.contains("not finished"), "{failure:?}");
+        let failure = runtime.block_on(worker.run(long, || Ok(()))).unwrap_err();
+        assert!(failure.message.contains("earlier attempt"), "{failure:?}");
+        // This would wait for a task of `spawn_blocking`.
+        drop(runtime);
+
+        drop(thaw);
+        let runtime = evermind_process::runtime::single_threaded().unwrap();
+        drop(runtime.block_on(worker.idle.acquire()));
+        assert_eq!(runtime.block_on(worker.run(long, || Ok(7))), Ok(7));
+    }
+
+    #[test]
+    fn settings_without_a_directory_are_refused() {
+        let every = "5m".parse().unwrap();
+        assert!(Schedule::new(None, Some(every), None).is_err());
+        assert!(Schedule::new(None, None, None).unwrap().is_none());
+        assert!("10s".parse::<Every>().is_err());
+    }
+}

@@ -1,0 +1,71 @@
+//! Warns when the disk is almost full.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_api::Gauges;
+use nix::sys::statvfs::statvfs;
+use tokio::time::{MissedTickBehavior, interval};
+
+/// Warning threshold. A node allocates its log 16 MiB at a time, and keeps the previous snapshot
+/// while it writes the next.
+const LOW_BYTES: u64 = 1 << 30;
+
+const CHECK_EVERY: Duration = Duration::from_mins(1);
+
+/// While space is low, one check in this many logs a warning.
+const WARN_EVERY: u32 = 10;
+
+/// Logs warnings while the data directory has less than 1 GiB free. Never returns.
+pub(crate) async fn watch(data_dir: PathBuf, gauges: Arc<Gauges>) {
+    let mut checks = interval(CHECK_EVERY);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut low_for = 0;
+    loop {
+        checks.tick().await;
+        let path = data_dir.clone();
+        // A network file system may block.
+        let free = tokio::task::spawn_blocking(move || free_bytes(&path)).await;
+        let Ok(Some(free_bytes)) = free else { continue };
+        gauges.set_disk_free(free_bytes);
+        if free_bytes >= LOW_BYTES {
+            if low_for > 0 {
+                tracing::info!(free_bytes, "disk space is sufficient again");
+            }
+            low_for = 0;
+            continue;
+        }
+        if low_for % WARN_EVERY == 0 {
+            tracing::warn!(
+                free_bytes,
+                data_dir = %data_dir.display(),
+                "the disk is almost full: free some space, or the node will stop when it cannot write its log"
+            );
+        }
+        low_for += 1;
+    }
+}
+
+/// Returns the bytes available to this process at `path`, or `None` if `statvfs` fails.
+pub fn free_bytes(path: &std::path::Path) -> Option<u64> {
+    let found = statvfs(path).ok()?;
+    // The types differ between operating systems.
+    #[allow(clippy::useless_conversion, reason = "u64 only on some systems")]
+    let (blocks, size) = (
+        u64::from(found.blocks_available()),
+        u64::from(found.fragment_size()),
+    );
+    blocks.checked_mul(size)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_free_space_of_a_directory_is_known() {
+        assert!(free_bytes(&std::env::temp_dir()).is_some_and(|bytes| bytes > 0));
+        assert_eq!(free_bytes("/no/such/place".as_ref()), None);
+    }
+}

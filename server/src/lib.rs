@@ -1,0 +1,28 @@
+//! The process of one node: settings, logging, listeners, TLS, scheduled backups and shutdown.
+//! [`run`] connects them to a Raft node and its HTTP API.
+//!
+//! Absent by design: the client, and the other subcommands.
+
+// These macros panic when the reader of a pipe has exited or the disk is full. `say!` does not.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+mod at_least;
+mod audit_file;
+pub mod backup;
+mod config;
+mod connector;
+mod disk_space;
+mod listener;
+mod logging;
+mod older_copy;
+mod open_files;
+mod serve;
+mod settings;
+mod shutdown;
+pub mod tls;
+
+pub use self::config::BOOTSTRAP_IDENTITY;
+pub use self::disk_space::free_bytes;
+pub use self::open_files::connections_max;
+pub use self::serve::{Args, run};
+pub use self::settings::rate_limit::RateLimit;

@@ -1,0 +1,88 @@
+//! The log, on stderr.
+
+mod log_writer;
+
+use std::fmt;
+use std::io::{self, IsTerminal as _, Write};
+use std::sync::Arc;
+
+use evermind_process::escape;
+use evermind_process::exit::Failure;
+use evermind_process::stderr::Stderr;
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+
+use self::log_writer::LogWriter;
+use crate::settings::LogFormat;
+
+/// Starts logging for the whole process.
+pub(crate) fn start(format: LogFormat, level: &str) -> Result<(), Failure> {
+    // `EnvFilter` would take a mistyped level for a module name and silence everything else.
+    if !level.contains(['=', ',']) && level.parse::<LevelFilter>().is_err() {
+        return Err(Failure::usage(format!("invalid --log-level {level:?}"))
+            .hint("use off, error, warn, info, debug or trace; or, for example, info,evermind_raft=debug"));
+    }
+    let filter = EnvFilter::try_new(quiet_openraft(level)).map_err(|error| {
+        Failure::usage(format!("invalid --log-level {level:?}: {error}"))
+            .hint("example: --log-level debug, or --log-level info,evermind_raft=debug")
+    })?;
+    let lines = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        // A failed write must not cause another write.
+        .log_internal_errors(false);
+    let failed = |error: &dyn fmt::Display| Failure::new(format!("cannot start logging: {error}"));
+    let started = match format {
+        LogFormat::Json => {
+            let lines = lines.json().flatten_event(true);
+            let writer = LogWriter::start(EscapedJson(Stderr)).map_err(|error| failed(&error))?;
+            lines.with_writer(Arc::new(writer)).try_init()
+        }
+        LogFormat::Text => {
+            let lines = lines.with_ansi(io::stderr().is_terminal());
+            let lines = lines.fmt_fields(EscapedFields);
+            let writer = LogWriter::start(Stderr).map_err(|error| failed(&error))?;
+            lines.with_writer(Arc::new(writer)).try_init()
+        }
+    };
+    started.map_err(|error| failed(&error))
+}
+
+/// Escapes the message and the fields of a text line. The colours around them must stay.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escape::line(&text))
+    }
+}
+
+/// Escapes lines of JSON. The subscriber writes each line with one call.
+struct EscapedJson<W>(W);
+
+impl<W: Write> Write for EscapedJson<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let escaped = escape::lines(&String::from_utf8_lossy(line));
+        self.0.write_all(escaped.as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+/// The node itself logs an unreachable peer, once a minute; openraft would log it 20 times per
+/// second. `openraft::raft` logs an error for every message that arrives after Raft has stopped,
+/// as at a clean stop. Its callers get these errors too, and the node logs why it stops.
+fn quiet_openraft(level: &str) -> String {
+    match level {
+        "error" | "info" | "warn" => {
+            format!("{level},openraft=error,openraft::raft=off")
+        }
+        level => level.to_owned(),
+    }
+}

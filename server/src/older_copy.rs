@@ -1,0 +1,33 @@
+//! Marks a data directory that a peer has rejected as an older copy.
+//!
+//! Peers detect an older copy by its start count. Without the marker, a supervisor's restarts would
+//! raise the count until the copy appeared current.
+
+use std::fs::File;
+use std::path::Path;
+
+use evermind_process::exit::{Failure, NODE_UNFIT};
+use evermind_storage::data_dir::REPLACE_OR_RESTORE;
+
+const MARK: &str = "older-copy";
+
+/// Writes the marker file, and blocks until it is durable.
+pub(crate) fn mark(data_dir: &Path) {
+    let marked = File::create(data_dir.join(MARK)).and_then(|_| File::open(data_dir)?.sync_all());
+    if let Err(error) = marked {
+        tracing::error!(%error, "cannot mark the data directory as an older copy; hint: do not start a node on it again");
+    }
+}
+
+/// Fails if the directory contains the marker file.
+pub(crate) fn check(data_dir: &Path) -> Result<(), Failure> {
+    let mark = data_dir.join(MARK);
+    if mark.exists() {
+        let failure = Failure::new(format!(
+            "the node cannot start: a peer rejected this data directory as an older copy (marker file {})",
+            mark.display()
+        ));
+        return Err(failure.hint(REPLACE_OR_RESTORE).code(NODE_UNFIT));
+    }
+    Ok(())
+}

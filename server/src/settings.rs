@@ -1,0 +1,286 @@
+//! The settings of a node, before they are validated.
+
+pub(crate) mod layers;
+pub(crate) mod rate_limit;
+mod unknown_variables;
+
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+
+use clap::{ArgMatches, FromArgMatches as _};
+use evermind_api::Origin;
+use evermind_process::exit::{Failure, OTHER};
+use evermind_process::secret;
+use evermind_raft::node::Timing;
+use serde::Deserialize;
+
+use self::rate_limit::RateLimit;
+use crate::at_least::AtLeast;
+use crate::backup::Every;
+
+/// The settings from flags, environment variables and the configuration file. All are optional,
+/// because each layer may set only some. `ServeConfig` checks for required settings.
+#[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) struct Settings {
+    /// Unique node id, starting at 1; never reuse an id with another data directory
+    #[arg(long, value_name = "N")]
+    pub(crate) node_id: Option<u64>,
+    /// Directory for the log and state of this node; created if missing
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data_dir: Option<PathBuf>,
+    /// Listen address for HTTP clients [default: 127.0.0.1:7600]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) listen: Option<String>,
+    /// Listen address for peer traffic [default: 127.0.0.1:7610]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) peer_listen: Option<String>,
+    /// Peer address to advertise to other nodes [default: from --initial-cluster]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) advertise_peer: Option<String>,
+    /// URL to advertise to clients [default: from --listen]
+    #[arg(long, value_name = "URL")]
+    pub(crate) advertise_http: Option<String>,
+    /// Initial members, identical on every node: 1=host:port,2=host:port,3=host:port
+    #[arg(long, value_name = "ID=HOST:PORT,…")]
+    pub(crate) initial_cluster: Option<String>,
+    /// Bootstrap a new cluster; set on one initial member. Ignored once the node is initialised
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) found: Option<bool>,
+    /// Peer addresses of one or more members of the cluster to join; ignored once the node is
+    /// initialised
+    #[arg(
+        long,
+        value_name = "HOST:PORT,…",
+        value_delimiter = ',',
+        verbatim_doc_comment
+    )]
+    pub(crate) join: Option<Vec<String>>,
+    /// Token for --join, from `evermind cluster token`; prefer --join-token-file
+    #[arg(long, value_name = "TOKEN")]
+    pub(crate) join_token: Option<String>,
+    /// File that contains the join token
+    #[arg(long, value_name = "FILE")]
+    pub(crate) join_token_file: Option<PathBuf>,
+    /// Join as a learner, which serves clients but does not vote
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) learner: Option<bool>,
+    /// Region label of this node, up to 64 visible ASCII characters; shown by `evermind cluster`
+    /// and in the Evermind-Region response header
+    #[arg(long, value_name = "NAME", verbatim_doc_comment)]
+    pub(crate) region: Option<String>,
+    /// Raft timing profile, identical on every node: lan for round trips below 50 ms, wan for 60 to
+    /// 150 ms [default: lan]
+    #[arg(long, value_enum, value_name = "PROFILE", verbatim_doc_comment)]
+    pub(crate) timing: Option<TimingProfile>,
+    /// Leader priority, 0 to 100: leadership moves to a node with a higher value; a node with 0
+    /// becomes leader only if no other node can [default: 50]
+    #[arg(long, value_name = "N", verbatim_doc_comment)]
+    pub(crate) leader_preference: Option<u8>,
+    /// Replace a voter with a caught-up learner after it has been unreachable for this long, at
+    /// least 10s; identical on every node [default: no automatic replacement]
+    #[arg(long, value_name = "TIME", verbatim_doc_comment)]
+    pub(crate) replace_dead_after: Option<AtLeast<10>>,
+    /// Raise the cluster version after all nodes have run the new binary for this long, at least
+    /// 1s; prevents a downgrade [default: only with `evermind cluster upgrade`]
+    #[arg(long, value_name = "TIME", verbatim_doc_comment)]
+    pub(crate) auto_level_after: Option<AtLeast<1>>,
+    /// Shared secret of the cluster's nodes, at least 16 bytes; prefer --cluster-secret-file
+    #[arg(long, value_name = "SECRET")]
+    pub(crate) cluster_secret: Option<String>,
+    /// File that contains the cluster secret; during a rotation, a second line is also accepted
+    #[arg(long, value_name = "FILE")]
+    pub(crate) cluster_secret_file: Option<PathBuf>,
+    /// TLS certificate for client and peer connections; see `evermind tls init`
+    #[arg(long, value_name = "FILE")]
+    pub(crate) tls_cert: Option<PathBuf>,
+    /// Private key of the TLS certificate
+    #[arg(long, value_name = "FILE")]
+    pub(crate) tls_key: Option<PathBuf>,
+    /// CA certificate for verifying peers
+    #[arg(long, value_name = "FILE")]
+    pub(crate) tls_ca: Option<PathBuf>,
+    /// Allow client connections without TLS, even from other machines
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) insecure_http: Option<bool>,
+    /// Allow peer connections without TLS, even from other machines
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) insecure_peers: Option<bool>,
+    /// Prefix shown before each lock's name; fixed when the cluster is created [default: Evermind]
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) global_prefix: Option<String>,
+    /// Initial API key, at least 16 visible ASCII characters; prefer --bootstrap-api-key-file
+    #[arg(long, value_name = "KEY")]
+    pub(crate) bootstrap_api_key: Option<String>,
+    /// File that contains the initial API key
+    #[arg(long, value_name = "FILE")]
+    pub(crate) bootstrap_api_key_file: Option<PathBuf>,
+    /// Token for the admin API: at least 32 visible ASCII characters, identical on every node;
+    /// prefer --admin-token-file [default: the admin API is disabled]
+    #[arg(long, value_name = "TOKEN", verbatim_doc_comment)]
+    pub(crate) admin_token: Option<String>,
+    /// File that contains the admin token, or one `name token` line per operator
+    #[arg(long, value_name = "FILE")]
+    pub(crate) admin_token_file: Option<PathBuf>,
+    /// Token that grants access only to /metrics: at least 32 visible ASCII characters; prefer
+    /// --metrics-token-file [default: /metrics is open on loopback, otherwise disabled]
+    #[arg(long, value_name = "TOKEN", verbatim_doc_comment)]
+    pub(crate) metrics_token: Option<String>,
+    /// File that contains the metrics token
+    #[arg(long, value_name = "FILE")]
+    pub(crate) metrics_token_file: Option<PathBuf>,
+    /// Append a JSON line to this file before and after each administrative change, in addition to
+    /// the cluster's audit log (see `evermind audit`)
+    #[arg(long, value_name = "FILE", verbatim_doc_comment)]
+    pub(crate) audit_log: Option<PathBuf>,
+    /// Request rate limit per licence on this node, for example 100/s; extend and release have a
+    /// separate limit, 10 times as high [default: no limit]
+    #[arg(long, value_name = "N/s", verbatim_doc_comment)]
+    pub(crate) rate_limit: Option<RateLimit>,
+    /// Recommend a lease in the Evermind-Advice header of acquire responses; see
+    /// `evermind optimize`
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) advise: Option<bool>,
+    /// Allowed CORS origin; repeatable; * allows any [default: none]
+    #[arg(long, value_name = "SCHEME://HOST[:PORT],…", value_delimiter = ',')]
+    pub(crate) cors_origin: Option<Vec<Origin>>,
+    /// Existing directory in which the leader saves scheduled backups [default: no backups]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) backup_dir: Option<PathBuf>,
+    /// Interval between scheduled backups, at least 1m [default: 1h]
+    #[arg(long, value_name = "TIME")]
+    pub(crate) backup_every: Option<Every>,
+    /// Number of backups to keep in --backup-dir; older ones are deleted [default: 48]
+    #[arg(long, value_name = "N")]
+    pub(crate) backup_keep: Option<NonZeroU32>,
+    /// Worker threads for client and peer traffic, 1 to 1024 [default: half the CPU cores]
+    #[arg(long, value_name = "N")]
+    pub(crate) worker_threads: Option<u16>,
+    /// Format of the log on stderr [default: text]
+    #[arg(long, value_enum, value_name = "FORMAT")]
+    pub(crate) log_format: Option<LogFormat>,
+    /// Log level: off, error, warn, info, debug or trace, also per module [default: info]
+    #[arg(long, value_name = "LEVEL")]
+    pub(crate) log_level: Option<String>,
+}
+
+/// Returns the environment variable for a flag name, for example `EVERMIND_NODE_ID` for `node-id`.
+pub(crate) fn variable(flag: &str) -> String {
+    format!("EVERMIND_{}", flag.replace('-', "_").to_uppercase())
+}
+
+/// The Raft timing profile, chosen by the round-trip time between nodes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum TimingProfile {
+    /// One region
+    #[default]
+    Lan,
+    /// Several regions
+    Wan,
+}
+
+impl TimingProfile {
+    pub(crate) fn numbers(self) -> Timing {
+        match self {
+            Self::Lan => Timing::LAN,
+            Self::Wan => Timing::WAN,
+        }
+    }
+}
+
+/// The format of log lines.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum LogFormat {
+    /// Readable text
+    #[default]
+    Text,
+    /// One JSON object per line
+    Json,
+}
+
+impl Settings {
+    /// Overrides these settings with those that a higher layer sets.
+    pub(crate) fn override_with(&mut self, layer: &ArgMatches, name: &str) -> Result<(), Failure> {
+        for (secret, text, file) in self.secrets() {
+            let id = secret.replace('-', "_");
+            // A secret and its file are two forms of one setting: either form replaces both.
+            if layer.contains_id(&id) || layer.contains_id(&format!("{id}_file")) {
+                (*text, *file) = (None, None);
+            }
+        }
+        self.update_from_arg_matches(layer)
+            .expect("the layer was parsed with these settings");
+        self.check_secrets(name)
+    }
+
+    /// Rejects a layer that sets a secret both as text and as a file.
+    pub(crate) fn check_secrets(&mut self, layer: &str) -> Result<(), Failure> {
+        for (secret, text, file) in self.secrets() {
+            if text.is_some() && file.is_some() {
+                return Err(Failure::usage(format!(
+                    "both {secret} and {secret}-file are set in the {layer}"
+                ))
+                .hint(format!(
+                    "set only one; {secret}-file keeps the secret out of the process list"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the cluster secret, bootstrap API key, admin token, join token and metrics token.
+    pub(crate) fn read_secrets(&mut self) -> Result<[Option<String>; 5], Failure> {
+        let read = |(name, text, file): (&str, &mut Option<String>, &mut Option<PathBuf>)| {
+            // The file may appear later, so a supervisor should try again.
+            secret::read(&format!("--{name}"), text.take(), file.as_deref())
+                .map_err(|failure| failure.code(OTHER))
+        };
+        let mut texts = [const { None }; 5];
+        for (text, secret) in texts.iter_mut().zip(self.secrets()) {
+            *text = read(secret)?;
+        }
+        Ok(texts)
+    }
+
+    /// Returns the secret files that other users of this machine can read.
+    pub(crate) fn exposed_files(&mut self) -> Vec<PathBuf> {
+        let key = self.tls_key.clone();
+        let files = self.secrets().map(|(_, _, file)| file.clone());
+        let files = files.into_iter().flatten().chain(key);
+        files
+            .filter(|file| secret::is_readable_by_others(file))
+            .collect()
+    }
+
+    fn secrets(&mut self) -> [(&'static str, &mut Option<String>, &mut Option<PathBuf>); 5] {
+        [
+            (
+                "cluster-secret",
+                &mut self.cluster_secret,
+                &mut self.cluster_secret_file,
+            ),
+            (
+                "bootstrap-api-key",
+                &mut self.bootstrap_api_key,
+                &mut self.bootstrap_api_key_file,
+            ),
+            (
+                "admin-token",
+                &mut self.admin_token,
+                &mut self.admin_token_file,
+            ),
+            (
+                "join-token",
+                &mut self.join_token,
+                &mut self.join_token_file,
+            ),
+            (
+                "metrics-token",
+                &mut self.metrics_token,
+                &mut self.metrics_token_file,
+            ),
+        ]
+    }
+}

@@ -1,0 +1,229 @@
+//! Merges a node's settings: flags override environment variables, which override the TOML file.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use clap::{ArgMatches, Args as _};
+use evermind_process::exit::Failure;
+
+use super::unknown_variables;
+use super::{Settings, variable};
+
+pub(crate) fn settings(
+    flags: &ArgMatches,
+    file: Option<&Path>,
+    cli: &clap::Command,
+) -> Result<Settings, Failure> {
+    unknown_variables::check(std::env::vars_os(), cli)?;
+    let mut settings = file.map(read).transpose()?.unwrap_or_default();
+    settings.override_with(&variables(|name| std::env::var_os(name))?, "environment")?;
+    settings.override_with(flags, "command line")?;
+    Ok(settings)
+}
+
+/// Parses `EVERMIND_NODE_ID` exactly like `--node-id`, and so on for each setting. An empty
+/// variable counts as unset. `EVERMIND_LOG` is an alias of `EVERMIND_LOG_LEVEL`.
+fn variables(read: impl Fn(&str) -> Option<OsString>) -> Result<ArgMatches, Failure> {
+    let command = Settings::augment_args(clap::Command::new("evermind").no_binary_name(true));
+    let mut words: Vec<OsString> = Vec::new();
+    let mut given = Vec::new();
+    for flag in command.get_arguments().filter_map(clap::Arg::get_long) {
+        let name = variable(flag);
+        let alias = (flag == "log-level")
+            .then(|| read("EVERMIND_LOG"))
+            .flatten();
+        let Some(value) = read(&name).or(alias).filter(|value| !value.is_empty()) else {
+            continue;
+        };
+        let mut word = OsString::from(format!("--{flag}="));
+        word.push(value);
+        words.push(word);
+        given.push(name);
+    }
+    command.try_get_matches_from(words).map_err(|error| {
+        let text = error.to_string();
+        let first = text
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .trim_start_matches("error: ");
+        Failure::usage(format!("{first} (from an environment variable)"))
+            .hint(format!("check these variables: {}", given.join(", ")))
+    })
+}
+
+fn read(path: &Path) -> Result<Settings, Failure> {
+    let text = std::fs::read_to_string(path).map_err(|error| {
+        Failure::new(format!(
+            "cannot read {} (--config): {error}",
+            path.display()
+        ))
+        .hint("--config expects a TOML file with lines such as: node-id = 1")
+    })?;
+    parse(&text).map_err(|mut failure| {
+        failure.message = format!("{}: {}", path.display(), failure.message);
+        failure
+    })
+}
+
+fn parse(text: &str) -> Result<Settings, Failure> {
+    let mut settings: Settings = toml::from_str(text).map_err(|error| {
+        Failure::usage(error.to_string().trim_end().to_owned())
+            .hint("use the names of the flags without the leading dashes, for example node-id = 1")
+    })?;
+    settings.check_secrets("file")?;
+    Ok(settings)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+    use crate::config::ServeConfig;
+    use crate::settings::LogFormat;
+
+    fn layered(file: &str, pairs: &[(&str, &str)]) -> Result<Settings, Failure> {
+        let mut settings = parse(file)?;
+        let variables = variables(|name| {
+            let found = pairs.iter().find(|(n, _)| *n == name);
+            found.map(|(_, value)| value.into())
+        })?;
+        settings.override_with(&variables, "environment")?;
+        Ok(settings)
+    }
+
+    fn from(pairs: &[(&str, &str)]) -> Result<Settings, Failure> {
+        layered("", pairs)
+    }
+
+    #[test]
+    fn flags_override_variables_and_variables_override_the_file() {
+        let variables = [
+            ("EVERMIND_NODE_ID", "2"),
+            ("EVERMIND_LISTEN", "b:1"),
+            ("EVERMIND_LOG", "debug"),
+        ];
+        let file = "node-id = 3\nlisten = 'c:1'\npeer-listen = 'c:2'\nlog-format = 'json'";
+        let mut all = layered(file, &variables).unwrap();
+        let flags = Settings::augment_args(clap::Command::new("evermind")).get_matches_from([
+            "evermind",
+            "--node-id",
+            "1",
+        ]);
+        all.override_with(&flags, "command line").unwrap();
+        assert_eq!(all.node_id, Some(1));
+        assert_eq!(all.listen.as_deref(), Some("b:1"));
+        assert_eq!(all.peer_listen.as_deref(), Some("c:2"));
+        assert_eq!(all.log_format, Some(LogFormat::Json));
+        assert_eq!(all.log_level.as_deref(), Some("debug"));
+    }
+
+    #[test]
+    fn a_secret_overrides_the_secret_file_of_a_lower_layer() {
+        let variables = [("EVERMIND_CLUSTER_SECRET", "sixteen bytes ok")];
+        let all = layered("cluster-secret-file = '/etc/secret'", &variables).unwrap();
+        assert_eq!(all.cluster_secret.as_deref(), Some("sixteen bytes ok"));
+        assert_eq!(all.cluster_secret_file, None);
+    }
+
+    #[test]
+    fn a_layer_with_both_forms_of_a_secret_is_rejected() {
+        let variables = [
+            ("EVERMIND_CLUSTER_SECRET", "a"),
+            ("EVERMIND_CLUSTER_SECRET_FILE", "b"),
+        ];
+        for error in [
+            parse("cluster-secret = 'a'\ncluster-secret-file = 'b'").unwrap_err(),
+            from(&variables).unwrap_err(),
+        ] {
+            let expected = "both cluster-secret and cluster-secret-file";
+            assert!(error.message.contains(expected), "{}", error.message);
+        }
+    }
+
+    #[test]
+    fn every_layer_accepts_the_same_rate_limits() {
+        let variables = from(&[("EVERMIND_RATE_LIMIT", "100/s")]).unwrap();
+        let file = parse("rate-limit = '100/s'").unwrap();
+        assert!(variables.rate_limit.is_some());
+        assert_eq!(variables.rate_limit, file.rate_limit);
+        for error in [
+            from(&[("EVERMIND_RATE_LIMIT", "100")]).unwrap_err(),
+            parse("rate-limit = '100'").unwrap_err(),
+        ] {
+            assert!(
+                error.message.contains("for example 100/s"),
+                "{}",
+                error.message
+            );
+        }
+    }
+
+    #[test]
+    fn every_layer_accepts_a_list_of_origins() {
+        let variables =
+            from(&[("EVERMIND_CORS_ORIGIN", "https://a.example,http://b:3000")]).unwrap();
+        let file = parse("cors-origin = ['https://a.example', 'http://b:3000']").unwrap();
+        assert_eq!(variables.cors_origin.as_ref().unwrap().len(), 2);
+        assert_eq!(variables.cors_origin, file.cors_origin);
+        for error in [
+            from(&[("EVERMIND_CORS_ORIGIN", "https://a.example/")]).unwrap_err(),
+            parse("cors-origin = ['https://a.example/']").unwrap_err(),
+        ] {
+            assert!(
+                error.message.contains("as in https://"),
+                "{}",
+                error.message
+            );
+        }
+    }
+
+    /// Also checks the settings that are commented out.
+    #[test]
+    fn the_example_of_a_file_is_valid() {
+        let example = include_str!("../../../deploy/evermind.toml");
+        let whole = example.lines().map(|line| match line.strip_prefix("# ") {
+            Some(setting) if setting.contains(" = ") => setting,
+            _ => line,
+        });
+        let whole = parse(&whole.collect::<Vec<_>>().join("\n")).unwrap();
+        assert!(whole.admin_token_file.is_some() && whole.log_format.is_some());
+        let mut settings = parse(example).unwrap();
+        settings.cluster_secret = Some("sixteen bytes ok".to_owned());
+        // The systemd unit sets these.
+        (settings.tls_cert, settings.tls_key, settings.tls_ca) =
+            (whole.tls_cert, whole.tls_key, whole.tls_ca);
+        ServeConfig::new(settings).unwrap();
+    }
+
+    #[test]
+    fn an_unknown_field_is_reported_with_its_line() {
+        let error = parse("node-id = 1\nnode_name = 'x'").unwrap_err();
+        assert!(error.message.contains("node_name"), "{}", error.message);
+        assert!(error.message.contains("line 2"), "{}", error.message);
+    }
+
+    #[test]
+    fn an_invalid_variable_is_reported_by_name() {
+        let error = from(&[("EVERMIND_NODE_ID", "one")]).unwrap_err();
+        assert!(error.message.contains("--node-id"), "{}", error.message);
+        assert!(error.hint.unwrap().contains("EVERMIND_NODE_ID"));
+    }
+
+    #[test]
+    fn an_empty_variable_is_unset() {
+        assert_eq!(
+            from(&[("EVERMIND_NODE_ID", "")]).unwrap(),
+            Settings::default()
+        );
+    }
+
+    #[test]
+    fn a_variable_may_start_with_a_dash() {
+        let settings = from(&[("EVERMIND_CLUSTER_SECRET", "-starts-with-a-dash")]).unwrap();
+        assert_eq!(
+            settings.cluster_secret.as_deref(),
+            Some("-starts-with-a-dash")
+        );
+    }
+}

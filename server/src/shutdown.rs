@@ -1,0 +1,70 @@
+//! Signals and timeouts that stop a node.
+
+use std::io::Read as _;
+use std::time::Duration;
+
+use evermind_process::exit::Failure;
+use evermind_process::say;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// The longest graceful shutdown. Supervisors commonly send SIGKILL after 10 s.
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(9_500);
+
+/// Signals that are sent by log rotation, `systemctl reload` or a closed terminal.
+const IGNORED: [fn() -> SignalKind; 4] = [
+    SignalKind::hangup,
+    SignalKind::user_defined1,
+    SignalKind::user_defined2,
+    SignalKind::alarm,
+];
+
+/// The signals that stop a node: SIGTERM and SIGINT.
+pub(crate) struct StopSignals {
+    term: Signal,
+    int: Signal,
+}
+
+impl StopSignals {
+    /// Installs the signal handlers.
+    pub(crate) fn new() -> Result<Self, Failure> {
+        let listen = |kind| {
+            signal(kind).map_err(|e| Failure::new(format!("cannot listen for signals: {e}")))
+        };
+        // By default these would terminate the process. SIGHUP reloads the TLS certificate.
+        for kind in IGNORED {
+            let _ = listen(kind())?;
+        }
+        Ok(Self {
+            term: listen(SignalKind::terminate())?,
+            int: listen(SignalKind::interrupt())?,
+        })
+    }
+
+    pub(crate) async fn next(&mut self) {
+        tokio::select! {
+            _ = self.term.recv() => {}
+            _ = self.int.recv() => {}
+        }
+    }
+}
+
+/// Exits the process after the timeout, even if the async runtime is stuck.
+pub(crate) fn exit_after_timeout() {
+    std::thread::spawn(|| {
+        std::thread::sleep(TIMEOUT + Duration::from_millis(250));
+        say!("error: the node did not stop in time, exiting");
+        std::process::exit(1);
+    });
+}
+
+/// Exits the process when stdin closes, which happens however the parent dies. Nothing is lost:
+/// every acknowledged write is on disk.
+pub(crate) fn exit_when_stdin_closes() {
+    std::thread::spawn(|| {
+        let mut bytes = [0; 64];
+        // Input is ignored, and an error counts as end of file.
+        while matches!(std::io::stdin().read(&mut bytes), Ok(1..)) {}
+        say!("error: the process that started this node has exited, stopping");
+        std::process::exit(1);
+    });
+}
