@@ -8,25 +8,22 @@ compile_error!(
     "Evermind runs on Linux. On Windows, use WSL2: run `wsl --install`, then build inside it."
 );
 
-mod audit;
-mod backup;
+mod admin;
 mod bench;
 mod cli;
-mod cluster;
 mod dev;
 mod doctor;
 mod healthcheck;
-mod keys;
-mod licences;
 mod lock;
 mod optimize;
 mod session;
-mod tls;
 mod top;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+
+use self::admin::{audit, backup, cluster, keys, licences, tls};
 
 /// A request allocates many small objects, and most of them are freed on another thread. Measured
 /// in docs/performance.md.

@@ -15,10 +15,10 @@ use futures_util::future::join_all;
 use serde_json::json;
 
 use self::what_if::Changes;
+use crate::admin::cluster::views;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
 use crate::cli::output;
-use crate::cluster::views;
 
 /// Recommend lease and retry settings from observed lock usage
 ///

@@ -18,9 +18,9 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use self::draw::draw;
 use self::picture::Picture;
+use crate::admin::cluster::views::query_all;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cluster::views::query_all;
 
 /// Refresh interval.
 const EVERY: Duration = Duration::from_secs(1);

@@ -10,12 +10,12 @@ use evermind_process::exit::Failure;
 use futures_util::future::join_all;
 
 use super::finding::Finding;
+use crate::admin::cluster::mixture;
+use crate::admin::cluster::quorum::{LIST_ALL, Quorum, UNKNOWN};
+use crate::admin::cluster::status::hold_off;
+use crate::admin::cluster::views::{self, View, query_all};
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cluster::mixture;
-use crate::cluster::quorum::{LIST_ALL, Quorum, UNKNOWN};
-use crate::cluster::status::hold_off;
-use crate::cluster::views::{self, View, query_all};
 
 /// Clock skew threshold. It allows for the 1 s resolution and the request latency.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(5);

@@ -11,9 +11,9 @@ use ratatui::text::{Line, Text};
 use ratatui::widgets::{Block, Borders, Row, Sparkline, Table};
 
 use super::picture::Picture;
+use crate::admin::cluster::quorum::Quorum;
+use crate::admin::cluster::views::{self, View};
 use crate::cli::duration;
-use crate::cluster::quorum::Quorum;
-use crate::cluster::views::{self, View};
 use crate::lock::show::owners;
 
 pub(super) fn draw(frame: &mut Frame<'_>, picture: &Picture) {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use evermind_client::{LockEvent, LockInfo, LocksPage};
 
-use crate::cluster::views::View;
+use crate::admin::cluster::views::View;
 
 /// Number of samples kept for grants per second and for read latency.
 const HISTORY: usize = 240;

@@ -11,12 +11,12 @@ use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 use serde_json::json;
 
+use crate::admin::licences::key_table;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Nodes;
 use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::licences::key_table;
 
 /// Longer than any API key.
 const STDIN_BYTES_MAX: u64 = 4096;

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use evermind_process::exit::Failure;
 
-use crate::backup::RecoverArgs;
+use crate::admin::backup::RecoverArgs;
 use crate::cli::connection::Connection;
 
 /// Show cluster status and manage members
@@ -44,6 +44,6 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     match &args.command {
         None => status::run(&args.connection, args.json),
         Some(Command::Members(command)) => members::run(command),
-        Some(Command::Recover(args)) => crate::backup::recover(args),
+        Some(Command::Recover(args)) => crate::admin::backup::recover(args),
     }
 }

@@ -1,0 +1,8 @@
+//! The subcommands that administer a cluster.
+
+pub(crate) mod audit;
+pub(crate) mod backup;
+pub(crate) mod cluster;
+pub(crate) mod keys;
+pub(crate) mod licences;
+pub(crate) mod tls;
