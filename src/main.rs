@@ -16,6 +16,7 @@ mod doctor;
 mod healthcheck;
 mod lock;
 mod optimize;
+mod serve;
 mod session;
 mod top;
 
@@ -66,11 +67,7 @@ fn main() -> ExitCode {
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let outcome = match cli.command {
         Command::Dev(args) => dev::run(&args),
-        Command::Serve(args) => {
-            let flags = matches.subcommand_matches("serve");
-            let flags = flags.expect("`serve` was parsed from them");
-            evermind_server::run(&args, flags, &Cli::command())
-        }
+        Command::Serve(args) => serve::run(&args, Cli::command(), &matches),
         Command::Lock(args) => lock::run(&args),
         Command::Session(args) => session::run(&args),
         Command::Elect(args) => lock::elect::run(args),

@@ -177,15 +177,16 @@ impl ServeConfig {
     }
 
     /// Returns the URL advertised to clients. `listen` is the bound address of the HTTP listener.
-    pub(crate) fn advertise_http(&self, listen: SocketAddr) -> Result<String, Failure> {
+    pub(crate) fn advertise_http(
+        &self,
+        listen: SocketAddr,
+        parse_url: fn(&str) -> Result<String, String>,
+    ) -> Result<String, Failure> {
         match &self.advertise_http {
-            Some(url) => {
-                let endpoint: evermind_client::Endpoint = url.parse().map_err(|error| {
-                    Failure::usage(format!("--advertise-http: {error}"))
-                        .hint("example: --advertise-http http://n1:7600")
-                })?;
-                Ok(endpoint.to_string())
-            }
+            Some(url) => parse_url(url).map_err(|error| {
+                Failure::usage(format!("--advertise-http: {error}"))
+                    .hint("example: --advertise-http http://n1:7600")
+            }),
             // Clients cannot connect to 0.0.0.0. The advertised peer host is the best guess.
             None if listen.ip().is_unspecified() => {
                 let host = self.advertise_peer.rsplit_once(':');

@@ -9,21 +9,14 @@ use evermind_api::{Access, App, Gauges, Limits};
 use evermind_process::exit::{Failure, NODE_UNFIT};
 use evermind_process::runtime::{disable_core_dumps, raise_open_file_limit, run_with_workers};
 use evermind_raft::node::{LogKept, Node, NodeConfig, StartError, StopReason};
-use evermind_raft::peer::{Plain, Wrap};
+use evermind_raft::peer::{Connect, Plain, Wrap};
 use nix::sys::stat::{Mode, umask};
 
 use crate::audit_file::JsonLines;
 use crate::config::ServeConfig;
-use crate::connector::TcpWithDns;
-use crate::disk_space;
-use crate::listener;
-use crate::logging;
-use crate::older_copy;
-use crate::open_files;
-use crate::settings::Settings;
-use crate::settings::layers;
-use crate::shutdown;
+use crate::settings::{Settings, layers};
 use crate::tls::{Credentials, HttpListener, PeerTls};
+use crate::{disk_space, listener, logging, older_copy, open_files, shutdown};
 
 /// Run one node of a cluster
 #[derive(Debug, clap::Args)]
@@ -57,9 +50,19 @@ pub struct Args {
     log_entries_kept: u64,
 }
 
-/// Runs the node until a signal or an error stops it. `args` must be parsed from `flags`. `cli` is the whole command line: the variables of its other subcommands may be set.
-pub fn run(args: &Args, flags: &ArgMatches, cli: &clap::Command) -> Result<ExitCode, Failure> {
-    let mut settings = layers::settings(flags, args.config.as_deref(), cli)?;
+/// The parts of the binary that the server uses but does not depend on.
+pub struct Environment {
+    /// The whole command line. Environment variables of its other subcommands are not rejected.
+    pub cli: clap::Command,
+    /// Resolves the addresses of peers and connects to them.
+    pub connector: Arc<dyn Connect>,
+    /// Validates and normalises `--advertise-http` the way that clients parse it.
+    pub parse_url: fn(&str) -> Result<String, String>,
+}
+
+/// Runs the node until a signal or an error stops it. `args` must be parsed from `flags`.
+pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<ExitCode, Failure> {
+    let mut settings = layers::settings(flags, args.config.as_deref(), &environment.cli)?;
     let exposed_files = settings.exposed_files();
     let config = ServeConfig::new(settings)?;
     older_copy::check(&config.data_dir)?;
@@ -98,12 +101,13 @@ pub fn run(args: &Args, flags: &ArgMatches, cli: &clap::Command) -> Result<ExitC
     // Tasks that still run may be dropped: everything that was acknowledged is on disk.
     run_with_workers(
         config.worker_threads,
-        serve(config, log_kept, connections_max),
+        serve(config, environment, log_kept, connections_max),
     )?
 }
 
 async fn serve(
     config: ServeConfig,
+    environment: Environment,
     log_kept: LogKept,
     connections_max: usize,
 ) -> Result<ExitCode, Failure> {
@@ -115,8 +119,9 @@ async fn serve(
     let audit_file = audit_file.transpose()?;
     let listener = listener::for_clients(&config.listen)?;
     let peer_listener = listener::bind(&config.peer_listen)?;
-    let unknown_address = |error: std::io::Error| Failure::new(error.to_string());
-    let advertise_http = config.advertise_http(listener.local_addr().map_err(unknown_address)?)?;
+    let bound = listener.local_addr();
+    let bound = bound.map_err(|error| Failure::new(error.to_string()))?;
+    let advertise_http = config.advertise_http(bound, environment.parse_url)?;
     let mut listener = HttpListener::new(listener, credentials.as_ref(), config.insecure_http)?;
     let peer_security = peer_security(credentials, config.insecure_peers, &gauges);
     tracing::info!(
@@ -149,7 +154,7 @@ async fn serve(
         log_kept,
     };
     let node = tokio::select! {
-        node = Node::start(node_config, Arc::new(TcpWithDns), config.timing.numbers()) => node.map_err(|error| not_started(&error))?,
+        node = Node::start(node_config, environment.connector, config.timing.numbers()) => node.map_err(|error| not_started(&error))?,
         () = signals.next() => return Ok(ExitCode::SUCCESS),
         () = evermind_api::serve_starting(&mut listener) => unreachable!("it serves until the node has started"),
     };

@@ -7,7 +7,6 @@ mod restore;
 mod summary;
 mod terms;
 
-use crate::cli::client_error::to_failure;
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
 use std::path::{Path, PathBuf};
@@ -19,6 +18,7 @@ use evermind_storage::state_machine::{BackupFile, SNAPSHOT_BYTES_MAX, SnapshotEr
 
 use self::summary::Summary;
 use crate::cli::admin_connection::AdminConnection;
+use crate::cli::client_error::to_failure;
 use crate::cli::output;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;

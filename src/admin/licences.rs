@@ -4,8 +4,6 @@ mod same_name;
 mod update;
 mod view;
 
-use crate::cli::client_error::to_failure;
-use crate::cli::help;
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -15,6 +13,8 @@ use serde_json::{Value, json};
 pub(crate) use view::key_table;
 
 use crate::cli::admin_connection::AdminConnection;
+use crate::cli::client_error::to_failure;
+use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use evermind_process::exit::{self, Failure};

@@ -171,7 +171,12 @@ fn clients_can_connect_to_the_advertised_address() {
         settings.initial_cluster = Some("1=n1:7610".into());
         settings.advertise_http = url.map(str::to_owned);
         let config = ServeConfig::new(settings).unwrap();
-        config.advertise_http(listen.parse().unwrap())
+        config.advertise_http(listen.parse().unwrap(), |url| {
+            let valid = url
+                .starts_with("http://")
+                .then(|| url.trim_end_matches('/').to_owned());
+            valid.ok_or_else(|| "no scheme".to_owned())
+        })
     };
     for (listen, url, expected) in [
         ("127.0.0.1:7600", None, "http://127.0.0.1:7600"),

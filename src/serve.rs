@@ -1,0 +1,53 @@
+//! `evermind serve`: runs the server with the client's DNS resolver and URL parser.
+
+use std::io;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::ArgMatches;
+use evermind_client::{Endpoint, Resolver};
+use evermind_process::exit::Failure;
+use evermind_raft::peer::{Connect, PeerStream, Tcp};
+use evermind_server::{Args, Environment};
+use futures_util::future::BoxFuture;
+
+/// Runs a node. `cli` is the whole command line, and `matches` its parsed arguments.
+pub(crate) fn run(
+    args: &Args,
+    cli: clap::Command,
+    matches: &ArgMatches,
+) -> Result<ExitCode, Failure> {
+    let flags = matches.subcommand_matches("serve");
+    let flags = flags.expect("`serve` was parsed from them");
+    let environment = Environment {
+        cli,
+        connector: Arc::new(TcpWithDns),
+        parse_url: |url| match url.parse::<Endpoint>() {
+            Ok(endpoint) => Ok(endpoint.to_string()),
+            Err(error) => Err(error.to_string()),
+        },
+    };
+    evermind_server::run(args, flags, environment)
+}
+
+/// A TCP connector that resolves host names in the background.
+struct TcpWithDns;
+
+impl Connect for TcpWithDns {
+    fn resolve<'a>(
+        &'a self,
+        address: &'a str,
+        within: Duration,
+    ) -> BoxFuture<'a, io::Result<Vec<String>>> {
+        Box::pin(async move {
+            let found = Resolver::system().resolve(address, within).await;
+            let found = found.map_err(io::Error::other)?;
+            Ok(found.iter().map(ToString::to_string).collect())
+        })
+    }
+
+    fn connect(&self, address: String) -> BoxFuture<'static, io::Result<PeerStream>> {
+        Tcp.connect(address)
+    }
+}
