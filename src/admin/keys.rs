@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use evermind_api::SecretKind;
 use evermind_client::{ApiKeyTerms, Client, Code, Error};
-use evermind_process::exit::{self, Failure};
+use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 use serde_json::json;
@@ -201,7 +201,7 @@ fn failure(error: Error) -> Failure {
         }
         // Only a deletion fails this way: a creation with an unknown outcome is not retried.
         Some(Code::OutcomeUnknown) => "run the command again: deleting a key twice is harmless",
-        _ => return error.into(),
+        _ => return to_failure(error),
     };
     to_failure(error).hint(hint)
 }
@@ -223,7 +223,7 @@ mod tests {
             (SecretKind::LicenceKey, key.text()),
         ] {
             let failure = check(kind, text).unwrap_err();
-            assert_eq!(failure.code, exit::USAGE);
+            assert_eq!(failure.code, evermind_process::exit::USAGE);
             assert!(failure.hint.is_some() && !failure.message.contains(text));
         }
     }
@@ -233,7 +233,7 @@ mod tests {
         assert_eq!(read_key(&b" evk_1\r\n"[..]).unwrap(), "evk_1");
         for wrong in [&b""[..], b"\n", b"\xff"] {
             let failure = read_key(wrong).unwrap_err();
-            assert_eq!(failure.code, exit::USAGE);
+            assert_eq!(failure.code, evermind_process::exit::USAGE);
             assert!(failure.hint.is_some());
         }
     }

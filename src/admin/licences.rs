@@ -273,7 +273,7 @@ fn failure(error: Error) -> Failure {
             exit::REFUSED,
             "to keep access to its locks, create a licence with the same identity: `evermind licences create --identity ID`",
         ),
-        _ => return error.into(),
+        _ => return to_failure(error),
     };
     to_failure(error).hint(hint).code(code)
 }

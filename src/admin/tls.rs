@@ -172,7 +172,8 @@ fn show(files: &[PathBuf]) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    
+    use super::*;
+
     #[test]
     fn a_node_has_names_without_ports() {
         let parse = |text: &str| {

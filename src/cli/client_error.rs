@@ -1,6 +1,6 @@
 //! Exit codes and hints for client errors.
 
-use evermind_client::{Code, Error};
+use evermind_client::{Code, ConnectError, Error};
 use evermind_process::exit::{
     Failure, NO_SUCH, NOT_ACQUIRED, NOT_HELD, OTHER, REFUSED, UNAVAILABLE, USAGE,
 };

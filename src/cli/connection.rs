@@ -52,7 +52,7 @@ impl Nodes {
     pub(crate) fn tls_config(&self) -> Result<rustls::ClientConfig, Failure> {
         let pem = self.ca()?;
         let trust = pem.as_deref().map_or(Trust::Machine, Trust::Pem);
-        Ok(tls_config(trust)?)
+        tls_config(trust).map_err(to_failure)
     }
 
     fn ca(&self) -> Result<Option<Vec<u8>>, Failure> {

@@ -21,7 +21,7 @@ use nix::sys::signal::Signal;
 use self::guard::{Exit, Guard, RunOutcome};
 use self::held_lease::HeldLease;
 use self::own_lock::{OwnLock, Released};
-use self::signals::{self, Signals};
+use self::signals::Signals;
 use self::watchdog::Watchdog;
 use super::AcquireArgs;
 use crate::cli::client_error::to_failure;

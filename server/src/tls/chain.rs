@@ -41,6 +41,7 @@ impl Chain {
         Ok(read)
     }
 
+    /// Returns the node's own certificate.
     pub fn leaf(&self) -> &Certificate {
         &self.0[0]
     }

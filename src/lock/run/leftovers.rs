@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::processes::{self, Process};
 
 #[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Leftovers {
+pub(in crate::lock) struct Leftovers {
     /// Terminated by the watchdog.
     pub(super) terminated: Vec<Process>,
     /// Daemons in their own sessions, which keep running.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 const LISTED_MAX: usize = 5;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Process {
+pub(in crate::lock) struct Process {
     pub(super) pid: i32,
     pub(super) name: String,
 }
