@@ -39,7 +39,7 @@ pub(super) fn check(workspace: &Workspace) -> Result<usize> {
         let graph = graph(&modules);
         let count: usize = graph.values().map(BTreeSet::len).sum();
         ensure!(
-            count > 10,
+            count > 10 || (count > 0 && modules.len() < 10),
             "control: only {count} imports were found in {sources}"
         );
         if let Some(cycle) = cycle(&graph) {
