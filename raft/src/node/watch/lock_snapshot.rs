@@ -7,9 +7,9 @@ use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_storage::data_dir::ClusterId;
 
+use crate::api::NodeError;
 use crate::node::state::applied_index;
 use crate::node::{EventPosition, LockEventLog, Node};
-use crate::api::NodeError;
 
 impl Node {
     /// The cluster to which event positions belong. A cluster that was restored from a backup has another id.
