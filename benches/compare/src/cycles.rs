@@ -7,7 +7,7 @@ use crate::figures::Sample;
 use crate::load::closed_loop;
 use crate::report::Report;
 use crate::run::{Group, rotated};
-use crate::server::cpu_seconds;
+use crate::server::{cpu_seconds, total_cpu_seconds};
 use crate::systems::{Etcd, Evermind, Kind, Limit, Redlock, Setup, System, Zookeeper};
 use crate::table;
 use crate::warm_up::warm_up;
@@ -70,12 +70,11 @@ async fn sample<S: System>(
 ) -> Result<Sample> {
     let clients = system.clients(row, count as usize).await?;
     let servers = system.servers();
-    let meter = || -> Result<(f64, f64)> {
-        let mut all = 0.0;
-        for server in servers {
-            all += server.cpu_seconds()?;
-        }
-        Ok((all, cpu_seconds(std::process::id())?))
+    let meter = || {
+        Ok((
+            total_cpu_seconds(servers)?,
+            cpu_seconds(std::process::id())?,
+        ))
     };
     let (done, before, after) = closed_loop(clients, plan.bench.duration, meter).await?;
     let failures = &done.failures;

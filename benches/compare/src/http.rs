@@ -114,30 +114,20 @@ impl Client for EvermindClient {
     }
 }
 
-/// A client that waits in Evermind's queue.
-pub(crate) struct EvermindWaiter(EvermindClient);
-
-impl EvermindWaiter {
-    pub(crate) fn new(client: EvermindClient) -> Self {
-        Self(client)
-    }
-}
-
-impl Waiter for EvermindWaiter {
+impl Waiter for EvermindClient {
     async fn lock(&mut self, turn: &Turn) -> Result<()> {
-        let client = &mut self.0;
-        client.body.clear();
+        self.body.clear();
         let Turn { key, owner } = turn;
         // Without `retryAttempts` the request waits.
         write!(
-            client.body,
+            self.body,
             r#"{{"key":"{key}","uuid":"{owner}","lease":{LEASE_MS}}}"#
         )?;
-        client.send("/lock/acquire").await
+        self.send("/lock/acquire").await
     }
 
     async fn unlock(&mut self, turn: &Turn) -> Result<()> {
-        self.0.release(turn).await
+        self.release(turn).await
     }
 }
 

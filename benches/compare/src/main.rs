@@ -76,7 +76,7 @@ struct Plan {
 /// The limit's processes run this program too.
 #[derive(Subcommand)]
 enum Command {
-    /// Evermind alone: hand-off, failover, many leases, many keys, doing nothing
+    /// Measure Evermind alone: many leases, many keys, backups, subscribers, sessions
     Own(own::Plan),
     /// Draw the figures of the last comparison again
     Draw {

@@ -1,10 +1,7 @@
-//! Measurements of Evermind alone: handing a lock to the next waiter, losing the leader, holding a
-//! million leases, and idling.
-//!
-//! Started by `cargo xtask bench --own`.
+//! Measurements of Evermind alone: `cargo xtask bench --own`. For hand-off, failover and idle CPU,
+//! use the comparison with `--only evermind`.
 
 mod beside;
-mod failover;
 mod load;
 mod mass;
 
@@ -15,8 +12,7 @@ use serde::Serialize;
 
 use crate::bench::Bench;
 use crate::figures::Spread;
-use crate::parts::idle;
-use crate::server::Server;
+use crate::server::total_cpu_seconds;
 use crate::systems::{Evermind, Kind, Replicated as _, Setup, System as _};
 use crate::table;
 
@@ -36,10 +32,6 @@ pub(crate) struct Plan {
 /// One part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
-    /// 32 clients queue for one key
-    HandOff,
-    /// kill -9 of the leader under 16 clients
-    Failover,
     /// Many live leases
     Leases,
     /// Many leases that end at the same moment
@@ -52,12 +44,8 @@ enum Part {
     Subscribers,
     /// 10,000 sessions, each kept alive once a second
     Sessions,
-    /// Nothing at all
-    Idle,
 }
 
-/// Election timeouts are random, so a median of fewer runs would say little.
-const FAILOVERS: u32 = 10;
 /// The number of leases that counts as few.
 const FEW: u32 = 1_000;
 /// Twice the interval at which nodes check the size of their log.
@@ -105,35 +93,19 @@ pub(crate) async fn all(plan: &Plan) -> Result<()> {
         dir: dir.join("own-data"),
         program,
     };
-    let wanted = |part| plan.only.is_empty() || plan.only.contains(&part);
     let mut rows = Vec::new();
-    if wanted(Part::HandOff) {
-        rows.extend(hand_off(plan, &setup).await?);
-    }
-    if wanted(Part::Failover) {
-        rows.extend(failovers(&setup).await?);
-        failover::draw(&setup, cluster(&setup).await?, &dir.join("failover.svg")).await?;
-    }
-    if wanted(Part::Leases) {
-        rows.extend(leases(plan, &setup).await?);
-    }
-    if wanted(Part::MassExpiry) {
-        rows.extend(mass_expiry(plan, &setup).await?);
-    }
-    if wanted(Part::Keys) {
-        rows.extend(keys(plan, &setup).await?);
-    }
-    if wanted(Part::Backup) {
-        rows.push(backup(plan, &setup).await?);
-    }
-    if wanted(Part::Subscribers) {
-        rows.push(subscribers(plan, &setup).await?);
-    }
-    if wanted(Part::Sessions) {
-        rows.extend(sessions(plan, &setup).await?);
-    }
-    if wanted(Part::Idle) {
-        rows.extend(idle(plan, &setup).await?);
+    for part in <Part as clap::ValueEnum>::value_variants() {
+        if !plan.only.is_empty() && !plan.only.contains(part) {
+            continue;
+        }
+        rows.extend(match part {
+            Part::Leases => leases(plan, &setup).await?,
+            Part::MassExpiry => mass_expiry(plan, &setup).await?,
+            Part::Keys => keys(plan, &setup).await?,
+            Part::Backup => vec![backup(plan, &setup).await?],
+            Part::Subscribers => vec![subscribers(plan, &setup).await?],
+            Part::Sessions => sessions(plan, &setup).await?,
+        });
     }
     let figures = serde_json::to_string_pretty(&rows).context("writing JSON")?;
     let heads = ["", "median", "least–most", "times", "unit"];
@@ -151,117 +123,86 @@ async fn cluster(setup: &Setup) -> Result<Evermind> {
     Ok(cluster)
 }
 
-async fn hand_off(plan: &Plan, setup: &Setup) -> Result<[Row; 2]> {
-    let mut rows = [
-        Row::new("hand-off to the first of 32 waiting clients, p50", "ms", 2),
-        Row::new("the same ÷ one uncontended acquire's p50", "", 2),
-    ];
+/// Calls `measure` with a new cluster in each round. It returns one value for each row.
+async fn rounds<const N: usize>(
+    plan: &Plan,
+    setup: &Setup,
+    mut rows: [Row; N],
+    measure: impl AsyncFn(Evermind) -> Result<[f64; N]>,
+) -> Result<Vec<Row>> {
     for round in 1..=plan.bench.rounds {
-        let cluster = cluster(setup).await?;
-        let run = |workload: &[&str]| load::run(setup, &cluster, plan.bench.duration, workload);
-        run(&["--clients", "64"])?;
-        // Uncontended runs before and after, so that drift affects both.
-        let before = run(&["--clients", "1"])?.at("acquire", "p50")?;
-        let contended = run(&["--workload", "contended", "--clients", "32"])?;
-        let after = run(&["--clients", "1"])?.at("acquire", "p50")?;
-        let took = contended.at("handOff", "p50")?;
-        let ratio = took / f64::midpoint(before, after);
-        eprintln!(
-            "hand-off {round}/{}: {:.2} ms, {ratio:.2}",
-            plan.bench.rounds,
-            took / 1e3
-        );
-        rows[0].figures.push(took / 1e3);
-        rows[1].figures.push(ratio);
+        let values = measure(cluster(setup).await?).await?;
+        eprintln!("round {round}  {}: {values:.2?}", rows[0].what);
+        for (row, value) in rows.iter_mut().zip(values) {
+            row.figures.push(value);
+        }
     }
-    Ok(rows)
+    Ok(rows.into())
 }
 
-async fn failovers(setup: &Setup) -> Result<[Row; 1]> {
-    let mut row = Row::new(
-        "first grant after kill -9 of the leader, 16 clients",
-        "ms",
-        0,
-    );
-    for time in 1..=FAILOVERS {
-        let took = failover::first_grant(cluster(setup).await?).await?;
-        eprintln!("failover {time}/{FAILOVERS}: {} ms", took.as_millis());
-        row.figures.push(took.as_secs_f64() * 1e3);
-    }
-    Ok([row])
-}
-
-async fn leases(plan: &Plan, setup: &Setup) -> Result<[Row; 4]> {
+async fn leases(plan: &Plan, setup: &Setup) -> Result<Vec<Row>> {
     let many = plan.many;
-    let mut rows = [
+    let rows = [
         Row::new(format!("{many} leases taken, 64 clients"), "leases/s", 0),
         Row::new(format!("leader's peak memory with {many}"), "MB", 0),
         Row::new(format!("p99 of acquire with {many} ÷ with {FEW}"), "", 2),
         Row::new(format!("cycles/s with {many} leases ÷ with {FEW}"), "", 2),
     ];
-    for round in 1..=plan.bench.rounds {
-        let cluster = cluster(setup).await?;
-        let run = |workload: &[&str]| load::run(setup, &cluster, plan.bench.duration, workload);
-        run(&["--clients", "64"])?;
+    let measure = async |cluster: Evermind| {
+        let run = |clients| {
+            load::run(
+                setup,
+                &cluster,
+                plan.bench.duration,
+                &["--clients", clients],
+            )
+        };
+        run("64")?;
         load::hold(setup, &cluster, FEW)?;
-        let few = run(&["--clients", "8"])?;
+        let few = run("8")?;
         let held = load::hold(setup, &cluster, many)?;
         // A snapshot has been built by then.
         tokio::time::sleep(SETTLE).await;
-        let full = run(&["--clients", "8"])?;
-        let peak = cluster.servers()[cluster.leader()].peak_memory_mb()?;
-        let p99 = full.at("acquire", "p99")? / few.at("acquire", "p99")?;
-        let cycles = full.cycles_per_second()? / few.cycles_per_second()?;
-        let figures = [held.cycles_per_second()?, peak, p99, cycles];
-        eprintln!("leases {round}/{}: {figures:.2?}", plan.bench.rounds);
-        for (row, figure) in rows.iter_mut().zip(figures) {
-            row.figures.push(figure);
-        }
-    }
-    Ok(rows)
+        let full = run("8")?;
+        Ok([
+            held.cycles_per_second,
+            cluster.servers()[cluster.leader()].peak_memory_mb()?,
+            full.acquire_p99()? / few.acquire_p99()?,
+            full.cycles_per_second / few.cycles_per_second,
+        ])
+    };
+    rounds(plan, setup, rows, measure).await
 }
 
-async fn mass_expiry(plan: &Plan, setup: &Setup) -> Result<[Row; 4]> {
-    let many = plan.many;
-    let mut rows = [
-        Row::new(
-            format!("{many} leases end at once: p99 of others' operations"),
-            "ms",
-            1,
-        ),
-        Row::new("the same: their longest", "ms", 1),
-        Row::new("the same: until the last is ended", "s", 2),
-        Row::new("the same: elections", "", 0),
+async fn mass_expiry(plan: &Plan, setup: &Setup) -> Result<Vec<Row>> {
+    let title = format!("{} leases expire at once", plan.many);
+    let rows = [
+        Row::new(format!("{title}: p99 of other clients"), "ms", 1),
+        Row::new(format!("{title}: maximum latency"), "ms", 1),
+        Row::new(format!("{title}: until all are removed"), "s", 2),
+        Row::new(format!("{title}: elections"), "", 0),
     ];
-    for round in 1..=plan.bench.rounds {
-        let ended = mass::expiry(cluster(setup).await?, many).await?;
-        let figures = [ended.p99_ms, ended.max_ms, ended.backlog_s, ended.elections];
-        eprintln!("mass expiry {round}/{}: {figures:.2?}", plan.bench.rounds);
-        for (row, figure) in rows.iter_mut().zip(figures) {
-            row.figures.push(figure);
-        }
-    }
-    Ok(rows)
+    let measure = async |cluster| {
+        let ended = mass::expiry(cluster, plan.many).await?;
+        Ok([ended.p99_ms, ended.max_ms, ended.backlog_s, ended.elections])
+    };
+    rounds(plan, setup, rows, measure).await
 }
 
-async fn keys(plan: &Plan, setup: &Setup) -> Result<[Row; 1]> {
-    let many = plan.many.to_string();
-    let mut row = Row::new(format!("cycles/s over {many} keys ÷ over {FEW}"), "", 2);
-    for round in 1..=plan.bench.rounds {
-        let cluster = cluster(setup).await?;
-        let run = |keys: &str| {
-            let workload = ["--clients", "64", "--keys", keys];
-            load::run(setup, &cluster, plan.bench.duration, &workload)?.cycles_per_second()
+async fn keys(plan: &Plan, setup: &Setup) -> Result<Vec<Row>> {
+    let many = plan.many;
+    let row = Row::new(format!("cycles/s over {many} keys ÷ over {FEW}"), "", 2);
+    let measure = async |cluster: Evermind| {
+        let run = |keys: u32| {
+            let workload = ["--clients", "64", "--keys", &keys.to_string()];
+            load::run(setup, &cluster, plan.bench.duration, &workload)
+                .map(|load| load.cycles_per_second)
         };
-        run(&many)?;
-        let before = run(&FEW.to_string())?;
-        let with_many = run(&many)?;
-        let after = run(&FEW.to_string())?;
-        let ratio = with_many / f64::midpoint(before, after);
-        eprintln!("keys {round}/{}: {ratio:.2}", plan.bench.rounds);
-        row.figures.push(ratio);
-    }
-    Ok([row])
+        run(many)?;
+        let (before, with_many, after) = (run(FEW)?, run(many)?, run(FEW)?);
+        Ok([with_many / f64::midpoint(before, after)])
+    };
+    rounds(plan, setup, [row], measure).await
 }
 
 /// Measures `with` between two runs of `without` in each round, so that drift affects both.
@@ -287,9 +228,8 @@ async fn backup(plan: &Plan, setup: &Setup) -> Result<Row> {
     let cluster = cluster(setup).await?;
     load::hold(setup, &cluster, 100_000)?;
     tokio::time::sleep(SETTLE).await;
-    let p99 = || {
-        load::run(setup, &cluster, plan.bench.duration, &["--clients", "64"])?.at("acquire", "p99")
-    };
+    let p99 =
+        || load::run(setup, &cluster, plan.bench.duration, &["--clients", "64"])?.acquire_p99();
     ratios(
         plan,
         "p99 of acquire during backups of 100,000 leases ÷ without",
@@ -301,17 +241,11 @@ async fn backup(plan: &Plan, setup: &Setup) -> Result<Row> {
 async fn subscribers(plan: &Plan, setup: &Setup) -> Result<Row> {
     let cluster = cluster(setup).await?;
     let other_key = beside::other_team(&cluster).await?;
-    let used = || {
-        cluster
-            .servers()
-            .iter()
-            .map(Server::cpu_seconds)
-            .sum::<Result<f64>>()
-    };
+    let used = || total_cpu_seconds(cluster.servers());
     let cpu = || {
         let before = used()?;
         let load = load::run(setup, &cluster, plan.bench.duration, &["--clients", "64"])?;
-        Ok((used()? - before) / load.cycles()?)
+        Ok((used()? - before) / load.cycles)
     };
     ratios(
         plan,
@@ -324,17 +258,16 @@ async fn subscribers(plan: &Plan, setup: &Setup) -> Result<Row> {
     )
 }
 
-async fn sessions(plan: &Plan, setup: &Setup) -> Result<[Row; 2]> {
+async fn sessions(plan: &Plan, setup: &Setup) -> Result<Vec<Row>> {
     /// The sessions are open by then.
     const OPENING: Duration = Duration::from_secs(6);
     /// Covers two checkpoints.
     const MEASURED: Duration = Duration::from_secs(20);
-    let mut rows = [
+    let rows = [
         Row::new("10,000 sessions: CPU of the leader", "% of a core", 1),
-        Row::new("the same: both followers together", "% of a core", 1),
+        Row::new("10,000 sessions: CPU of both followers", "% of a core", 1),
     ];
-    for _ in 0..plan.bench.rounds {
-        let cluster = cluster(setup).await?;
+    let measure = async |cluster: Evermind| {
         let cpu_after = |time| -> Result<[f64; 2]> {
             std::thread::sleep(time);
             let mut seconds = [0.0; 2];
@@ -352,21 +285,7 @@ async fn sessions(plan: &Plan, setup: &Setup) -> Result<[Row; 2]> {
                 .context("keeping the sessions")?
                 .map(|_| seconds)
         })?;
-        for (at, row) in rows.iter_mut().enumerate() {
-            row.figures
-                .push(100.0 * (after[at] - before[at]) / MEASURED.as_secs_f64());
-        }
-    }
-    Ok(rows)
-}
-
-async fn idle(plan: &Plan, setup: &Setup) -> Result<[Row; 1]> {
-    let mut row = Row::new("CPU of three idle nodes without leases", "% of a core", 2);
-    for round in 1..=plan.bench.rounds {
-        let cluster = cluster(setup).await?;
-        let share = idle::percent_of_a_core(cluster.servers()).await?;
-        eprintln!("idle {round}/{}: {share:.2} % of a core", plan.bench.rounds);
-        row.figures.push(share);
-    }
-    Ok([row])
+        Ok([0, 1].map(|at| 100.0 * (after[at] - before[at]) / MEASURED.as_secs_f64()))
+    };
+    rounds(plan, setup, rows, measure).await
 }

@@ -3,7 +3,7 @@
 mod failover;
 mod hand_off;
 mod held;
-pub(crate) mod idle;
+mod idle;
 
 use anyhow::{Context as _, Result};
 use serde::Serialize;

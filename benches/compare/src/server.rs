@@ -119,6 +119,11 @@ impl Drop for Server {
     }
 }
 
+/// Returns the CPU time of all servers together.
+pub(crate) fn total_cpu_seconds(servers: &[Server]) -> Result<f64> {
+    servers.iter().map(Server::cpu_seconds).sum()
+}
+
 /// Returns the CPU time of a process, including ended threads. Uses the process's CPU clock: the
 /// values in `/proc` are sampled at kernel ticks, which coincide with the wake-ups of timers.
 pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {

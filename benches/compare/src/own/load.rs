@@ -4,32 +4,28 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Map, Value};
 
 use crate::systems::{API_KEY, Evermind, Setup};
 
-/// The output of one run.
-pub(super) struct Load(Value);
+/// The fields of `evermind bench --json` that the measurements use.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Load {
+    pub(super) cycles: f64,
+    pub(super) cycles_per_second: f64,
+    #[serde(default)]
+    acquire: Value,
+    errors: Map<String, Value>,
+}
 
 impl Load {
-    /// Returns a percentile of one kind of request, in microseconds.
-    pub(super) fn at(&self, request: &str, percentile: &str) -> Result<f64> {
-        let figure = &self.0[request][percentile];
-        let figure = figure.as_f64();
-        figure.with_context(|| format!("no {percentile} of {request} in {}", self.0))
-    }
-
-    pub(super) fn cycles(&self) -> Result<f64> {
-        self.0["cycles"]
+    /// Returns the p99 latency of an acquire, in microseconds.
+    pub(super) fn acquire_p99(&self) -> Result<f64> {
+        self.acquire["p99"]
             .as_f64()
-            .with_context(|| format!("no cycles in {}", self.0))
-    }
-
-    pub(super) fn cycles_per_second(&self) -> Result<f64> {
-        let figure = &self.0["cyclesPerSecond"];
-        figure
-            .as_f64()
-            .with_context(|| format!("no cyclesPerSecond in {}", self.0))
+            .context("no acquire was measured")
     }
 }
 
@@ -49,13 +45,10 @@ pub(super) fn run(
         .output()
         .context("cannot start evermind bench")?;
     ensure!(output.status.success(), "evermind bench: {}", output.status);
-    let load: Value = serde_json::from_slice(&output.stdout).context("evermind bench's JSON")?;
-    let errors = &load["errors"];
-    ensure!(
-        errors.as_object().is_some_and(serde_json::Map::is_empty),
-        "evermind bench {workload:?}: {errors}"
-    );
-    Ok(Load(load))
+    let load: Load = serde_json::from_slice(&output.stdout).context("evermind bench's JSON")?;
+    let errors = &load.errors;
+    ensure!(errors.is_empty(), "evermind bench {workload:?}: {errors:?}");
+    Ok(load)
 }
 
 /// Acquires `leases` locks and leaves them held.

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context as _, Result};
 
 use super::{Kind, LockService, Replicated, Setup, System};
-use crate::http::{EvermindClient, EvermindWaiter};
+use crate::http::EvermindClient;
 use crate::server::{Server, free_ports, until};
 
 /// The key of a cluster that exists for seconds on loopback.
@@ -134,11 +134,10 @@ impl System for Evermind {
 }
 
 impl LockService for Evermind {
-    type Waiter = EvermindWaiter;
+    type Waiter = EvermindClient;
 
-    async fn waiters(&mut self, count: usize) -> Result<Vec<EvermindWaiter>> {
-        let clients = self.clients(Kind::Evermind, count).await?;
-        Ok(clients.into_iter().map(EvermindWaiter::new).collect())
+    async fn waiters(&mut self, count: usize) -> Result<Vec<EvermindClient>> {
+        self.clients(Kind::Evermind, count).await
     }
 }
 

@@ -142,7 +142,8 @@ impl Kind {
             }
             Self::Evermind | Self::EvermindLeader | Self::EvermindRaw => (
                 evermind,
-                "--evermind names a release build; `cargo xtask bench --compare` makes it".to_owned(),
+                "--evermind names a release build; `cargo xtask bench --compare` makes it"
+                    .to_owned(),
             ),
         };
         let found = program.is_file();
