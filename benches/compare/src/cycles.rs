@@ -3,13 +3,13 @@
 use anyhow::{Context as _, Result, ensure};
 
 use crate::Plan;
-use crate::figures::Sample;
+use crate::groups::{Group, rotated};
 use crate::load::closed_loop;
 use crate::report::Report;
-use crate::run::{Group, rotated};
+use crate::report::table;
+use crate::results::Sample;
 use crate::server::{cpu_seconds, total_cpu_seconds};
 use crate::systems::{Etcd, Evermind, Kind, Limit, Redlock, Setup, System, Zookeeper};
-use crate::table;
 use crate::warm_up::warm_up;
 
 /// Measures all rows of a group with the same servers.

@@ -7,19 +7,17 @@
 
 mod bench;
 mod cycles;
-mod figures;
+mod groups;
 mod http;
 mod limit;
 mod load;
 mod own;
 mod parts;
-mod plot;
 mod report;
+mod results;
 mod run;
 mod server;
 mod systems;
-mod table;
-mod versions;
 mod warm_up;
 
 use std::path::PathBuf;
@@ -30,7 +28,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use clap::{Parser, Subcommand};
 
 use bench::Bench;
-use parts::Part;
+use results::Part;
 use systems::Kind;
 
 /// The same allocator as in Evermind, for the limit.
@@ -106,7 +104,7 @@ fn start(cli: Cli) -> Result<()> {
     match cli.command {
         Some(Command::LimitLeader(args)) => limit::lead(&args),
         Some(Command::LimitFollower(args)) => limit::follow(&args),
-        Some(Command::Draw { dir }) => plot::again(&dir),
+        Some(Command::Draw { dir }) => report::plot::again(&dir),
         Some(Command::Own(plan)) => measure(own::all(&plan)),
         None => measure(run::all(&cli.plan)),
     }

@@ -1,7 +1,7 @@
 //! Measurements of Evermind alone: `cargo xtask bench --own`. For hand-off, failover and idle CPU,
 //! use the comparison with `--only evermind`.
 
-mod beside;
+mod background;
 mod load;
 mod mass;
 
@@ -11,10 +11,10 @@ use anyhow::{Context as _, Result};
 use serde::Serialize;
 
 use crate::bench::Bench;
-use crate::figures::Spread;
+use crate::report::table;
+use crate::results::Spread;
 use crate::server::total_cpu_seconds;
 use crate::systems::{Evermind, Kind, Replicated as _, Setup, System as _};
-use crate::table;
 
 /// What is measured.
 #[derive(clap::Args)]
@@ -117,7 +117,7 @@ pub(crate) async fn all(plan: &Plan) -> Result<()> {
 
 /// Starts a new cluster in an empty directory.
 async fn cluster(setup: &Setup) -> Result<Evermind> {
-    crate::run::empty(&setup.dir)?;
+    setup.clear_dir()?;
     let mut cluster = Evermind::start(setup).await.context("starting")?;
     cluster.find_leader().await?;
     Ok(cluster)
@@ -234,13 +234,13 @@ async fn backup(plan: &Plan, setup: &Setup) -> Result<Row> {
         plan,
         "p99 of acquire during backups of 100,000 leases ÷ without",
         p99,
-        || beside::backups(setup, &cluster, p99),
+        || background::backups(setup, &cluster, p99),
     )
 }
 
 async fn subscribers(plan: &Plan, setup: &Setup) -> Result<Row> {
     let cluster = cluster(setup).await?;
-    let other_key = beside::other_team(&cluster).await?;
+    let other_key = background::other_team(&cluster).await?;
     let used = || total_cpu_seconds(cluster.servers());
     let cpu = || {
         let before = used()?;
@@ -252,7 +252,7 @@ async fn subscribers(plan: &Plan, setup: &Setup) -> Result<Row> {
         "server CPU per cycle with 1,000 quiet subscribers ÷ without",
         cpu,
         || {
-            let _subscribers = beside::subscribers(&cluster, &other_key, 1_000)?;
+            let _subscribers = background::subscribers(&cluster, &other_key, 1_000)?;
             cpu()
         },
     )

@@ -1,13 +1,15 @@
 //! All figures of a comparison.
 
+pub(crate) mod plot;
+pub(crate) mod table;
+pub(crate) mod versions;
+
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::figures::{Sample, Spread};
-use crate::parts::{Measured, Part, Row};
+use crate::results::{Measured, Part, Row, Sample, Spread};
 use crate::systems::Kind;
-use crate::table;
 use crate::warm_up::WarmUp;
 
 /// What is written to `peers.json`.
@@ -140,7 +142,7 @@ fn warmed_up(system: Kind, starts: &[&WarmUp]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::figures::tests::sample;
+    use crate::results::tests::sample;
 
     fn part(system: Kind, part: Part, figures: &[f64]) -> Measured {
         Measured {

@@ -2,23 +2,16 @@
 //! start.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
-use crate::parts::Part;
+use crate::groups::{groups, order};
 use crate::report::Report;
+use crate::report::plot;
+use crate::report::versions;
+use crate::results::Part;
 use crate::systems::{Kind, Setup};
-use crate::{Plan, cycles, parts, plot, versions};
-
-/// Rows that are measured on the same servers.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Group {
-    /// The row that stands for the servers.
-    pub(crate) servers: Kind,
-    pub(crate) program: PathBuf,
-    pub(crate) rows: Vec<Kind>,
-}
+use crate::{Plan, cycles, parts};
 
 /// Runs all measurements, prints them and writes them to `peers.json`.
 pub(crate) async fn all(plan: &Plan) -> Result<()> {
@@ -43,7 +36,7 @@ pub(crate) async fn all(plan: &Plan) -> Result<()> {
                 program: group.program.clone(),
             };
             if plan.parts.contains(&Part::Cycles) {
-                empty(&setup.dir)?;
+                setup.clear_dir()?;
                 let measured = cycles::measure(plan, round, &group, &setup, &mut report).await;
                 // After a failure the logs of the servers are kept for inspection.
                 measured.with_context(|| format!("{}, round {round}", group.servers.name()))?;
@@ -58,111 +51,4 @@ pub(crate) async fn all(plan: &Plan) -> Result<()> {
     plot::write(&dir, &report.samples)?;
     plan.bench
         .report(&dir.join("peers.json"), &figures, &tables)
-}
-
-/// Groups the chosen rows by their servers. Also returns the rows that are left out because a peer's
-/// program is not there. It is an error if they were asked for by name.
-fn groups(
-    only: &[Kind],
-    program: impl Fn(Kind) -> Result<PathBuf>,
-) -> Result<(Vec<Group>, Vec<String>)> {
-    let mut groups: Vec<Group> = Vec::new();
-    let mut left_out = Vec::new();
-    for kind in Kind::ALL {
-        if !only.is_empty() && !only.contains(&kind) {
-            continue;
-        }
-        let servers = kind.servers();
-        if let Some(group) = groups.iter_mut().find(|group| group.servers == servers) {
-            group.rows.push(kind);
-            continue;
-        }
-        match program(kind) {
-            Ok(program) => groups.push(Group {
-                servers,
-                program,
-                rows: vec![kind],
-            }),
-            Err(error) if only.is_empty() && kind.is_peer() => {
-                left_out.push(format!("{}: {error}", kind.name()));
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    Ok((groups, left_out))
-}
-
-/// Rotates and reverses the groups, so that none always runs after the same one.
-fn order(groups: &[Group], round: u32) -> Vec<Group> {
-    let mut order = rotated(groups, round);
-    if round.is_multiple_of(2) {
-        order.reverse();
-    }
-    order
-}
-
-/// Returns the items in an order that begins with another one in each round.
-pub(crate) fn rotated<T: Clone>(items: &[T], round: u32) -> Vec<T> {
-    let mut rotated = items.to_vec();
-    let first = (round as usize - 1) % items.len();
-    rotated.rotate_left(first);
-    rotated
-}
-
-/// Creates an empty directory, deleting an existing one.
-pub(crate) fn empty(dir: &Path) -> Result<()> {
-    if dir.exists() {
-        fs::remove_dir_all(dir).with_context(|| format!("removing {}", dir.display()))?;
-    }
-    fs::create_dir_all(dir).with_context(|| format!("making {}", dir.display()))
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may panic")]
-mod tests {
-    use super::*;
-    use anyhow::bail;
-
-    #[allow(clippy::unnecessary_wraps, reason = "as a program that is looked for")]
-    fn there(_: Kind) -> Result<PathBuf> {
-        Ok(PathBuf::new())
-    }
-
-    #[test]
-    fn rows_with_the_same_servers_are_one_group() {
-        let (groups, left_out) = groups(&[], there).unwrap();
-        assert!(left_out.is_empty());
-        let evermind = [Kind::Evermind, Kind::EvermindLeader, Kind::EvermindRaw];
-        assert_eq!(groups[0].rows, evermind);
-        let rows = groups.iter().flat_map(|group| &group.rows);
-        assert_eq!(rows.count(), Kind::ALL.len());
-    }
-
-    #[test]
-    fn a_missing_peer_is_left_out_unless_it_was_asked_for() {
-        let without_etcd = |kind: Kind| match kind.servers() {
-            Kind::Etcd => bail!("no etcd"),
-            _ => there(kind),
-        };
-        let (found, left_out) = groups(&[], without_etcd).unwrap();
-        assert!(found.iter().all(|group| group.servers != Kind::Etcd));
-        assert_eq!(left_out, ["etcd: no etcd", "etcd-http: no etcd"]);
-        assert!(groups(&[Kind::EtcdHttp], without_etcd).is_err());
-        let without_evermind = |_| bail!("no evermind");
-        assert!(groups(&[], without_evermind).is_err());
-    }
-
-    #[test]
-    fn each_round_has_another_order() {
-        let (groups, _) = groups(&[], there).unwrap();
-        let mut orders = Vec::new();
-        for round in 1..=6 {
-            let order = order(&groups, round);
-            assert!(groups.iter().all(|group| order.contains(group)));
-            assert!(!orders.contains(&order), "round {round}");
-            orders.push(order);
-        }
-        let firsts = [1, 2, 3, 4].map(|round| rotated(&["a", "b", "c"], round)[0]);
-        assert_eq!(firsts, ["a", "b", "c", "a"]);
-    }
 }

@@ -1,5 +1,6 @@
 //! The systems under comparison.
 
+mod binary;
 mod etcd;
 mod evermind;
 mod kind;
@@ -68,6 +69,15 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
+    /// Empties the directory, and creates it if necessary.
+    pub(crate) fn clear_dir(&self) -> Result<()> {
+        let dir = &self.dir;
+        if dir.exists() {
+            std::fs::remove_dir_all(dir).with_context(|| format!("removing {}", dir.display()))?;
+        }
+        self.server_dir("").map(drop)
+    }
+
     /// Creates a directory for one of the servers.
     fn server_dir(&self, name: &str) -> Result<PathBuf> {
         let dir = self.dir.join(name);

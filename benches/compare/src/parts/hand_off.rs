@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use tokio::task::JoinSet;
 
-use crate::figures::Spread;
 use crate::load::{Turn, Waiter};
+use crate::results::Spread;
 use crate::systems::LockService;
 
 const CLIENTS: usize = 32;

@@ -1,11 +1,6 @@
 //! The rows of the table.
 
-use std::path::{Path, PathBuf};
-
-use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
-
-use super::{etcd, redlock, zookeeper};
 
 /// Servers, and clients of one sort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
@@ -119,37 +114,6 @@ impl Kind {
     pub(crate) fn is_java(self) -> bool {
         matches!(self, Self::Zookeeper | Self::ZookeeperNosync)
     }
-
-    /// Returns the program of the servers. Fails with a hint if it is not there.
-    pub(crate) fn program(self, evermind: &Path, etcd_3_5: Option<&Path>) -> Result<PathBuf> {
-        let debian =
-            |package: &str| format!("install Debian's package {package}, its service switched off");
-        let (program, hint) = match self.servers() {
-            Self::Limit => return std::env::current_exe().context("finding this program"),
-            Self::Etcd35 => (
-                etcd_3_5.context(
-                    "etcd 3.5 is not in Debian\n\
-                     hint: --etcd-3-5 names its program; docs/performance.md says where to get it",
-                )?,
-                "--etcd-3-5 names an etcd 3.5 server".to_owned(),
-            ),
-            Self::Etcd | Self::EtcdHttp => (etcd::PROGRAM.as_ref(), debian("etcd-server")),
-            Self::Zookeeper | Self::ZookeeperNosync => {
-                (zookeeper::JAR.as_ref(), debian("zookeeper"))
-            }
-            Self::Redlock | Self::RedlockEverysec | Self::RedlockMemory => {
-                (redlock::PROGRAM.as_ref(), debian("redis-server"))
-            }
-            Self::Evermind | Self::EvermindLeader | Self::EvermindRaw => (
-                evermind,
-                "--evermind names a release build; `cargo xtask bench --compare` makes it"
-                    .to_owned(),
-            ),
-        };
-        let found = program.is_file();
-        ensure!(found, "{} is not there\nhint: {hint}", program.display());
-        std::path::absolute(program).with_context(|| format!("finding {}", program.display()))
-    }
 }
 
 #[cfg(test)]
@@ -168,19 +132,5 @@ mod tests {
             assert_eq!(kind.title().contains("not durable"), !kind.is_durable());
             assert_eq!(kind.servers().servers(), kind.servers());
         }
-    }
-
-    #[test]
-    fn a_program_that_is_not_there_has_a_hint() {
-        let program = |kind: Kind, etcd| kind.program("/no/evermind".as_ref(), etcd);
-        for (kind, etcd) in [
-            (Kind::EvermindRaw, None),
-            (Kind::Etcd35, None),
-            (Kind::Etcd35, Some("/no/etcd".as_ref())),
-        ] {
-            let error = program(kind, etcd).unwrap_err().to_string();
-            assert!(error.contains("\nhint: --e"), "{error}");
-        }
-        assert!(program(Kind::Limit, None).is_ok());
     }
 }

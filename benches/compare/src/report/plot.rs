@@ -8,7 +8,7 @@ use plotters::coord::Shift;
 use plotters::prelude::*;
 use serde::Deserialize;
 
-use crate::figures::{Sample, Spread};
+use crate::results::{Sample, Spread};
 use crate::systems::Kind;
 
 const SIZE: (u32, u32) = (960, 420);
@@ -135,7 +135,7 @@ fn lines(area: &Area<'_>, samples: &[Sample], what: &str, figure: fn(&Sample) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::figures::tests::sample;
+    use crate::results::tests::sample;
 
     #[test]
     fn every_system_has_a_line() {

@@ -64,6 +64,77 @@ impl Sample {
     }
 }
 
+/// A part of the comparison.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Part {
+    /// Clients acquire and release locks without contention
+    Cycles,
+    /// 32 clients wait for one lock
+    HandOff,
+    /// 100,000 locks are held at the same time
+    Held,
+    /// kill -9 of the leader under 16 clients
+    Failover,
+    /// The servers have no clients
+    Idle,
+}
+
+/// A row of the table of parts. In all of them less is better.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Row {
+    pub(crate) title: &'static str,
+    pub(crate) digits: usize,
+}
+
+const fn row(title: &'static str, digits: usize) -> Row {
+    Row { title, digits }
+}
+
+impl Part {
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Cycles,
+        Self::HandOff,
+        Self::Held,
+        Self::Failover,
+        Self::Idle,
+    ];
+
+    /// Returns the rows, in the order of the figures.
+    pub(crate) fn rows(self) -> &'static [Row] {
+        const HAND_OFF: [Row; 1] = [row("hand-off among 32 waiting clients, p50 ms", 2)];
+        const HELD: [Row; 2] = [
+            row("100,000 locks taken by 64 clients, s", 1),
+            row("leader's peak memory with them, MB", 0),
+        ];
+        const FAILOVER: [Row; 1] = [row("first grant after kill -9 of the leader, ms", 0)];
+        const IDLE: [Row; 1] = [row("CPU of three idle servers, % of a core", 2)];
+        match self {
+            Self::Cycles => &[],
+            Self::HandOff => &HAND_OFF,
+            Self::Held => &HELD,
+            Self::Failover => &FAILOVER,
+            Self::Idle => &IDLE,
+        }
+    }
+
+    /// Returns how often each round measures it. Election timeouts are random.
+    pub(crate) fn times(self) -> u32 {
+        if self == Self::Failover { 3 } else { 1 }
+    }
+}
+
+/// One measurement of a part.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct Measured {
+    pub(crate) system: Kind,
+    pub(crate) part: Part,
+    pub(crate) round: u32,
+    /// One for each row of the part. Empty after a failure.
+    pub(crate) figures: Vec<f64>,
+    pub(crate) failure: Option<String>,
+}
+
 /// A summary of one figure over all rounds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(crate) struct Spread {

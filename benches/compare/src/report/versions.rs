@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::run::Group;
+use crate::groups::Group;
 use crate::systems::Kind;
 
 /// Returns the version of each system and a description of the machine.

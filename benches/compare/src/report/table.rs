@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::figures::{Sample, Spread, ratio};
+use crate::results::{Sample, Spread, ratio};
 use crate::systems::Kind;
 
 /// A column: its heading, its figure and the format of the figure.
@@ -186,7 +186,7 @@ fn finer(figure: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::figures::tests::sample;
+    use crate::results::tests::sample;
 
     #[test]
     fn numbers_are_written_for_people() {
