@@ -14,17 +14,17 @@ use criterion::{Criterion, Throughput};
 
 use meter::{Case, Meter};
 
-/// Every measured call does its thing this many times: a batch as a busy node has them.
+/// The number of operations in one measured call: a typical batch of a busy node.
 const BATCH: u64 = 64;
-/// Rounds before the one that is counted: buffers have grown, code has run once.
+/// Warm-up rounds before the counted one, so that buffers have reached their size.
 const WARM_ROUNDS: u32 = 3;
 
 fn cases() -> Vec<Case> {
     [table::CASES, log::CASES, peer::CASES].concat()
 }
 
-/// `--list-cases` prints the names, `--count NAME` runs one case for callgrind; anything else is
-/// criterion's.
+/// `--list-cases` prints the names, `--count NAME` runs one case for callgrind; other arguments go
+/// to criterion.
 fn main() {
     let args: Vec<String> = std::env::args().collect();
     match args.iter().map(String::as_str).collect::<Vec<_>>()[1..] {
@@ -59,7 +59,7 @@ fn time() {
         group.throughput(Throughput::Elements(BATCH));
         let mut round = None;
         group.bench_function(name, |bencher| {
-            // Prepared only where a filter lets it run.
+            // Prepared only if the filter selects this case.
             let round = round.get_or_insert_with(case.prepare);
             bencher.iter_custom(|rounds| {
                 let mut meter = Meter::time();

@@ -3,25 +3,25 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-/// One round: it may prepare and clear up, and hands what is to be measured to the meter.
+/// One round: it may set up and clean up, and passes the measured work to the meter.
 pub(crate) type Round = Box<dyn FnMut(&mut Meter)>;
 
-/// Something to measure.
+/// A benchmark case.
 #[derive(Clone, Copy)]
 pub(crate) struct Case {
-    /// `group/name`, as counts.toml has it.
+    /// `group/name`, as in counts.toml.
     pub(crate) name: &'static str,
-    /// Builds what the rounds work on; not measured.
+    /// Builds the state for the rounds. Not measured.
     pub(crate) prepare: fn() -> Round,
 }
 
 /// Measures parts of a round.
 pub(crate) enum Meter {
-    /// Not at all.
+    /// Measures nothing.
     Off,
     /// Counts the instructions within [`counted_by_callgrind`].
     Instructions,
-    /// The sum of the parts.
+    /// Adds up the elapsed time of the measured parts.
     Time(Duration),
 }
 
@@ -37,7 +37,7 @@ impl Meter {
         }
     }
 
-    /// Does the work. What it returns is dropped by the caller, unmeasured.
+    /// Runs the work. The caller drops the result, outside the measurement.
     pub(crate) fn measure<T>(&mut self, work: impl FnOnce() -> T) -> T {
         match self {
             Meter::Off => black_box(work()),

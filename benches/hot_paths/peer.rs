@@ -24,7 +24,7 @@ mod frame;
 )]
 mod messages;
 
-/// The part of the neighbouring module that `messages.rs` uses.
+/// A stub of the sibling module that `messages.rs` uses.
 mod handler {
     pub(crate) struct HandlerError(pub(crate) String);
 }

@@ -204,7 +204,7 @@ fn release() -> Round {
     })
 }
 
-/// One entry ends the whole batch.
+/// One entry expires the whole batch of leases.
 fn expire() -> Round {
     let mut bench = Bench::new();
     Box::new(move |meter| {

@@ -12,13 +12,13 @@ pub(crate) struct Bench {
     /// The release build of `evermind`
     #[arg(long, value_name = "FILE", default_value = "evermind")]
     pub(crate) evermind: PathBuf,
-    /// Where the servers keep their data meanwhile, and where the figures are written
+    /// Directory for the servers' data and for the results
     #[arg(long, value_name = "DIR", default_value = "target/bench")]
     dir: PathBuf,
-    /// How often everything is measured, each time with new servers
+    /// Number of rounds; each starts new servers
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) rounds: u32,
-    /// How long each measurement takes, as in 4s or 500ms
+    /// Duration of each measurement, such as 4s or 500ms
     #[arg(long, value_name = "TIME", default_value = "4s", value_parser = crate::duration)]
     pub(crate) duration: Duration,
     /// Print JSON instead of tables
@@ -30,17 +30,18 @@ impl Bench {
     /// Returns the working directory, created if necessary. Absolute, because the servers run in
     /// other directories.
     pub(crate) fn directory(&self) -> Result<PathBuf> {
-        fs::create_dir_all(&self.dir).with_context(|| format!("making {}", self.dir.display()))?;
+        fs::create_dir_all(&self.dir)
+            .with_context(|| format!("creating {}", self.dir.display()))?;
         let whole = self.dir.canonicalize();
         whole.with_context(|| format!("finding {}", self.dir.display()))
     }
 
-    /// Writes all figures to a file and prints them or the tables.
-    pub(crate) fn report(&self, file: &Path, figures: &str, tables: &str) -> Result<()> {
-        fs::write(file, figures).with_context(|| format!("writing {}", file.display()))?;
-        eprintln!("every figure of every round is in {}", file.display());
+    /// Writes the results to a file as JSON, and prints either the JSON or the tables.
+    pub(crate) fn report(&self, file: &Path, values: &str, tables: &str) -> Result<()> {
+        fs::write(file, values).with_context(|| format!("writing {}", file.display()))?;
+        eprintln!("the results of every round are in {}", file.display());
         if self.json {
-            println!("{figures}");
+            println!("{values}");
         } else {
             print!("{tables}");
         }

@@ -78,7 +78,7 @@ async fn sample<S: System>(
     };
     let (done, before, after) = closed_loop(clients, plan.bench.duration, meter).await?;
     let failures = &done.failures;
-    ensure!(done.cycles > 0, "nothing was done: {failures:?}");
+    ensure!(done.cycles > 0, "no cycle completed: {failures:?}");
     let memory = servers[system.leader()].peak_memory_mb()?;
     let (server_cpu, client_cpu) = (after.0 - before.0, after.1 - before.1);
     Ok(Sample::new(

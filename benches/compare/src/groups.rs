@@ -9,14 +9,14 @@ use crate::systems::Kind;
 /// Rows that are measured on the same servers.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Group {
-    /// The row that stands for the servers.
+    /// The row that identifies the server configuration.
     pub(crate) servers: Kind,
     pub(crate) program: PathBuf,
     pub(crate) rows: Vec<Kind>,
 }
 
-/// Groups the chosen rows by their servers. Also returns the rows that are left out because a peer's
-/// program is not there. It is an error if they were asked for by name.
+/// Groups the chosen rows by their servers. Also returns the rows that are left out because the
+/// binary of another system is missing. Fails if `only` names such a row.
 pub(crate) fn groups(
     only: &[Kind],
     program: impl Fn(Kind) -> Result<PathBuf>,
@@ -38,7 +38,7 @@ pub(crate) fn groups(
                 program,
                 rows: vec![kind],
             }),
-            Err(error) if only.is_empty() && kind.is_peer() => {
+            Err(error) if only.is_empty() && kind.is_other_system() => {
                 left_out.push(format!("{}: {error}", kind.name()));
             }
             Err(error) => return Err(error),
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
     use anyhow::bail;
 
-    #[allow(clippy::unnecessary_wraps, reason = "as a program that is looked for")]
+    #[allow(clippy::unnecessary_wraps, reason = "it stands in for `Kind::program`")]
     fn there(_: Kind) -> Result<PathBuf> {
         Ok(PathBuf::new())
     }
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_peer_is_left_out_unless_it_was_asked_for() {
+    fn a_missing_system_is_left_out_unless_it_was_asked_for() {
         let without_etcd = |kind: Kind| match kind.servers() {
             Kind::Etcd => bail!("no etcd"),
             _ => there(kind),

@@ -131,17 +131,17 @@ impl Waiter for EvermindClient {
     }
 }
 
-/// The numbers that a client gives its operations: docs/clients.md.
+/// The operation numbers of a client: see docs/clients.md.
 struct Operations {
     client: String,
     sent: u64,
-    /// The cluster knows the client since its first answer.
+    /// True after the first response: the cluster then has a record of the client.
     is_known: bool,
 }
 
 impl Operations {
     fn new() -> Result<Self> {
-        let random = || getrandom::u64().context("drawing random bits");
+        let random = || getrandom::u64().context("generating random bits");
         Ok(Self {
             client: format!("{:016x}{:016x}", random()?, random()?),
             sent: 0,

@@ -28,7 +28,7 @@ const MICROS_MAX: u64 = 60_000_000;
 /// One cycle of a client.
 #[derive(Debug, Default)]
 pub(crate) struct Turn {
-    /// Used by no other client.
+    /// A key that no other client uses.
     pub(crate) key: String,
     /// Identifies the holder of this cycle.
     pub(crate) owner: String,
@@ -107,7 +107,7 @@ pub(crate) async fn closed_loop<C: Client + 'static, M>(
     meter: impl Fn() -> Result<M>,
 ) -> Result<(Done, M, M)> {
     static RUNS: AtomicU64 = AtomicU64::new(0);
-    let histogram = || Histogram::new_with_bounds(1, MICROS_MAX, 3).context("making a histogram");
+    let histogram = || Histogram::new_with_bounds(1, MICROS_MAX, 3).context("creating a histogram");
     let board = Rc::new(Board {
         run: RUNS.fetch_add(1, Ordering::Relaxed),
         is_over: Cell::new(false),
@@ -137,10 +137,10 @@ pub(crate) async fn closed_loop<C: Client + 'static, M>(
     let all = async { while working.join_next().await.is_some() {} };
     if tokio::time::timeout(OVERTIME_MAX, all).await.is_err() {
         working.shutdown().await;
-        board.failed(format!("no answer within {OVERTIME_MAX:?}"));
+        board.failed(format!("no response within {OVERTIME_MAX:?}"));
     }
     let Ok(board) = Rc::try_unwrap(board) else {
-        bail!("a client of the closed loop is still there");
+        bail!("a client of the closed loop is still running");
     };
     let mut done = board.done.into_inner();
     done.elapsed = elapsed;

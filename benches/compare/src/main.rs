@@ -1,8 +1,8 @@
-//! Compares Evermind with its limit and with other lock services. Each system runs as three
-//! processes on this machine, one system at a time, under the same load: acquire a key without
-//! contention, release it.
+//! Compares Evermind with a baseline (the "limit") and with other lock services. Each system runs
+//! as three processes on this machine, one system at a time, under the same load: acquire a key
+//! without contention, release it.
 //!
-//! `cargo xtask bench --compare` builds and starts this program; `cargo xtask bench --own` measures
+//! `cargo xtask bench --compare` builds and starts this binary; `cargo xtask bench --own` measures
 //! Evermind alone.
 
 mod bench;
@@ -35,7 +35,7 @@ use systems::Kind;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Measures Evermind beside its limit and other lock services, in turn.
+/// Compare Evermind with a baseline and with other lock services, one at a time.
 #[derive(Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -45,19 +45,19 @@ struct Cli {
     plan: Plan,
 }
 
-/// What is measured.
+/// The measurements to run.
 #[derive(clap::Args)]
 struct Plan {
     #[command(flatten)]
     bench: Bench,
-    /// How many clients at once; each has a descriptor in this process and in a server
+    /// Numbers of concurrent clients; each needs a file descriptor here and in a server
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "1,8,64,256",
           value_parser = clap::value_parser!(u32).range(1..=512))]
     clients: Vec<u32>,
-    /// Only these systems
+    /// Measure only these systems
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_enum)]
     only: Vec<Kind>,
-    /// What to measure
+    /// Workloads to measure
     #[arg(
         long,
         value_name = "NAME,…",
@@ -66,19 +66,19 @@ struct Plan {
         default_value = "cycles"
     )]
     parts: Vec<Part>,
-    /// An etcd 3.5 server, for the row etcd-3.5
+    /// The etcd 3.5 binary, for the row etcd-3.5
     #[arg(long = "etcd-3-5", value_name = "FILE")]
     etcd_3_5: Option<PathBuf>,
 }
 
-/// The limit's processes run this program too.
+/// The subcommands. This binary also runs the servers of the baseline.
 #[derive(Subcommand)]
 enum Command {
     /// Measure Evermind alone: many leases, many keys, backups, subscribers, sessions
     Own(own::Plan),
-    /// Draw the figures of the last comparison again
+    /// Draw the chart of the last comparison again
     Draw {
-        /// The directory with its peers.json
+        /// Directory that contains compare.json
         #[arg(long, value_name = "DIR", default_value = "target/bench")]
         dir: PathBuf,
     },
@@ -121,7 +121,7 @@ fn measure(all: impl Future<Output = Result<()>>) -> Result<()> {
     local.block_on(&runtime, async {
         tokio::select! {
             outcome = all => outcome,
-            asked = asked_to_stop() => asked.and_then(|()| bail!("stopped before the end")),
+            asked = asked_to_stop() => asked.and_then(|()| bail!("interrupted by a signal")),
         }
     })
 }
@@ -149,7 +149,7 @@ fn duration(text: &str) -> Result<Duration> {
     };
     let count: u64 = digits
         .parse()
-        .map_err(|_| anyhow!("{text} is not a time: write it as 4s or 500ms"))?;
+        .map_err(|_| anyhow!("{text} is not a duration: write it as 4s or 500ms"))?;
     let ms = count.saturating_mul(unit_ms);
     if !(100..=3_600_000).contains(&ms) {
         bail!("{text} is not between 100ms and 3600s");

@@ -16,37 +16,37 @@ use crate::results::Spread;
 use crate::server::total_cpu_seconds;
 use crate::systems::{Evermind, Kind, Replicated as _, Setup, System as _};
 
-/// What is measured.
+/// The measurements to run.
 #[derive(clap::Args)]
 pub(crate) struct Plan {
     #[command(flatten)]
     bench: Bench,
-    /// How many leases, and keys, are many
+    /// Number of leases or keys in the large workloads
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=4_000_000))]
     many: u32,
-    /// Only these parts
+    /// Measure only these parts
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_enum)]
     only: Vec<Part>,
 }
 
-/// One part.
+/// A workload of `--own`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
     /// Many live leases
     Leases,
-    /// Many leases that end at the same moment
+    /// Many leases that expire at the same moment
     MassExpiry,
     /// Many keys, each acquired and released once
     Keys,
     /// 64 clients while backups are saved
     Backup,
-    /// 64 clients beside 1,000 subscribers to other locks
+    /// 64 clients, with 1,000 subscribers to other locks
     Subscribers,
     /// 10,000 sessions, each kept alive once a second
     Sessions,
 }
 
-/// The number of leases that counts as few.
+/// The number of leases or keys in the small reference workloads.
 const FEW: u32 = 1_000;
 /// Twice the interval at which nodes check the size of their log.
 const SETTLE: Duration = Duration::from_secs(5);
@@ -57,7 +57,7 @@ struct Row {
     what: String,
     unit: &'static str,
     digits: usize,
-    figures: Vec<f64>,
+    values: Vec<f64>,
 }
 
 impl Row {
@@ -66,19 +66,19 @@ impl Row {
             what: what.into(),
             unit,
             digits,
-            figures: Vec::new(),
+            values: Vec::new(),
         }
     }
 
     fn cells(&self) -> Vec<String> {
-        let show = |figure: f64| format!("{figure:.*}", self.digits);
-        let spread = Spread::of(self.figures.iter().copied());
+        let show = |value: f64| format!("{value:.*}", self.digits);
+        let spread = Spread::of(self.values.iter().copied());
         let range = spread.map(|spread| format!("{}–{}", show(spread.min), show(spread.max)));
         vec![
             self.what.clone(),
             spread.map_or_else(|| "–".to_owned(), |spread| show(spread.median)),
             range.unwrap_or_default(),
-            self.figures.len().to_string(),
+            self.values.len().to_string(),
             self.unit.to_owned(),
         ]
     }
@@ -107,12 +107,12 @@ pub(crate) async fn all(plan: &Plan) -> Result<()> {
             Part::Sessions => sessions(plan, &setup).await?,
         });
     }
-    let figures = serde_json::to_string_pretty(&rows).context("writing JSON")?;
-    let heads = ["", "median", "least–most", "times", "unit"];
+    let values = serde_json::to_string_pretty(&rows).context("writing JSON")?;
+    let heads = ["", "median", "min–max", "runs", "unit"];
     let mut cells = vec![heads.map(str::to_owned).to_vec()];
     cells.extend(rows.iter().map(Row::cells));
     let tables = table::markdown(&cells);
-    plan.bench.report(&dir.join("own.json"), &figures, &tables)
+    plan.bench.report(&dir.join("own.json"), &values, &tables)
 }
 
 /// Starts a new cluster in an empty directory.
@@ -134,7 +134,7 @@ async fn rounds<const N: usize>(
         let values = measure(cluster(setup).await?).await?;
         eprintln!("round {round}  {}: {values:.2?}", rows[0].what);
         for (row, value) in rows.iter_mut().zip(values) {
-            row.figures.push(value);
+            row.values.push(value);
         }
     }
     Ok(rows.into())
@@ -215,10 +215,10 @@ fn ratios(
     let mut row = Row::new(what, "", 2);
     let mut before = without()?;
     for round in 1..=plan.bench.rounds {
-        let (figure, after) = (with()?, without()?);
-        let ratio = figure / f64::midpoint(before, after);
+        let (value, after) = (with()?, without()?);
+        let ratio = value / f64::midpoint(before, after);
         eprintln!("{what} {round}/{}: {ratio:.2}", plan.bench.rounds);
-        row.figures.push(ratio);
+        row.values.push(ratio);
         before = after;
     }
     Ok(row)

@@ -1,4 +1,4 @@
-//! The parts of the comparison beside the uncontended cycles. Each starts new servers.
+//! The workloads of the comparison other than the uncontended cycles. Each starts new servers.
 
 mod failover;
 mod hand_off;
@@ -15,7 +15,7 @@ use crate::systems::{
 };
 use crate::warm_up::warm_up;
 
-/// Measures the chosen parts on one system. A failure is reported and does not end the run.
+/// Measures the chosen parts on one system. A failure is reported and does not abort the run.
 pub(crate) async fn measure(
     plan: &Plan,
     round: u32,
@@ -23,7 +23,7 @@ pub(crate) async fn measure(
     report: &mut Report,
 ) -> Result<()> {
     let system = setup.kind;
-    // Settings that are not durable are measured only if they are asked for.
+    // Settings that are not durable are measured only if `--only` names them.
     if system == Kind::Limit || (plan.only.is_empty() && !system.is_durable()) {
         return Ok(());
     }
@@ -31,21 +31,21 @@ pub(crate) async fn measure(
     for &part in parts {
         for _ in 0..part.times() {
             setup.clear_dir()?;
-            let (figures, failure) = match figures(part, plan, setup, report).await {
+            let (values, failure) = match values(part, plan, setup, report).await {
                 Ok(None) => continue,
-                Ok(Some(figures)) => (figures, None),
+                Ok(Some(values)) => (values, None),
                 Err(error) => (Vec::new(), Some(format!("{error:#}"))),
             };
             let name = system.name();
             match &failure {
-                None => eprintln!("round {round}  {name:18} {part:?}: {figures:.2?}"),
+                None => eprintln!("round {round}  {name:18} {part:?}: {values:.2?}"),
                 Some(why) => eprintln!("round {round}  {name:18} {part:?} FAILED: {why}"),
             }
             report.parts.push(Measured {
                 system,
                 part,
                 round,
-                figures,
+                values,
                 failure,
             });
         }
@@ -54,7 +54,7 @@ pub(crate) async fn measure(
 }
 
 /// Returns `None` if the part has no meaning for the system.
-async fn figures(
+async fn values(
     part: Part,
     plan: &Plan,
     setup: &Setup,

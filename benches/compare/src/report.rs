@@ -1,4 +1,4 @@
-//! All figures of a comparison.
+//! The report of a comparison.
 
 pub(crate) mod plot;
 pub(crate) mod table;
@@ -12,7 +12,7 @@ use crate::results::{Measured, Part, Row, Sample, Spread};
 use crate::systems::Kind;
 use crate::warm_up::WarmUp;
 
-/// What is written to `peers.json`.
+/// The contents of `compare.json`.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
@@ -30,7 +30,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Returns the tables as Markdown, and everything that a reader must know about them.
+    /// Returns the tables as Markdown, followed by versions, warnings and failures.
     pub(crate) fn text(&self, rows: &[Kind], clients: &[u32]) -> String {
         let mut text = String::new();
         if !self.samples.is_empty() {
@@ -39,8 +39,8 @@ impl Report {
         if !self.parts.is_empty() {
             text += &self.parts(rows);
         }
-        if text.contains(table::PEER_WINS) {
-            text += table::PEER_WINS_MEANS;
+        if text.contains(table::OTHER_WINS) {
+            text += table::OTHER_WINS_MEANS;
         }
         for line in self.remarks() {
             text += &line;
@@ -67,22 +67,22 @@ impl Report {
         table::markdown(&cells) + "\n"
     }
 
-    /// Returns one row of a part: its title, and the figures of each system.
+    /// Returns one row of a part: its title, and the results of each system.
     fn row(&self, part: Part, index: usize, systems: &[Kind]) -> Vec<String> {
         let Row { title, digits } = part.rows()[index];
         let spread = |system: Kind| {
             let of_part = self.parts.iter().filter(|measured| measured.part == part);
             let of_both = of_part.filter(|measured| measured.system == system);
-            Spread::of(of_both.filter_map(|measured| measured.figures.get(index).copied()))
+            Spread::of(of_both.filter_map(|measured| measured.values.get(index).copied()))
         };
         let own = spread(Kind::Evermind);
         let cell = |system: &Kind| {
             let Some(spread) = spread(*system) else {
                 return "not measured".to_owned();
             };
-            let peer_wins = own.is_some_and(|own| spread.median < own.median);
-            let cell = table::cell(Some(spread), |figure| format!("{figure:.digits$}"));
-            table::marked(cell, peer_wins)
+            let other_wins = own.is_some_and(|own| spread.median < own.median);
+            let cell = table::cell(Some(spread), |value| format!("{value:.digits$}"));
+            table::marked(cell, other_wins)
         };
         let mut row = vec![title.to_owned()];
         row.extend(systems.iter().map(cell));
@@ -131,10 +131,10 @@ fn warmed_up(system: Kind, starts: &[&WarmUp]) -> Option<String> {
     let took = Spread::of(starts.iter().map(|start| start.seconds))?;
     let took = table::cell(Some(took), |seconds| format!("{seconds:.0}"));
     Some(if not_flat == 0 {
-        format!("{title}: measured once its figure was flat, after {took} s of load")
+        format!("{title}: measured once its throughput was stable, after {took} s of load")
     } else {
         format!(
-            "{title}: its figure was NOT FLAT in {not_flat} of {count} starts, after {took} s of load"
+            "{title}: its throughput was NOT STABLE in {not_flat} of {count} starts, after {took} s of load"
         )
     })
 }
@@ -144,13 +144,13 @@ mod tests {
     use super::*;
     use crate::results::tests::sample;
 
-    fn part(system: Kind, part: Part, figures: &[f64]) -> Measured {
+    fn part(system: Kind, part: Part, values: &[f64]) -> Measured {
         Measured {
             system,
             part,
             round: 1,
-            figures: figures.to_vec(),
-            failure: figures.is_empty().then(|| "no disk".to_owned()),
+            values: values.to_vec(),
+            failure: values.is_empty().then(|| "no disk".to_owned()),
         }
     }
 
@@ -172,7 +172,7 @@ mod tests {
         };
         let text = |report: &Report| report.text(&[Kind::Evermind, Kind::Redlock], &[8]);
         let won = text(&report);
-        assert!(!won.contains(table::PEER_WINS), "{won}");
+        assert!(!won.contains(table::OTHER_WINS), "{won}");
         report.samples[1].cycles_per_second = 2000.0;
         report.samples[1].failures.insert("acquire: no".into(), 3);
         let lost = text(&report);
@@ -180,7 +180,7 @@ mod tests {
             "| 0.75 ▼ |",
             "\n▼ ",
             "Linux: 6.1",
-            "NOT FLAT in 1 of 1 starts, after 60 s of load",
+            "NOT STABLE in 1 of 1 starts, after 60 s of load",
             "not measured: etcd: no etcd",
             "failed: redlock, 8 clients, round 1: 3 x acquire: no",
         ] {

@@ -1,4 +1,4 @@
-//! The figures of one measurement, and summaries over several rounds.
+//! The results of one measurement, and summaries over several rounds.
 
 use std::collections::BTreeMap;
 
@@ -80,7 +80,7 @@ pub(crate) enum Part {
     Idle,
 }
 
-/// A row of the table of parts. In all of them less is better.
+/// A row of the table of parts. In every row, lower is better.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Row {
     pub(crate) title: &'static str,
@@ -100,7 +100,7 @@ impl Part {
         Self::Idle,
     ];
 
-    /// Returns the rows, in the order of the figures.
+    /// Returns the rows, in the order of the measured values.
     pub(crate) fn rows(self) -> &'static [Row] {
         const HAND_OFF: [Row; 1] = [row("hand-off among 32 waiting clients, p50 ms", 2)];
         const HELD: [Row; 2] = [
@@ -130,12 +130,12 @@ pub(crate) struct Measured {
     pub(crate) system: Kind,
     pub(crate) part: Part,
     pub(crate) round: u32,
-    /// One for each row of the part. Empty after a failure.
-    pub(crate) figures: Vec<f64>,
+    /// One value for each row of the part. Empty after a failure.
+    pub(crate) values: Vec<f64>,
     pub(crate) failure: Option<String>,
 }
 
-/// A summary of one figure over all rounds.
+/// The median, minimum and maximum of one metric over all rounds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(crate) struct Spread {
     pub(crate) median: f64,
@@ -144,16 +144,16 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    /// Returns `None` if there are no figures.
-    pub(crate) fn of(figures: impl IntoIterator<Item = f64>) -> Option<Self> {
-        let mut figures: Vec<f64> = figures.into_iter().collect();
-        figures.sort_by(f64::total_cmp);
-        let (min, max) = (*figures.first()?, *figures.last()?);
-        let middle = figures.len() / 2;
-        let median = if figures.len().is_multiple_of(2) {
-            f64::midpoint(figures[middle - 1], figures[middle])
+    /// Returns `None` if there are no values.
+    pub(crate) fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
+        let mut values: Vec<f64> = values.into_iter().collect();
+        values.sort_by(f64::total_cmp);
+        let (min, max) = (*values.first()?, *values.last()?);
+        let middle = values.len() / 2;
+        let median = if values.len().is_multiple_of(2) {
+            f64::midpoint(values[middle - 1], values[middle])
         } else {
-            figures[middle]
+            values[middle]
         };
         Some(Self { median, min, max })
     }
@@ -199,10 +199,10 @@ pub(crate) mod tests {
 
     #[test]
     fn the_median_is_in_the_middle() {
-        let spread = |figures: &[f64]| Spread::of(figures.iter().copied());
-        let three = spread(&[3.0, 1.0, 2.0]).expect("three figures");
+        let spread = |values: &[f64]| Spread::of(values.iter().copied());
+        let three = spread(&[3.0, 1.0, 2.0]).expect("three values");
         assert_eq!((three.median, three.min, three.max), (2.0, 1.0, 3.0));
-        let even = spread(&[4.0, 1.0]).expect("two figures");
+        let even = spread(&[4.0, 1.0]).expect("two values");
         let expected = Spread {
             median: 2.5,
             min: 1.0,

@@ -1,5 +1,5 @@
-//! The rounds: each group of rows gets new servers, which are stopped before those of the next group
-//! start.
+//! The rounds: each group of rows gets new servers, which are stopped before those of the next
+//! group start.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ use crate::results::Part;
 use crate::systems::{Kind, Setup};
 use crate::{Plan, cycles, parts};
 
-/// Runs all measurements, prints them and writes them to `peers.json`.
+/// Runs all measurements, prints them and writes them to `compare.json`.
 pub(crate) async fn all(plan: &Plan) -> Result<()> {
     let program = |kind: Kind| kind.program(&plan.bench.evermind, plan.etcd_3_5.as_deref());
     let (groups, not_measured) = groups(&plan.only, program)?;
@@ -32,7 +32,7 @@ pub(crate) async fn all(plan: &Plan) -> Result<()> {
         for group in order(&groups, round) {
             let setup = Setup {
                 kind: group.servers,
-                dir: dir.join("peers-data"),
+                dir: dir.join("compare-data"),
                 program: group.program.clone(),
             };
             if plan.parts.contains(&Part::Cycles) {
@@ -42,13 +42,13 @@ pub(crate) async fn all(plan: &Plan) -> Result<()> {
                 measured.with_context(|| format!("{}, round {round}", group.servers.name()))?;
             }
             parts::measure(plan, round, &setup, &mut report).await?;
-            fs::remove_dir_all(&setup.dir).context("removing what the servers wrote")?;
+            fs::remove_dir_all(&setup.dir).context("removing the servers' data")?;
         }
     }
-    let figures = serde_json::to_string_pretty(&report).context("writing JSON")?;
+    let values = serde_json::to_string_pretty(&report).context("writing JSON")?;
     let rows: Vec<Kind> = groups.into_iter().flat_map(|group| group.rows).collect();
     let tables = report.text(&rows, &plan.clients);
     plot::write(&dir, &report.samples)?;
     plan.bench
-        .report(&dir.join("peers.json"), &figures, &tables)
+        .report(&dir.join("compare.json"), &values, &tables)
 }

@@ -1,4 +1,4 @@
-//! A server process under measurement. It ends when it is dropped or when this program ends.
+//! A server process under measurement. It is killed when it is dropped, or when this process exits.
 
 use std::fs::{self, File, OpenOptions};
 use std::net::TcpListener;
@@ -45,9 +45,13 @@ impl Server {
             .args(arguments)
             .current_dir(dir)
             .stdin(Stdio::null())
-            .stdout(output.try_clone().context("a log is opened twice")?)
+            .stdout(
+                output
+                    .try_clone()
+                    .context("duplicating the log's file descriptor")?,
+            )
             .stderr(output);
-        // Remove this program's environment: only the command configures the server.
+        // Remove inherited settings: only the command configures the server.
         for (variable, _) in std::env::vars_os() {
             let variable = variable.to_string_lossy();
             if ["EVERMIND_", "ETCD_", "ZOO", "JAVA_"]
@@ -86,21 +90,21 @@ impl Server {
             .lines()
             .find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"))
             .and_then(|kib| kib.trim().parse().ok());
-        let kib = kib.with_context(|| format!("{path} names no VmHWM"))?;
+        let kib = kib.with_context(|| format!("{path} has no VmHWM"))?;
         Ok(kib * 1024.0 / 1e6)
     }
 
-    /// Fails if the process has ended.
+    /// Fails if the process has exited.
     pub(crate) fn still_runs(&mut self) -> Result<()> {
         if let Some(status) = self.child.try_wait().context("waiting for a server")? {
-            bail!("{} has ended: {status}\n{}", self.command, self.log_tail());
+            bail!("{} has exited: {status}\n{}", self.command, self.log_tail());
         }
         Ok(())
     }
 
     /// Sends SIGKILL. The kernel closes the process's connections.
     pub(crate) fn kill(&self) -> Result<()> {
-        let process = Pid::from_raw(self.child.id().try_into().context("a process number")?);
+        let process = Pid::from_raw(self.child.id().try_into().context("a process id")?);
         signal::kill(process, Signal::SIGKILL).context("killing a server")
     }
 
@@ -124,10 +128,11 @@ pub(crate) fn total_cpu_seconds(servers: &[Server]) -> Result<f64> {
     servers.iter().map(Server::cpu_seconds).sum()
 }
 
-/// Returns the CPU time of a process, including ended threads. Uses the process's CPU clock: the
-/// values in `/proc` are sampled at kernel ticks, which coincide with the wake-ups of timers.
+/// Returns the CPU time of a process, including threads that have exited. Uses the process's CPU
+/// clock: the values in `/proc` are sampled at kernel ticks, which coincide with the wake-ups of
+/// timers.
 pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {
-    let process = Pid::from_raw(pid.try_into().context("a process number")?);
+    let process = Pid::from_raw(pid.try_into().context("a process id")?);
     let time = clock_getcpuclockid(process).and_then(ClockId::now);
     let time = time.with_context(|| format!("reading the CPU clock of process {pid}"))?;
     Ok(Duration::from(time).as_secs_f64())
@@ -148,10 +153,10 @@ pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
             return Ok(ports);
         }
     }
-    bail!("{PORTS:?} has no {count} free ports\nhint: `ss -ltnp` shows who has them")
+    bail!("{PORTS:?} has no {count} free ports\nhint: `ss -ltnp` shows the processes that use them")
 }
 
-/// Repeats a query until it returns a result. Fails if a server ends.
+/// Repeats a query until it returns a result. Fails if a server exits.
 pub(crate) async fn until<T>(
     what: &str,
     servers: &mut [Server],
@@ -165,7 +170,7 @@ pub(crate) async fn until<T>(
         let trouble = match tokio::time::timeout(READY_MAX, ask()).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(error)) => error,
-            Err(_) => anyhow::anyhow!("no answer"),
+            Err(_) => anyhow::anyhow!("no response"),
         };
         if Instant::now() > end {
             let log = servers.first().map(Server::log_tail).unwrap_or_default();
@@ -205,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_that_ends_is_told_with_its_words() {
+    async fn the_error_of_an_exited_server_has_its_log() {
         let dir = std::env::temp_dir();
         let name = format!("evermind-bench-{}", std::process::id());
         let words = ["-c".into(), "echo no such disk; exit 3".into()];

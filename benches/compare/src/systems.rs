@@ -33,7 +33,7 @@ pub(crate) trait System: Sized + 'static {
     async fn start(setup: &Setup) -> Result<Self>;
 
     /// Opens `count` clients of a row that uses these servers. They connect to the leader if there
-    /// is one, unless the row says otherwise.
+    /// is one, unless the row specifies otherwise.
     async fn clients(&mut self, kind: Kind, count: usize) -> Result<Vec<Self::Client>>;
 
     fn servers(&self) -> &[Server];
@@ -60,11 +60,11 @@ pub(crate) trait Replicated: System {
 
 /// The inputs for starting a system.
 pub(crate) struct Setup {
-    /// The row that stands for the servers.
+    /// The row that identifies the server configuration.
     pub(crate) kind: Kind,
     /// An empty directory for this system.
     pub(crate) dir: PathBuf,
-    /// The program of the servers.
+    /// The server binary.
     pub(crate) program: PathBuf,
 }
 
@@ -81,7 +81,7 @@ impl Setup {
     /// Creates a directory for one of the servers.
     fn server_dir(&self, name: &str) -> Result<PathBuf> {
         let dir = self.dir.join(name);
-        std::fs::create_dir_all(&dir).with_context(|| format!("making {}", dir.display()))?;
+        std::fs::create_dir_all(&dir).with_context(|| format!("creating {}", dir.display()))?;
         Ok(dir)
     }
 }

@@ -9,22 +9,22 @@ use crate::load::closed_loop;
 use crate::systems::{Kind, System};
 
 const CLIENTS: usize = 64;
-/// For each sort of clients.
+/// The warm-up time for each kind of client.
 const FOR: Duration = Duration::from_secs(1);
 /// Java's throughput is compared between slices of this length.
 const SLICE: Duration = Duration::from_secs(2);
 const SLICES_COMPARED: usize = 3;
-/// The slices count as equal up to this part of the largest.
+/// The slices count as equal if they differ by less than this fraction of the largest.
 const DIFFERENCE_MAX: f64 = 0.05;
 const JAVA_MAX: Duration = Duration::from_mins(1);
 
-/// How long Java was warmed up.
+/// The result of warming up a Java server.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct WarmUp {
     pub(crate) system: Kind,
     pub(crate) seconds: f64,
-    /// Whether the last slices were equal. Otherwise the figures that follow may be too low.
+    /// True if the throughput became stable. Otherwise the results may be too low.
     pub(crate) is_flat: bool,
 }
 
@@ -45,7 +45,11 @@ pub(crate) async fn warm_up<S: System>(system: &mut S, rows: &[Kind]) -> Result<
             seconds: start.elapsed().as_secs_f64(),
             is_flat: is_flat(&slices),
         };
-        let flat = if warm_up.is_flat { "flat" } else { "NOT FLAT" };
+        let flat = if warm_up.is_flat {
+            "stable"
+        } else {
+            "NOT STABLE"
+        };
         let (name, seconds) = (row.name(), warm_up.seconds);
         eprintln!("{name}: {flat} after {seconds:.0} s of load");
         return Ok(Some(warm_up));
@@ -58,11 +62,11 @@ async fn slice<S: System>(system: &mut S, row: Kind, duration: Duration) -> Resu
     let clients = system.clients(row, CLIENTS).await?;
     let (done, (), ()) = closed_loop(clients, duration, || Ok(())).await?;
     let failures = &done.failures;
-    ensure!(done.cycles > 0, "nothing was done: {failures:?}");
+    ensure!(done.cycles > 0, "no cycle completed: {failures:?}");
     Ok(done.cycles_per_second())
 }
 
-/// Returns whether the last slices differ by less than 5 %.
+/// Returns `true` if the last slices differ by less than 5 %.
 fn is_flat(slices: &[f64]) -> bool {
     let Some(last) = slices.last_chunk::<SLICES_COMPARED>() else {
         return false;

@@ -31,7 +31,10 @@ pub(crate) fn follow(args: &FollowerArgs) -> Result<()> {
     loop {
         let read = leader.read(&mut buffer[filled..]);
         let read = read.context("reading from the leader")?;
-        ensure!(read > 0, "the leader is gone, or its batch is too long");
+        ensure!(
+            read > 0,
+            "the leader has disconnected, or its batch is too long"
+        );
         filled += read;
         if let Some((end, number)) = frame::whole(&buffer[..filled]) {
             disk.append(&buffer[..end])?;

@@ -138,7 +138,7 @@ impl Committer {
             let commands = batch.iter().map(|(command, _)| command.as_slice());
             let frame = Arc::new(frame::frame(number, commands));
             let own = self.own.send((number, Arc::clone(&frame)));
-            own.map_err(|_| anyhow!("the disk is gone"))?;
+            own.map_err(|_| anyhow!("the disk thread has stopped"))?;
             for follower in &mut self.followers {
                 let sent = follower.stream.write_all(&frame).await;
                 sent.context("sending to a follower")?;
@@ -169,7 +169,7 @@ impl Committer {
             }
             let [first, second] = &self.followers;
             tokio::select! {
-                own = self.acknowledged.recv() => return own.context("the disk is gone"),
+                own = self.acknowledged.recv() => return own.context("the disk thread has stopped"),
                 ready = first.stream.readable() => ready,
                 ready = second.stream.readable() => ready,
             }
@@ -197,7 +197,7 @@ impl Follower {
     /// Returns the next complete number.
     fn try_synced(&mut self) -> Result<Option<u64>> {
         match self.stream.try_read(&mut self.partial[self.filled..]) {
-            Ok(0) => bail!("a follower is gone"),
+            Ok(0) => bail!("a follower has disconnected"),
             Ok(read) => self.filled += read,
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) => return Err(error).context("reading from a follower"),
@@ -244,7 +244,7 @@ struct Release {
     uuid: String,
 }
 
-/// As long as Evermind's response, with the same fields.
+/// A response with the length and the fields of Evermind's.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Granted {

@@ -1,4 +1,4 @@
-//! What other work on a cluster costs its clients.
+//! Background work that may slow the clients down: backups and event subscribers.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -11,7 +11,7 @@ use evermind_client::{ApiKeyTerms, Client, NewLicence};
 
 use crate::systems::{ADMIN_TOKEN, API_KEY, Evermind, Setup};
 
-/// Saves one backup of the leader after the other for as long as `measure` runs.
+/// Saves backups of the leader back to back while `measure` runs.
 pub(super) fn backups<T>(
     setup: &Setup,
     cluster: &Evermind,
@@ -22,7 +22,8 @@ pub(super) fn backups<T>(
     thread::scope(|scope| {
         let saving = scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
-                // Each has a file of its own: deleting one would slow the disk down in the run without backups.
+                // Each backup gets a new file: deleting one would slow the disk down in the run
+                // without backups.
                 let file = setup
                     .dir
                     .join(format!("backup-{}", setup.dir.read_dir()?.count()));

@@ -55,6 +55,6 @@ pub(super) fn run(
 pub(super) fn hold(setup: &Setup, cluster: &Evermind, leases: u32) -> Result<Load> {
     let leases = leases.to_string();
     let workload = ["--workload", "hold", "--clients", "64", "--keys", &leases];
-    // The duration is an upper limit: the run ends when all locks are acquired.
+    // The duration is an upper limit: the run stops when all locks are acquired.
     run(setup, cluster, Duration::from_mins(30), &workload)
 }

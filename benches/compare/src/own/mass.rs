@@ -29,7 +29,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 const ASIDE: u64 = 40;
 
 pub(super) struct Ended {
-    /// Of a single acquire or release by the other clients.
+    /// The latency of a single acquire or release by the other clients.
     pub(super) p99_ms: f64,
     pub(super) max_ms: f64,
     /// The time from the expiry until the leader stops writing entries for it.
@@ -52,7 +52,7 @@ pub(super) async fn expiry(mut cluster: Evermind, many: u32) -> Result<Ended> {
     take(cluster.leader_address(), many, end).await?;
     ensure!(
         Instant::now() + Duration::from_secs(2) < end,
-        "the leases ended before the last was taken\nhint: --many with fewer"
+        "the first leases expired before the last was acquired\nhint: lower --many"
     );
     let (term, _) = cluster.progress().await?;
     let board = Rc::new(Board::default());
@@ -87,7 +87,9 @@ pub(super) async fn expiry(mut cluster: Evermind, many: u32) -> Result<Ended> {
         .map(|(_, ms)| *ms)
         .collect();
     took.sort_by(f64::total_cmp);
-    let max_ms = *took.last().context("the other clients did nothing")?;
+    let max_ms = *took
+        .last()
+        .context("the other clients completed no operation")?;
     Ok(Ended {
         p99_ms: took[took.len() * 99 / 100],
         max_ms,
@@ -96,7 +98,7 @@ pub(super) async fn expiry(mut cluster: Evermind, many: u32) -> Result<Ended> {
     })
 }
 
-/// Acquires the leases with durations that all end at `end`.
+/// Acquires the leases with durations that all expire at `end`.
 async fn take(target: &str, many: u32, end: Instant) -> Result<()> {
     let mut fillers = JoinSet::new();
     for filler in 0..FILLERS {

@@ -14,8 +14,8 @@ const CLIENTS: usize = 16;
 /// Load before the kill.
 const WARM_UP: Duration = Duration::from_secs(5);
 const GRANT_WITHIN: Duration = Duration::from_mins(1);
-/// A request may have been forwarded to the dead leader. Its client then asks the next server. The
-/// clients give up at different times, so that one of them soon meets the new leader.
+/// A request may have been forwarded to the dead leader. Its client then tries the next server. The
+/// clients have different timeouts, so that one of them soon reaches the new leader.
 const GIVE_UP_MS: u64 = 200;
 const GIVE_UP_STEP_MS: u64 = 20;
 const PAUSE: Duration = Duration::from_millis(10);
@@ -39,8 +39,8 @@ impl Board {
     }
 }
 
-/// Kills the leader with SIGKILL under 16 clients that know all servers. Returns the time until the
-/// first grant of a lock that was requested after the kill.
+/// Kills the leader with SIGKILL under the load of 16 clients that can use any server. Returns the
+/// time until the first grant of a lock that was requested after the kill.
 pub(super) async fn first_grant_ms<S: Replicated>(mut system: S) -> Result<f64> {
     system.find_leader().await?;
     let system = Rc::new(system);

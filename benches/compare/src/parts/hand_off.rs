@@ -18,7 +18,7 @@ const SETTLE: Duration = Duration::from_secs(1);
 /// State shared by the clients, which run on one thread.
 #[derive(Default)]
 struct Board {
-    /// When the last holder began to release, and who it was.
+    /// The time at which the last holder began to release, and its client number.
     released: Cell<Option<(Instant, usize)>>,
     took_ms: RefCell<Vec<f64>>,
 }
@@ -52,7 +52,7 @@ pub(super) async fn p50_ms<S: LockService>(system: &mut S, duration: Duration) -
         () = measured => {}
         Some(ended) = clients.join_next() => {
             ended.context("a client")??;
-            bail!("a client ended");
+            bail!("a client stopped early");
         }
     }
     let took_ms = board.took_ms.take();

@@ -1,4 +1,4 @@
-//! The picture of a comparison: cycles per second and latency over the number of clients.
+//! The chart of a comparison: cycles per second and latency over the number of clients.
 
 use std::fs;
 use std::path::Path;
@@ -12,10 +12,11 @@ use crate::results::{Sample, Spread};
 use crate::systems::Kind;
 
 const SIZE: (u32, u32) = (960, 420);
-/// Names and colours stand above both charts, three in a row.
+/// The size of one legend entry in pixels. The legend is above both charts, three entries per row.
 const LEGEND: (i32, i32) = (320, 20);
 const FONT: (&str, u32) = ("sans-serif", 14);
-/// The rows that are shown, with colours that people with colour blindness can tell apart (Okabe and Ito, 2008).
+/// The rows that are shown, with colours that people with colour blindness can tell apart (Okabe
+/// and Ito, 2008).
 const ROWS: [(Kind, RGBColor); 6] = [
     (Kind::Limit, RGBColor(150, 150, 150)),
     (Kind::Evermind, RGBColor(0, 114, 178)),
@@ -28,29 +29,29 @@ const ROWS: [(Kind, RGBColor); 6] = [
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 type Drawn = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
-/// The part of `peers.json` that is drawn.
+/// The part of `compare.json` that is drawn.
 #[derive(Deserialize)]
-struct Figures {
+struct Results {
     samples: Vec<Sample>,
 }
 
-/// Draws the figures of an earlier run.
+/// Draws the chart from the results of an earlier run.
 pub(crate) fn again(dir: &Path) -> Result<()> {
-    let file = dir.join("peers.json");
+    let file = dir.join("compare.json");
     let text = fs::read(&file).with_context(|| format!("reading {}", file.display()))?;
-    let figures: Figures = serde_json::from_slice(&text).context("parsing peers.json")?;
-    write(dir, &figures.samples)
+    let values: Results = serde_json::from_slice(&text).context("parsing compare.json")?;
+    write(dir, &values.samples)
 }
 
-/// Writes `peers.svg`, unless there is nothing to draw.
+/// Writes `compare.svg`, unless there is nothing to draw.
 pub(crate) fn write(dir: &Path, samples: &[Sample]) -> Result<()> {
     if samples.is_empty() {
         return Ok(());
     }
-    let file = dir.join("peers.svg");
+    let file = dir.join("compare.svg");
     let picture = svg(samples).map_err(|error| anyhow!("drawing: {error}"))?;
     fs::write(&file, picture).with_context(|| format!("writing {}", file.display()))?;
-    eprintln!("the picture is {}", file.display());
+    eprintln!("the chart is {}", file.display());
     Ok(())
 }
 
@@ -86,13 +87,13 @@ fn legend(area: &Area<'_>, samples: &[Sample]) -> Drawn {
 }
 
 /// Draws a line for each system: the median over all rounds.
-fn lines(area: &Area<'_>, samples: &[Sample], what: &str, figure: fn(&Sample) -> f64) -> Drawn {
+fn lines(area: &Area<'_>, samples: &[Sample], what: &str, value: fn(&Sample) -> f64) -> Drawn {
     let clients = samples.iter().map(|sample| f64::from(sample.clients));
     let most_clients = clients.fold(2.0, f64::max);
-    let figures = || samples.iter().map(figure).filter(|figure| *figure > 0.0);
+    let values = || samples.iter().map(value).filter(|value| *value > 0.0);
     let (least, most) = (
-        figures().fold(f64::MAX, f64::min),
-        figures().fold(0.0, f64::max),
+        values().fold(f64::MAX, f64::min),
+        values().fold(0.0, f64::max),
     );
     let mut chart = ChartBuilder::on(area)
         .margin(10)
@@ -109,7 +110,7 @@ fn lines(area: &Area<'_>, samples: &[Sample], what: &str, figure: fn(&Sample) ->
         .label_style(FONT)
         .y_labels(6)
         .x_label_formatter(&|clients| format!("{clients:.0}"))
-        .y_label_formatter(&|figure| format!("{}", (figure * 10.0).round() / 10.0))
+        .y_label_formatter(&|value| format!("{}", (value * 10.0).round() / 10.0))
         .x_desc("clients")
         .y_desc(what)
         .draw()?;
@@ -120,7 +121,7 @@ fn lines(area: &Area<'_>, samples: &[Sample], what: &str, figure: fn(&Sample) ->
         counts.dedup();
         let line = counts.iter().filter_map(|count| {
             let same = own.clone().filter(|sample| sample.clients == *count);
-            Some((f64::from(*count), Spread::of(same.map(figure))?.median))
+            Some((f64::from(*count), Spread::of(same.map(value))?.median))
         });
         let line: Vec<_> = line.collect();
         if line.is_empty() {

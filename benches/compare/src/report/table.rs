@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use crate::results::{Sample, Spread, ratio};
 use crate::systems::Kind;
 
-/// A column: its heading, its figure and the format of the figure.
+/// A column: its heading, its value and the format of the value.
 type Column = (&'static str, fn(&Sample) -> f64, fn(f64) -> String);
 
-/// Marks a figure in which another lock service does better than Evermind.
-pub(crate) const PEER_WINS: &str = "▼";
-pub(crate) const PEER_WINS_MEANS: &str = "▼ the other lock service does better than Evermind\n\n";
+/// Marks a result in which another lock service does better than Evermind.
+pub(crate) const OTHER_WINS: &str = "▼";
+pub(crate) const OTHER_WINS_MEANS: &str = "▼ the other lock service does better than Evermind\n\n";
 
 const COLUMNS: [Column; 8] = [
     ("cycles/s", |sample| sample.cycles_per_second, whole),
@@ -58,7 +58,7 @@ pub(crate) fn cycles(kinds: &[Kind], clients: &[u32], samples: &[Sample]) -> Str
             format!("{count} clients")
         };
         let _ = writeln!(text, "{heading}: median (min–max)\n");
-        text += &figures(kinds, count, samples);
+        text += &values(kinds, count, samples);
         text.push('\n');
     }
     for above in [Kind::Evermind, Kind::Limit] {
@@ -75,16 +75,16 @@ pub(crate) fn cycles(kinds: &[Kind], clients: &[u32], samples: &[Sample]) -> Str
     text
 }
 
-fn figures(kinds: &[Kind], clients: u32, samples: &[Sample]) -> String {
+fn values(kinds: &[Kind], clients: u32, samples: &[Sample]) -> String {
     let mut rows = vec![vec![String::new()]];
     rows[0].extend(COLUMNS.iter().map(|(head, ..)| (*head).to_owned()));
     for &kind in kinds {
         let mut row = vec![kind.title().to_owned()];
-        for (_, figure, show) in COLUMNS {
+        for (_, value, show) in COLUMNS {
             let of_kind = samples
                 .iter()
                 .filter(|sample| sample.system == kind && sample.clients == clients);
-            row.push(cell(Spread::of(of_kind.map(figure)), show));
+            row.push(cell(Spread::of(of_kind.map(value)), show));
         }
         rows.push(row);
     }
@@ -99,8 +99,8 @@ fn ratios(kinds: &[Kind], clients: &[u32], samples: &[Sample], above: Kind) -> S
         for &count in clients {
             let ratio = ratio(samples, count, above, below);
             let is_below_1 = ratio.is_some_and(|ratio| ratio.median < 1.0);
-            let peer_wins = above == Kind::Evermind && below.is_peer() && is_below_1;
-            row.push(marked(cell(ratio, fine), peer_wins));
+            let other_wins = above == Kind::Evermind && below.is_other_system() && is_below_1;
+            row.push(marked(cell(ratio, fine), other_wins));
         }
         rows.push(row);
     }
@@ -108,9 +108,9 @@ fn ratios(kinds: &[Kind], clients: &[u32], samples: &[Sample], above: Kind) -> S
 }
 
 /// Adds the mark if another lock service does better.
-pub(crate) fn marked(cell: String, peer_wins: bool) -> String {
-    if peer_wins {
-        format!("{cell} {PEER_WINS}")
+pub(crate) fn marked(cell: String, other_wins: bool) -> String {
+    if other_wins {
+        format!("{cell} {OTHER_WINS}")
     } else {
         cell
     }
@@ -163,8 +163,8 @@ fn ms(micros: u64) -> f64 {
 }
 
 /// Formats `12345` as `12,345`.
-fn whole(figure: f64) -> String {
-    let digits = format!("{figure:.0}");
+fn whole(value: f64) -> String {
+    let digits = format!("{value:.0}");
     let mut text = String::new();
     for (index, digit) in digits.chars().enumerate() {
         if index > 0 && (digits.len() - index).is_multiple_of(3) {
@@ -175,12 +175,12 @@ fn whole(figure: f64) -> String {
     text
 }
 
-fn fine(figure: f64) -> String {
-    format!("{figure:.2}")
+fn fine(value: f64) -> String {
+    format!("{value:.2}")
 }
 
-fn finer(figure: f64) -> String {
-    format!("{figure:.3}")
+fn finer(value: f64) -> String {
+    format!("{value:.3}")
 }
 
 #[cfg(test)]
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_wins_is_marked() {
+    fn another_system_that_wins_is_marked() {
         let kinds = [
             Kind::Evermind,
             Kind::EvermindRaw,

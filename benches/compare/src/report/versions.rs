@@ -26,7 +26,7 @@ pub(crate) fn of(groups: &[Group]) -> Result<BTreeMap<&'static str, String>> {
                 let version = first_line(&group.program, &["--version"])?;
                 ensure!(
                     version.contains(" 3.5."),
-                    "{} says `{version}`\nhint: --etcd-3-5 names an etcd 3.5 server",
+                    "{} reports `{version}`\nhint: --etcd-3-5 names an etcd 3.5 server",
                     group.program.display()
                 );
                 versions.insert("etcd 3.5", version);
@@ -44,8 +44,8 @@ pub(crate) fn of(groups: &[Group]) -> Result<BTreeMap<&'static str, String>> {
         }
     }
     versions.insert("Linux", read("/proc/sys/kernel/osrelease")?);
-    let processors = std::thread::available_parallelism().context("counting the processors")?;
-    versions.insert("processors", processors.to_string());
+    let cores = std::thread::available_parallelism().context("counting the CPU cores")?;
+    versions.insert("CPU cores", cores.to_string());
     Ok(versions)
 }
 
@@ -60,7 +60,7 @@ fn first_line(program: &Path, arguments: &[&str]) -> Result<String> {
     let output = output.with_context(|| format!("starting {}", program.display()))?;
     let text = String::from_utf8_lossy(&output.stdout);
     let line = text.lines().next().map(str::to_owned);
-    line.with_context(|| format!("{} said nothing", program.display()))
+    line.with_context(|| format!("{} printed nothing", program.display()))
 }
 
 fn read(path: &str) -> Result<String> {

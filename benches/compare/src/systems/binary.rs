@@ -7,16 +7,16 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Kind, etcd, redlock, zookeeper};
 
 impl Kind {
-    /// Returns the program of the servers. Fails with a hint if it is not there.
+    /// Returns the path of the server binary. Fails with a hint if it does not exist.
     pub(crate) fn program(self, evermind: &Path, etcd_3_5: Option<&Path>) -> Result<PathBuf> {
         let debian =
-            |package: &str| format!("install Debian's package {package}, its service switched off");
+            |package: &str| format!("install Debian's package {package}, and disable its service");
         let (program, hint) = match self.servers() {
-            Self::Limit => return std::env::current_exe().context("finding this program"),
+            Self::Limit => return std::env::current_exe().context("locating this binary"),
             Self::Etcd35 => (
                 etcd_3_5.context(
                     "etcd 3.5 is not in Debian\n\
-                     hint: --etcd-3-5 names its program; docs/performance.md says where to get it",
+                     hint: --etcd-3-5 names its binary; docs/performance.md explains where to get it",
                 )?,
                 "--etcd-3-5 names an etcd 3.5 server".to_owned(),
             ),
@@ -29,12 +29,12 @@ impl Kind {
             }
             Self::Evermind | Self::EvermindLeader | Self::EvermindRaw => (
                 evermind,
-                "--evermind names a release build; `cargo xtask bench --compare` makes it"
+                "--evermind names a release build; `cargo xtask bench --compare` builds it"
                     .to_owned(),
             ),
         };
         let found = program.is_file();
-        ensure!(found, "{} is not there\nhint: {hint}", program.display());
+        ensure!(found, "{} does not exist\nhint: {hint}", program.display());
         std::path::absolute(program).with_context(|| format!("finding {}", program.display()))
     }
 }

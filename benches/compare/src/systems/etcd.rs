@@ -159,7 +159,7 @@ impl Replicated for Etcd {
                 "the servers name {seen:?}"
             );
             let index = seen.iter().position(|(member, _)| *member == leader);
-            index.context("no server leads")
+            index.context("no server is the leader")
         });
         self.leader = found.await?;
         Ok(())
@@ -195,7 +195,7 @@ impl Client for EtcdClient {
             success: vec![RequestOp { put: Some(put) }],
         };
         let answer: TxnResponse = wire.call("/etcdserverpb.KV/Txn", request).await?;
-        ensure!(answer.succeeded, "the key is there already");
+        ensure!(answer.succeeded, "the key already exists");
         Ok(())
     }
 
@@ -207,7 +207,7 @@ impl Client for EtcdClient {
         let key = turn.key.as_bytes().to_vec();
         let path = "/etcdserverpb.KV/DeleteRange";
         let answer: DeleteRangeResponse = wire.call(path, DeleteRangeRequest { key }).await?;
-        ensure!(answer.deleted == 1, "the key is gone already");
+        ensure!(answer.deleted == 1, "the key is already deleted");
         Ok(())
     }
 }

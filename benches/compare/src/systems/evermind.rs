@@ -151,7 +151,7 @@ impl Replicated for Evermind {
             }
             let agreed = leaders.iter().all(|leader| *leader == leaders[0]);
             let leader = leaders[0].filter(|_| agreed);
-            leader.with_context(|| format!("the nodes name {leaders:?}"))
+            leader.with_context(|| format!("the nodes report the leaders {leaders:?}"))
         });
         self.leader = usize::try_from(found.await? - 1)?;
         Ok(())

@@ -2,35 +2,35 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Servers, and clients of one sort.
+/// A row of the table: a server configuration and one kind of client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {
     /// Evermind as its own clients use it: numbered operations, clients spread over the nodes
     Evermind,
-    /// The same with all clients at the leader
+    /// Evermind with numbered operations, all clients at the leader
     EvermindLeader,
-    /// Requests without these numbers, all clients at the leader
+    /// Evermind without numbered operations, all clients at the leader
     EvermindRaw,
-    /// One group commit and two followers that sync: no consensus, no locks
+    /// The baseline: one group commit and two followers that sync; no consensus, no locks
     Limit,
-    /// etcd over gRPC: a lease granted before, then a transaction and a delete
+    /// etcd over gRPC: a lease granted in advance, then a transaction and a delete
     Etcd,
-    /// The same over etcd's JSON gateway
+    /// etcd over its JSON gateway
     EtcdHttp,
-    /// etcd 3.5 over gRPC; --etcd-3-5 names its program
+    /// etcd 3.5 over gRPC; --etcd-3-5 names its binary
     #[serde(rename = "etcd-3.5")]
     #[value(name = "etcd-3.5")]
     Etcd35,
     /// `ZooKeeper`: an ephemeral node is created and deleted
     Zookeeper,
-    /// The same with `forceSync=no`: not durable
+    /// `ZooKeeper` with `forceSync=no`: not durable
     ZookeeperNosync,
     /// Redlock on three Redis, `appendfsync always`
     Redlock,
-    /// The same with `appendfsync everysec`: not durable
+    /// Redlock with `appendfsync everysec`: not durable
     RedlockEverysec,
-    /// The same without persistence: not durable
+    /// Redlock without persistence: not durable
     RedlockMemory,
 }
 
@@ -87,8 +87,8 @@ impl Kind {
         }
     }
 
-    /// Returns the row that stands for the servers. Rows that differ only in their clients share
-    /// them.
+    /// Returns the row that identifies the server configuration. Rows that differ only in their
+    /// clients share them.
     pub(crate) fn servers(self) -> Self {
         match self {
             Self::EvermindLeader | Self::EvermindRaw => Self::Evermind,
@@ -97,7 +97,7 @@ impl Kind {
         }
     }
 
-    /// Returns whether acknowledged writes survive a power cut.
+    /// Returns `true` if acknowledged writes survive a power cut.
     pub(crate) fn is_durable(self) -> bool {
         !matches!(
             self,
@@ -105,12 +105,12 @@ impl Kind {
         )
     }
 
-    /// Returns whether this is another lock service than Evermind.
-    pub(crate) fn is_peer(self) -> bool {
+    /// Returns `true` for lock services other than Evermind.
+    pub(crate) fn is_other_system(self) -> bool {
         !matches!(self.servers(), Self::Evermind | Self::Limit)
     }
 
-    /// Returns whether the servers compile their code while they run.
+    /// Returns `true` if the servers compile their code while they run.
     pub(crate) fn is_java(self) -> bool {
         matches!(self, Self::Zookeeper | Self::ZookeeperNosync)
     }

@@ -1,5 +1,6 @@
 //! Redlock on three independent Redis servers: `SET NX PX` on all three at once, and a script that
-//! deletes only the own lock. Each operation is complete once two servers have done it.
+//! deletes the lock only if this client holds it. Each operation is complete once two servers have
+//! done it.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -219,7 +220,7 @@ impl Waiter for RedlockWaiter {
         while self.0.acquire(turn).await.is_err() {
             // One server may have granted the lock.
             let _ = self.0.release(turn).await;
-            let random = getrandom::u64().context("drawing a random delay")?;
+            let random = getrandom::u64().context("generating a random delay")?;
             tokio::time::sleep(Duration::from_millis(random % RETRY_MS_MAX)).await;
         }
         Ok(())

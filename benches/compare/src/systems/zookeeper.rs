@@ -13,7 +13,7 @@ use super::{CONNECTIONS_MAX, Kind, LockService, Replicated, Setup, System};
 use crate::load::{Client, Turn, Waiter};
 use crate::server::{Server, free_ports, until};
 
-/// Lists the jars that it needs. All of them are in Debian packages.
+/// The server's jar. Its manifest lists its dependencies, which are all in Debian packages.
 pub(crate) const JAR: &str = "/usr/share/java/zookeeper.jar";
 const JAVA: &str = "/usr/bin/java";
 const EPHEMERAL: CreateOptions<'static> = CreateMode::Ephemeral.with_acls(Acls::anyone_all());

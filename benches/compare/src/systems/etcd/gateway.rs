@@ -1,5 +1,6 @@
-//! The same two requests through etcd's JSON gateway, with one connection per client. The gateway
-//! sends chunked responses, which the minimal client does not support, so this one uses hyper.
+//! The acquire and release requests through etcd's JSON gateway, with one connection per client.
+//! The gateway sends chunked responses, which the minimal client does not support, so this one uses
+//! hyper.
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -24,7 +25,7 @@ impl GatewayClient {
         stream.set_nodelay(true).context("setting TCP_NODELAY")?;
         let shaken = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
         let (connection, driver) = shaken.context("connecting")?;
-        // Ends with the connection. Its user then gets the error.
+        // This task finishes when the connection closes. The next request then gets the error.
         tokio::spawn(driver);
         Ok(Self {
             address: address.to_owned(),
@@ -43,7 +44,7 @@ impl GatewayClient {
         let answer = self.post("/v3/kv/txn", body).await?;
         ensure!(
             contains(&answer, br#""succeeded":true"#),
-            "the key is there already"
+            "the key already exists"
         );
         Ok(())
     }
@@ -54,7 +55,7 @@ impl GatewayClient {
         let answer = self.post("/v3/kv/deleterange", body).await?;
         ensure!(
             contains(&answer, br#""deleted":"1""#),
-            "the key is gone already"
+            "the key is already deleted"
         );
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! The used part of etcd's `rpc.proto` and `v3lock.proto`, with its field numbers. Unused response fields are left
-//! out, as are request fields that keep their default.
+//! The used part of etcd's `rpc.proto` and `v3lock.proto`, with its field numbers. Unused response
+//! fields are left out, as are request fields that keep their default.
 
 use prost::Message;
 
