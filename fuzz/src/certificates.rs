@@ -9,7 +9,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 use crate::damage::{Damage, damaged};
 
 // Included by path: `load` is private to the server crate.
-#[allow(dead_code, reason = "the program uses the rest")]
+#[allow(dead_code, reason = "the server uses the rest")]
 #[path = "../../server/src/tls"]
 mod tls {
     mod certificate;
@@ -17,7 +17,7 @@ mod tls {
     pub mod loaded;
 }
 
-/// The files of node 7 of the cluster `prod`, in DER: certificate, key, authority.
+/// The files of node 7 of the cluster `prod`, in DER: certificate, private key, CA certificate.
 static VALID: LazyLock<[Vec<u8>; 3]> = LazyLock::new(|| {
     let key = || KeyPair::generate().expect("randomness");
     let mut authority = CertificateParams::default();
@@ -32,9 +32,9 @@ static VALID: LazyLock<[Vec<u8>; 3]> = LazyLock::new(|| {
 
 #[derive(Debug, Arbitrary)]
 struct Input {
-    /// To the DER of the files.
+    /// Damage to the DER encoding of the files.
     inside: Vec<Damage>,
-    /// To their texts.
+    /// Damage to the PEM text of the files.
     outside: Vec<Damage>,
 }
 
@@ -59,7 +59,7 @@ pub fn run(input: &[u8]) {
     if input.inside.is_empty() && input.outside.is_empty() {
         assert!(loaded.is_ok(), "{:?}", loaded.err());
     }
-    // The authority did not sign anything else.
+    // The CA did not sign anything else.
     if let Ok(loaded) = loaded {
         assert_eq!((loaded.node, loaded.cluster.as_str()), (7, "prod"));
     }

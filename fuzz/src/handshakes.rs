@@ -1,5 +1,5 @@
-//! Handshakes between two nodes, with an attacker between them who sees and changes everything and does not know the
-//! secret.
+//! Handshakes between two nodes, with an attacker between them who sees and changes everything and
+//! does not know the secret.
 
 use arbitrary::{Arbitrary, Unstructured};
 use evermind_raft::peer::fuzzing::{Completed, STEPS, relayed};
@@ -7,7 +7,7 @@ use evermind_raft::peer::fuzzing::{Completed, STEPS, relayed};
 use crate::damage::{Damage, damaged};
 use crate::runtime;
 
-/// What the attacker does to one message.
+/// The attacker's action on one message.
 #[derive(Debug, Clone, Arbitrary)]
 enum Relay {
     Unchanged,

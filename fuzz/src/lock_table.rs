@@ -28,7 +28,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Returns the resume of the last acquire, if the step asks for one.
+    /// Returns the resume of the last acquire, if the step requests it.
     fn resumed(&self, what: &What) -> Option<Action> {
         let What::Resume(waited_ms, attempts) = *what else {
             return None;

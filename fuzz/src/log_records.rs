@@ -21,12 +21,12 @@ use self::history::History;
 use self::model::{Model, Op};
 use crate::damage::{Damage, SECTOR_BYTES, damaged};
 use crate::entries::entry;
-use crate::memory::{BELIEVED_BYTES, Memory};
+use crate::memory::{LENGTH_PREFIX_BYTES, Memory};
 use crate::runtime;
 
 /// Allowed memory for opening a log, including its simulated disk: a few copies of its segments,
-/// plus the lengths that the decoder believes.
-const OPENING_BYTES: usize = BELIEVED_BYTES + (3 << 20);
+/// plus the length prefixes that the decoder trusts.
+const OPENING_BYTES: usize = LENGTH_PREFIX_BYTES + (3 << 20);
 /// Maximum operations per input.
 const STEPS_MAX: usize = 24;
 /// Maximum changes per input.
@@ -62,7 +62,7 @@ enum Step {
     PowerCut(u8),
 }
 
-/// How the last process ended.
+/// The way in which the last process stopped.
 #[derive(Debug, Clone, Arbitrary)]
 enum End {
     /// After all writes.

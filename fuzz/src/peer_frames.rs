@@ -1,4 +1,4 @@
-//! Everything that a peer can send: a stream in arbitrary pieces, handshakes and messages.
+//! Fuzzes the input from a peer: a stream in arbitrary pieces, handshakes and messages.
 //!
 //! The first byte of an input selects the kind: see [`run`].
 
@@ -10,7 +10,7 @@ use evermind_raft::peer::fuzzing::{End, framed, frames, message, word};
 use evermind_raft::peer::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX};
 use tokio::io::{AsyncRead, ReadBuf};
 
-use crate::memory::{BELIEVED_BYTES, Memory};
+use crate::memory::{LENGTH_PREFIX_BYTES, Memory};
 use crate::runtime;
 
 /// A whole stream.
@@ -23,8 +23,8 @@ const MESSAGE: u8 = 2;
 /// Allowed memory per received byte. The worst case is an empty set of voters: one byte encoded, 24
 /// bytes decoded, doubled while a vector grows and tripled by the comparisons here.
 const DECODED_PER_BYTE: usize = 200;
-/// Allowed memory independent of the input: for lengths that the decoder believes.
-const DECODED_BYTES: usize = BELIEVED_BYTES + (3 << 20);
+/// Allowed memory independent of the input: for length prefixes that the decoder trusts.
+const DECODED_BYTES: usize = LENGTH_PREFIX_BYTES + (3 << 20);
 
 /// Runs one input.
 pub fn run(input: &[u8]) {

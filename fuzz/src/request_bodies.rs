@@ -1,4 +1,4 @@
-//! Everything that a client can send: bodies, queries, path segments and headers.
+//! Fuzzes the input from a client: bodies, queries, path segments and headers.
 //!
 //! Each request passes through the whole HTTP layer to a fake node that records what reaches it. A
 //! second implementation of the contract, written from the specification, predicts the response.
@@ -31,7 +31,7 @@ use crate::{nested_json, runtime};
 const API_KEY: &str = "evk_the-right-one";
 const LICENCE_KEY: &str = "evl_the-right-one";
 const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
-/// Values next to which a field becomes invalid.
+/// Boundary values of the numeric fields.
 const BOUNDS: [u64; 8] = [0, 1, 1_000, 60_000, 600_000, 86_400_000, 1 << 53, u64::MAX];
 /// Allowed memory for one request, in addition to four times its length.
 const ANSWERING_BYTES: usize = 1 << 20;
@@ -279,7 +279,7 @@ pub fn run(input: &[u8]) {
 /// Runs one input of the target `nested_bodies`: a valid request with generated JSON in one field.
 /// The first byte selects the field; see [`nested_json::generate`] for the others.
 pub fn run_nested(input: &[u8]) {
-    // `@` is the place of the generated JSON.
+    // `@` marks the position of the generated JSON.
     const BODIES: [(Route<'_>, &str); 9] = [
         (Route::Acquire, r#"{"key":"k","metadata":{"a":@}}"#),
         (Route::OpenSession, r#"{"ttl":1000,"metadata":{"a":@}}"#),
@@ -413,7 +413,7 @@ fn request(input: &Input<'_>, body: &[u8]) -> Option<Request<Body>> {
     request.body(Body::from(body.to_vec())).ok()
 }
 
-/// Returns whether there is exactly one valid `Authorization: Bearer <key>`.
+/// Returns `true` if there is exactly one valid `Authorization: Bearer <key>`.
 fn is_authorised(input: &Input<'_>, headers: &HeaderMap) -> bool {
     let secret = if input.route.is_admin() {
         ADMIN_TOKEN

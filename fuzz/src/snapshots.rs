@@ -12,7 +12,7 @@ use evermind_storage::state_machine::{StateMeta, fuzzing};
 
 use crate::damage::{Damage, damaged};
 use crate::lock_table::{Step, World};
-use crate::memory::{BELIEVED_BYTES, Memory};
+use crate::memory::{LENGTH_PREFIX_BYTES, Memory};
 use crate::runtime;
 
 /// Maximum entries applied to build a table.
@@ -22,9 +22,9 @@ const DAMAGES_MAX: usize = 6;
 /// Allowed memory per received byte: the simulated disk holds the file twice, the receiver copies
 /// it, and the decoded records and the table come on top.
 const BYTES_PER_BYTE: usize = 200;
-/// Allowed memory independent of the input: for lengths that the decoder believes, and for the
-/// shards of an empty table.
-const BYTES: usize = BELIEVED_BYTES + (7 << 20);
+/// Allowed memory independent of the input: for length prefixes that the decoder trusts, and for
+/// the shards of an empty table.
+const BYTES: usize = LENGTH_PREFIX_BYTES + (7 << 20);
 
 #[derive(Debug, Arbitrary)]
 enum Input<'a> {
@@ -34,7 +34,7 @@ enum Input<'a> {
         damages: Vec<Damage>,
         piece: u8,
     },
-    /// A snapshot with valid checksums whose records were changed before.
+    /// A snapshot with valid checksums whose records were changed before they were written.
     Forged {
         steps: Vec<Step>,
         changes: Vec<Change<'a>>,

@@ -1,4 +1,4 @@
-//! The entries that an input stands for.
+//! The log entries that are decoded from a fuzz input.
 
 use arbitrary::Arbitrary;
 use evermind_lock::command::{
@@ -39,7 +39,7 @@ impl Number {
 pub(crate) struct Step {
     /// Node, incarnation, sequence number and `answered_below`.
     pub(super) operation: Option<(u8, u8, Number, Number)>,
-    /// How far cluster time and wall-clock time advance.
+    /// The increments of cluster time and wall-clock time.
     pub(super) time: Option<(Number, Number)>,
     /// The stamp is from another term.
     pub(super) is_stale: bool,
@@ -73,7 +73,7 @@ pub(super) enum What {
     },
     /// Acquires with an owner and a window of a minute.
     AcquireAs(u8, u8, u8),
-    /// Ends the grant with this token, or the wait with this ticket.
+    /// Force-releases the grant with this token, or evicts the waiter with this ticket.
     End(u8, u8, Number, bool),
     /// Opens a session, keeps it alive, or closes it.
     Session(u8, u8, u8),
@@ -93,7 +93,7 @@ pub(super) enum What {
     },
     RevokeLicence(Number),
     CreateApiKey(u8, u8),
-    /// Of a licence, with a prefix and an expiry.
+    /// Creates an API key of a licence, with a prefix and an expiry.
     CreateLimitedKey(u8, u8, Option<u8>, Option<Number>, bool),
     DeleteApiKey(u8, u8),
     DeleteApiKeyById(Number, Number),
@@ -108,11 +108,11 @@ pub(super) enum What {
     RaiseLevel(u8),
     UpdateLicence {
         licence: Number,
-        /// Each with a flag for a new value.
+        /// Each field has a flag that is true if the field changes.
         limit: (bool, Option<Number>),
         expires_ms: (bool, Option<Number>),
     },
-    /// Of a semaphore.
+    /// Sets the limit of a semaphore.
     SetLimit(u8, u8, u8),
 }
 

@@ -143,7 +143,7 @@ impl History {
         assert_eq!(Model::read(&mut self.log).await, self.now);
     }
 
-    /// Ends the last process and closes the log.
+    /// Stops the last process and closes the log.
     pub(super) async fn end(mut self, end: &End) -> Self {
         match end {
             End::Shutdown => {
@@ -185,7 +185,7 @@ impl History {
         at
     }
 
-    /// Returns whether the missing acknowledged operations are explained by the one undetectable
+    /// Returns `true` if the missing acknowledged operations are explained by the one undetectable
     /// kind of damage: sectors at the very end of the log became zero, just as if they had never
     /// been written. Then every lost frame after the first one is completely zero, and the first
     /// one has at least one zero sector.

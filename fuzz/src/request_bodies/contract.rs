@@ -179,7 +179,7 @@ fn value(kind: &Kind, raw: &str) -> Option<Value> {
     }
 }
 
-/// Returns whether the value has at most `levels` of nesting, and no reserved name.
+/// Returns `true` if the value has at most `levels` of nesting, and no reserved name.
 fn is_shallow(raw: &str, levels: usize) -> bool {
     let is_allowed = |value: &RawValue| is_shallow(value.get(), levels - 1);
     if let Some(pairs) = pairs(raw.as_bytes()) {
