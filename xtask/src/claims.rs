@@ -1,7 +1,7 @@
-//! `cargo xtask claims`: how much code has changed since the published figures were measured.
+//! `cargo xtask claims`: how much code has changed since the published results were measured.
 //!
-//! Figures are rows of a table whose last column names a commit, on the pages in [`pages`]. A release needs
-//! recent figures: `cargo xtask dist` runs this first.
+//! Results are rows of a table whose last column names a commit, on the pages in [`pages`]. A
+//! release needs recent results: `cargo xtask dist` runs this first.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,7 @@ use crate::process;
 use crate::workspace::Workspace;
 
 /// Pages that publish results of measurements, and must name their commits.
-const PAGES_WITH_FIGURES: [&str; 5] = [
+const PAGES_WITH_RESULTS: [&str; 5] = [
     "docs/operations.md",
     "docs/optimization.md",
     "docs/performance.md",
@@ -20,7 +20,7 @@ const PAGES_WITH_FIGURES: [&str; 5] = [
     "docs/internals/verification.md",
 ];
 
-/// What the figures are about.
+/// The source files that the results depend on.
 const PRODUCT: [&str; 11] = [
     "lock/src",
     "storage/src",
@@ -35,32 +35,33 @@ const PRODUCT: [&str; 11] = [
     ":(exclude,glob)**/tests/**",
 ];
 
-/// Figures of code that has changed by more lines than this must be measured again: about a sixth of the product.
+/// A result must be measured again once more than this many lines have changed: about 15 % of the
+/// product.
 const CHANGED_MAX: usize = 10_000;
 
 /// One row: the page, what was measured, and the commit.
 type Claim<'a> = (&'a str, String, String);
 
-/// Prints the table. Returns whether every figure is recent enough.
+/// Prints the table. Returns `true` if every result is recent enough.
 pub(crate) fn run(workspace: &Workspace) -> Result<bool> {
     let (text, old) = check(workspace)?;
     println!("{text}");
     if old > 0 {
         println!(
-            "{old} figures are older than {CHANGED_MAX} changed lines\n\
+            "{old} results are older than {CHANGED_MAX} changed lines\n\
              hint: measure them again, and name the new commit on the page"
         );
     }
     Ok(old == 0)
 }
 
-/// Every published page. Lab notes and decision records are dated, and describe the code of their day.
+/// Every published page. Lab notes and decision records are dated, and describe an earlier commit.
 fn pages(workspace: &Workspace) -> Result<String> {
     let args = ["ls-files", "*.md", ":!docs/internals/lab", ":!docs/adr"];
     process::output(workspace.program("git", &args))
 }
 
-/// The table, and how many figures are too old.
+/// Returns the table, and the number of outdated results.
 fn check(workspace: &Workspace) -> Result<(String, usize)> {
     let git = |args: &[&str]| process::output(workspace.program("git", args));
     ensure!(
@@ -71,7 +72,7 @@ fn check(workspace: &Workspace) -> Result<(String, usize)> {
     for page in pages.lines() {
         let text = fs::read_to_string(workspace.root().join(page)).context(page.to_owned())?;
         let rows = rows(&text);
-        let is_missing = rows.is_empty() && PAGES_WITH_FIGURES.contains(&page);
+        let is_missing = rows.is_empty() && PAGES_WITH_RESULTS.contains(&page);
         ensure!(!is_missing, "{page} has no table with commits");
         claims.extend(rows.into_iter().map(|(what, commit)| (page, what, commit)));
     }
@@ -81,7 +82,7 @@ fn check(workspace: &Workspace) -> Result<(String, usize)> {
             continue;
         }
         git(&["merge-base", "--is-ancestor", commit, "HEAD"])
-            .with_context(|| format!("{page}, {what}: {commit} is no commit of this history"))?;
+            .with_context(|| format!("{page}, {what}: {commit} is not an ancestor of HEAD"))?;
         let diff = ["diff", "-M", "--unified=0", "--no-color", commit, "--"];
         let diff = git(&[&diff[..], &PRODUCT].concat())?;
         changed.insert(commit.clone(), lines_changed(&diff));
@@ -112,8 +113,8 @@ fn rows(page: &str) -> Vec<(String, String)> {
     page.lines().filter_map(row).collect()
 }
 
-/// Counts the changed lines of a diff, without comments and blank lines. A line that was replaced by another one
-/// counts once, and a moved file not at all.
+/// Counts the changed lines of a diff, without comments and blank lines. A line that was replaced
+/// by another one counts once, and a moved file not at all.
 fn lines_changed(diff: &str) -> usize {
     let (mut all, mut added, mut removed) = (0, 0_usize, 0_usize);
     for line in diff.lines() {
@@ -135,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_rows_that_end_in_a_commit_are_figures() {
+    fn only_rows_that_end_in_a_commit_are_results() {
         let page = "| what | result | commit |\n| --- | --- | --- |\n| `a b` | 1 | `0d16b8b` |\n\
                     | bug | found by | `cargo test` |\n| no commit | 2 | |\n";
         assert_eq!(rows(page), [("`a b`".to_owned(), "0d16b8b".to_owned())]);
@@ -151,7 +152,7 @@ mod tests {
     #[test]
     fn the_pages_name_their_commits() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        for page in PAGES_WITH_FIGURES {
+        for page in PAGES_WITH_RESULTS {
             let text = fs::read_to_string(root.join(page)).expect(page);
             assert!(!rows(&text).is_empty(), "{page}");
         }

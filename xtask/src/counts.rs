@@ -1,7 +1,8 @@
-//! `cargo xtask counts`: compares the number of instructions in the hot paths with the recorded one.
+//! `cargo xtask counts`: compares the number of instructions in the hot paths with the recorded
+//! one.
 //!
-//! Unlike time, a count is the same on a busy machine, so a change of a few percent shows. It says
-//! nothing about waiting for the disk, the network, caches or locks.
+//! Unlike time, a count is the same on a busy machine, so a change of a few percent shows. It does
+//! not include waiting for the disk, the network, caches or locks.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,13 +17,13 @@ use serde_json::Value;
 use crate::process;
 use crate::workspace::Workspace;
 
-/// Where the counts are recorded.
+/// The file with the recorded counts.
 const FILE: &str = "benches/counts.toml";
-/// The bench program; `benches/hot_paths/main.rs` documents its arguments.
+/// The benchmark binary; `benches/hot_paths/main.rs` documents its arguments.
 const BENCH: &str = "hot_paths";
 /// Callgrind collects inside this function, with any prefix and suffix of the mangled name.
 const COUNTED: &str = "*counted_by_callgrind*";
-/// The C library selects its `memcpy` by processor, which changes a count by 1 %.
+/// The C library selects its `memcpy` by CPU model, which changes a count by 1 %.
 const SAME_EVERYWHERE: &str = "glibc.cpu.hwcaps=-AVX2,-AVX512F,-AVX512VL,-AVX512BW,-ERMS,-FSRM,-AVX_Fast_Unaligned_Load,-BMI2,-RTM";
 /// Unrelated changes can alter what the compiler inlines. That changes a count by less than this.
 const TOLERANCE_PERCENT: f64 = 3.0;
@@ -30,7 +31,7 @@ const TOLERANCE_PERCENT: f64 = 3.0;
 /// Options.
 #[derive(Args)]
 pub(crate) struct Counts {
-    /// Record the present counts, with the version of the compiler.
+    /// Record the current counts, with the version of the compiler.
     #[arg(long)]
     update: bool,
 }
@@ -42,11 +43,11 @@ struct Recorded {
     /// The first line of `rustc -vV`.
     rustc: String,
     host: String,
-    /// Of one batch, by case.
+    /// The instruction count of one batch, by case.
     instructions: BTreeMap<String, u64>,
 }
 
-/// Counts every case. Returns whether all are within the tolerance of the recorded counts.
+/// Counts every case. Returns `true` if all are within the tolerance of the recorded counts.
 pub(crate) fn run(workspace: &Workspace, counts: &Counts) -> Result<bool> {
     ensure!(
         workspace.has("valgrind"),
@@ -91,18 +92,22 @@ pub(crate) fn run(workspace: &Workspace, counts: &Counts) -> Result<bool> {
 
 /// The version of the compiler, and its host.
 fn compiler(workspace: &Workspace) -> Result<(String, String)> {
-    let said = process::output(workspace.program("rustc", &["-vV"]))?;
-    let rustc = said.lines().next().context("rustc -vV printed nothing")?;
+    let printed = process::output(workspace.program("rustc", &["-vV"]))?;
+    let rustc = printed
+        .lines()
+        .next()
+        .context("rustc -vV printed nothing")?;
     Ok((rustc.to_owned(), workspace.compiler("host")?))
 }
 
-/// Builds the bench program and returns its path.
+/// Builds the benchmark binary and returns its path.
 fn build(workspace: &Workspace) -> Result<String> {
     let args = |more: &[&'static str]| {
         let mut args = vec!["rustc", "--locked", "--profile", "bench"];
         args.extend(["--package", "evermind-raft", "--bench", BENCH]);
         args.extend(more);
-        // Callgrind needs the function's name, and some linkers strip names with the debug information.
+        // Callgrind needs the function's name, and some linkers strip names with the debug
+        // information.
         args.extend(["--", "-C", "strip=none"]);
         workspace.cargo(&args)
     };
@@ -110,7 +115,7 @@ fn build(workspace: &Workspace) -> Result<String> {
     process::run(args(&[]))?;
     let messages = process::output(args(&["--message-format=json"]))?;
     let built = messages.lines().filter_map(executable).next_back();
-    built.with_context(|| format!("cargo names no program of the bench {BENCH}"))
+    built.with_context(|| format!("cargo reported no binary for the benchmark {BENCH}"))
 }
 
 fn executable(message: &str) -> Option<String> {
@@ -131,23 +136,23 @@ fn count(workspace: &Workspace, program: &str, name: &str) -> Result<u64> {
         .arg(format!("--toggle-collect={COUNTED}"))
         .args([program, "--count", name]);
     let output = command.output().context("starting valgrind")?;
-    let said = String::from_utf8_lossy(&output.stderr);
+    let printed = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {
         bail!(
-            "valgrind ended with {} at {name}:\n{}",
+            "valgrind exited with {} at {name}:\n{}",
             output.status,
-            said.trim()
+            printed.trim()
         );
     }
-    match collected(&said) {
+    match collected(&printed) {
         Some(count) if count > 0 => Ok(count),
-        _ => bail!("callgrind collected nothing at {name}:\n{}", said.trim()),
+        _ => bail!("callgrind collected nothing at {name}:\n{}", printed.trim()),
     }
 }
 
 /// The total in callgrind's last lines: `==1== Collected : 12345`.
-fn collected(said: &str) -> Option<u64> {
-    let line = said.lines().find(|line| line.contains(" Collected :"))?;
+fn collected(printed: &str) -> Option<u64> {
+    let line = printed.lines().find(|line| line.contains(" Collected :"))?;
     line.split_whitespace().next_back()?.parse().ok()
 }
 
@@ -160,7 +165,7 @@ fn read(file: &Path) -> Result<Recorded> {
 
 fn text(rustc: &str, host: &str, counted: &[(String, u64)]) -> String {
     let mut text = format!(
-        "# How many instructions each case of benches/hot_paths takes for one batch of 64.\n\
+        "# Instruction counts for one batch of 64, for each case of benches/hot_paths.\n\
          # Written by `cargo xtask counts --update`; see docs/internals/benchmarks.md.\n\
          rustc = \"{rustc}\"\nhost = \"{host}\"\n\n[instructions]\n"
     );
@@ -194,8 +199,8 @@ fn table(counted: &[(String, u64)], recorded: &BTreeMap<String, u64>) -> String 
     text
 }
 
-/// One line for each case that differs. Fewer instructions count as well: an unrecorded gain would hide
-/// a later loss.
+/// One line for each case that differs. Fewer instructions count as well: an unrecorded gain would
+/// hide a later loss.
 fn complaints(counted: &[(String, u64)], recorded: &BTreeMap<String, u64>) -> Vec<String> {
     let mut wrong = Vec::new();
     for (name, count) in counted {
@@ -266,8 +271,8 @@ mod tests {
 
     #[test]
     fn the_sum_is_found_in_the_output_of_callgrind() {
-        let said = "==7== Events    : Ir\n==7== Collected : 4711\n==7== \n";
-        assert_eq!(collected(said), Some(4_711));
+        let printed = "==7== Events    : Ir\n==7== Collected : 4711\n==7== \n";
+        assert_eq!(collected(printed), Some(4_711));
         assert_eq!(collected("==7== \n"), None);
     }
 }

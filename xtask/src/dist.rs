@@ -1,4 +1,5 @@
-//! Builds the release tarball: the binary, the list of its crates, the README, the changelog and the licences.
+//! Builds the release tarball: the binary, the list of its crates, the README, the changelog and
+//! the licences.
 
 mod components;
 
@@ -12,19 +13,19 @@ use crate::process::{self, remove_dir};
 use crate::tidy;
 use crate::workspace::Workspace;
 
-/// The files beside the binary.
-const PAPERS: [&str; 4] = ["README.md", "CHANGELOG.md", "LICENSE-APACHE", "LICENSE-MIT"];
+/// The documents in the tarball.
+const DOCUMENTS: [&str; 4] = ["README.md", "CHANGELOG.md", "LICENSE-APACHE", "LICENSE-MIT"];
 
 /// Builds and packs the release binary, then unpacks the tarball and runs the binary in it.
 pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
     // Checked first, because the build takes minutes.
     components::check_tools(workspace)?;
-    for paper in PAPERS {
-        let paper = workspace.root().join(paper);
+    for document in DOCUMENTS {
+        let document = workspace.root().join(document);
         ensure!(
-            paper.is_file(),
+            document.is_file(),
             "{} is missing, and is part of the tarball",
-            paper.display()
+            document.display()
         );
     }
     let binary = pgo::build(workspace, &["auditable", "build"])?;
@@ -35,10 +36,10 @@ pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
     let dist = workspace.target_dir()?.join("dist");
     let stage = dist.join(&name);
     remove_dir(&stage)?;
-    fs::create_dir_all(&stage).with_context(|| format!("making {}", stage.display()))?;
+    fs::create_dir_all(&stage).with_context(|| format!("creating {}", stage.display()))?;
     copy(&binary, &stage.join("evermind"))?;
-    for paper in PAPERS {
-        copy(&workspace.root().join(paper), &stage.join(paper))?;
+    for document in DOCUMENTS {
+        copy(&workspace.root().join(document), &stage.join(document))?;
     }
 
     let date = process::output(workspace.program("git", &["log", "-1", "--format=%ct"]));
@@ -52,7 +53,8 @@ pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
     Ok(tarball)
 }
 
-/// Packs a directory reproducibly: sorted by name, without an owner, and with the date of the commit.
+/// Packs a directory reproducibly: sorted by name, without an owner, and with the date of the
+/// commit.
 fn pack(workspace: &Workspace, dist: &Path, name: &str, date: &str, tarball: &Path) -> Result<()> {
     let mut tar = workspace.program("tar", &["--create", "--use-compress-program=gzip -n -9"]);
     tar.arg("--file").arg(tarball).arg("--directory").arg(dist);
@@ -67,7 +69,7 @@ fn pack(workspace: &Workspace, dist: &Path, name: &str, date: &str, tarball: &Pa
     fs::write(&file, sum).with_context(|| format!("writing {}", file.display()))
 }
 
-/// Does what a user does: checks the sum, unpacks, and asks the binary for its version.
+/// Tests the tarball: verifies the checksum, unpacks it, and runs `evermind --version`.
 fn try_out(workspace: &Workspace, dist: &Path, name: &str, tarball: &Path) -> Result<()> {
     let mut check = workspace.program("sha256sum", &["--check", "--quiet"]);
     check.current_dir(dist).arg(format!("{name}.tar.gz.sha256"));
@@ -75,16 +77,16 @@ fn try_out(workspace: &Workspace, dist: &Path, name: &str, tarball: &Path) -> Re
 
     let trial = dist.join("trial");
     remove_dir(&trial)?;
-    fs::create_dir_all(&trial).with_context(|| format!("making {}", trial.display()))?;
+    fs::create_dir_all(&trial).with_context(|| format!("creating {}", trial.display()))?;
     let mut tar = workspace.program("tar", &["--extract", "--file"]);
     tar.arg(tarball).arg("--directory").arg(&trial);
     process::run(tar)?;
     let binary = trial.join(name).join("evermind");
-    let said = process::output(workspace.program(&binary.to_string_lossy(), &["--version"]))?;
+    let printed = process::output(workspace.program(&binary.to_string_lossy(), &["--version"]))?;
     let expected = format!("evermind {}", workspace.version()?);
     ensure!(
-        said.starts_with(&expected),
-        "the binary in the tarball says {said:?} where {expected:?} was expected"
+        printed.starts_with(&expected),
+        "the binary in the tarball reports {printed:?} where {expected:?} was expected"
     );
     let crates = components::check(&trial.join(name))?;
     eprintln!("the tarball lists {crates} components");

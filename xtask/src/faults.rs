@@ -14,7 +14,7 @@ pub(crate) struct Faults {
     arguments: Vec<String>,
 }
 
-// `--bin` selects among the targets of every package named, so each program is named.
+// `--bin` selects among the targets of every package named, so each binary is named.
 const EVERMIND: [&str; 4] = ["--package", "evermind", "--bin", "evermind"];
 const MATRIX: [&str; 4] = ["--package", "evermind-faults", "--bin", "evermind-faults"];
 
@@ -32,7 +32,7 @@ pub(crate) fn run(workspace: &Workspace, faults: &Faults) -> Result<bool> {
         )?;
         ("release/evermind", "sim/evermind-faults")
     } else {
-        workspace.build_programs()?;
+        workspace.build_binaries()?;
         ("debug/evermind", "debug/evermind-faults")
     };
     let matrix = target_dir.join(matrix);

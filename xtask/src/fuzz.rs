@@ -1,8 +1,8 @@
 //! `cargo xtask fuzz`: tries random input that an attacker or a damaged disk can produce.
 //!
 //! The targets are in `fuzz/`, each with a committed corpus. They use the stable toolchain with
-//! `RUSTC_BOOTSTRAP=1`, which enables the address sanitizer, and a separate target directory, because
-//! their flags would cause everything else to be rebuilt.
+//! `RUSTC_BOOTSTRAP=1`, which enables the address sanitizer, and a separate target directory,
+//! because their flags would cause everything else to be rebuilt.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,8 +25,8 @@ const TARGETS: [&str; 8] = [
 ];
 /// The memory limit of a target in MiB, including the sanitizer's.
 const RSS_LIMIT_MB: &str = "-rss_limit_mb=2048";
-/// The maximum length of an input: nearly everything that any target reads. Used from the start, because
-/// short inputs achieve little if an input is a list of steps.
+/// The maximum length of an input: nearly everything that any target reads. Used from the start,
+/// because short inputs achieve little if an input is a list of steps.
 const LENGTH: [&str; 2] = ["-max_len=2048", "-len_control=0"];
 /// After this time an input counts as a hang.
 const TIMEOUT_SECONDS: &str = "-timeout=20";
@@ -42,8 +42,8 @@ struct Row {
     is_clean: bool,
 }
 
-/// Runs each target, or the given one, for this many minutes; with 0 only its corpus. Returns whether no
-/// input failed.
+/// Runs each target, or the given one, for this many minutes; with 0 only its corpus. Returns
+/// `true` if every input passed.
 pub(crate) fn run(workspace: &Workspace, minutes: u64, target: Option<&str>) -> Result<bool> {
     ensure!(
         workspace.has("cargo-fuzz"),
@@ -92,7 +92,7 @@ fn cargo_fuzz(workspace: &Workspace, verb: &str, build_dir: &Path) -> std::proce
     command
 }
 
-/// New inputs are kept beside the build. The committed corpus is only changed by hand.
+/// New inputs are kept in the build directory. The committed corpus is only changed by hand.
 fn fuzz(
     workspace: &Workspace,
     build_dir: &Path,
@@ -101,7 +101,7 @@ fn fuzz(
 ) -> Result<Row> {
     let committed = workspace.root().join("fuzz/corpus").join(target);
     let found = build_dir.join("corpus").join(target);
-    fs::create_dir_all(&found).with_context(|| format!("making {}", found.display()))?;
+    fs::create_dir_all(&found).with_context(|| format!("creating {}", found.display()))?;
     let artifacts = workspace.root().join("fuzz/artifacts").join(target);
     let before = files(&artifacts)?;
 
@@ -119,24 +119,24 @@ fn fuzz(
         0 => "-runs=0".to_owned(),
         minutes => format!("-max_total_time={}", minutes * 60),
     });
-    let (is_clean, said) = process::watched(command)?;
+    let (is_clean, printed) = process::watched(command)?;
     let mut crashes = files(&artifacts)?;
     crashes.retain(|file| !before.contains(file));
     let inputs = files(&committed)?.len();
     ensure!(inputs > 0, "{} has no inputs", committed.display());
     Ok(Row {
         target,
-        executions: stat(&said, "number_of_executed_units"),
-        per_second: stat(&said, "average_exec_per_sec"),
-        corpus: (inputs, stat(&said, "new_units_added")),
+        executions: stat(&printed, "number_of_executed_units"),
+        per_second: stat(&printed, "average_exec_per_sec"),
+        corpus: (inputs, stat(&printed, "new_units_added")),
         crashes,
         is_clean,
     })
 }
 
 /// One of libFuzzer's final numbers, or `?` if it did not print them.
-fn stat(said: &str, name: &str) -> String {
-    let line = said.lines().find_map(|line| {
+fn stat(printed: &str, name: &str) -> String {
+    let line = printed.lines().find_map(|line| {
         let (key, value) = line.strip_prefix("stat::")?.split_once(':')?;
         (key == name).then(|| value.trim().to_owned())
     });
@@ -183,11 +183,11 @@ mod tests {
 
     #[test]
     fn the_final_numbers_are_read() {
-        let said =
+        let printed =
             "Done\nstat::number_of_executed_units: 25355\nstat::average_exec_per_sec:     1207\n";
-        assert_eq!(stat(said, "number_of_executed_units"), "25355");
-        assert_eq!(stat(said, "average_exec_per_sec"), "1207");
-        assert_eq!(stat(said, "peak_rss_mb"), "?");
+        assert_eq!(stat(printed, "number_of_executed_units"), "25355");
+        assert_eq!(stat(printed, "average_exec_per_sec"), "1207");
+        assert_eq!(stat(printed, "peak_rss_mb"), "?");
     }
 
     #[test]

@@ -32,9 +32,10 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run the tests that this machine has the programs for, and list the others.
+    /// Run the tests whose tools are installed, and list the others.
     Test {
-        /// Run every stage, including the slow lints and tests, and fail if one is skipped. CI does this.
+        /// Run every stage, including the slow lints and tests, and fail if one is skipped. CI does
+        /// this.
         #[arg(long, conflicts_with = "quick")]
         all: bool,
         /// Run only the fast stages: formatting, architecture, unit tests.
@@ -47,11 +48,11 @@ enum Command {
         #[arg(long, value_name = "NAME")]
         only: Vec<String>,
     },
-    /// Check the rules of ARCHITECTURE.md: dependencies, their direction, and what is absent.
+    /// Check the project's rules: dependencies, import cycles, folder sizes and terminology.
     Tidy,
-    /// Measure Evermind, alone or beside other lock services.
+    /// Measure Evermind, alone or compared with other lock services.
     Bench(bench::Bench),
-    /// Inject faults into real processes, and check what their clients saw.
+    /// Inject faults into real processes, and check the responses that their clients received.
     Faults(faults::Faults),
     /// Run the fuzz targets, one after the other.
     Fuzz {
@@ -61,13 +62,14 @@ enum Command {
         /// Run only this target.
         target: Option<String>,
     },
-    /// Runs simulated clusters, one for each seed. A seed decides everything, so that a failure can be replayed.
+    /// Run simulated clusters, one for each seed. The seed determines the whole run, so a failure
+    /// can be replayed.
     Sim(sim::Sim),
-    /// Runs the simulator and the clients' tests with each seeded bug, which they must find.
+    /// Check that the simulator and the clients' tests catch every seeded bug.
     Mutants(mutants::Mutants),
     /// Compare the instruction counts of the hot paths with benches/counts.toml.
     Counts(counts::Counts),
-    /// Show how much code has changed since the figures in docs/ were measured.
+    /// Show how much code has changed since the results in docs/ were measured.
     Claims,
     /// Test a rolling upgrade from an earlier version to this one.
     Upgrade {
@@ -75,11 +77,13 @@ enum Command {
         #[arg(long, value_name = "COMMIT|FILE", default_value = upgrade::RELEASE, hide_default_value = true)]
         from: String,
     },
-    /// Build the previous release, for a rolling upgrade to this version, and print the path of its program.
+    /// Build the previous release, for a rolling upgrade to this version, and print the path of the
+    /// binary.
     Previous,
-    /// Build the server with profile-guided optimisation, and print the path of its program.
+    /// Build the server with profile-guided optimisation, and print the path of the binary.
     Pgo,
-    /// Build the release tarball, target/dist/evermind-VERSION-TARGET.tar.gz, and its sha256. Fails if `claims` does.
+    /// Build the release tarball, target/dist/evermind-VERSION-TARGET.tar.gz, and its sha256. Fails
+    /// if `claims` does.
     Dist,
 }
 
@@ -94,7 +98,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs a task. Returns whether it found no problem.
+/// Runs a task. Returns `true` on success.
 fn run(cli: &Cli) -> Result<bool> {
     let workspace = Workspace::find()?;
     match &cli.command {
@@ -115,12 +119,12 @@ fn run(cli: &Cli) -> Result<bool> {
             println!("{}", tidy::check(&workspace)?);
             Ok(true)
         }
-        Command::Bench(asked) => bench::run(&workspace, asked),
-        Command::Faults(asked) => faults::run(&workspace, asked),
+        Command::Bench(arguments) => bench::run(&workspace, arguments),
+        Command::Faults(arguments) => faults::run(&workspace, arguments),
         Command::Fuzz { minutes, target } => fuzz::run(&workspace, *minutes, target.as_deref()),
         Command::Sim(sim) => sim.run(&workspace),
         Command::Mutants(mutants) => mutants.run(&workspace),
-        Command::Counts(asked) => counts::run(&workspace, asked),
+        Command::Counts(arguments) => counts::run(&workspace, arguments),
         Command::Claims => claims::run(&workspace),
         Command::Upgrade { from } => upgrade::run(&workspace, from).map(|()| true),
         Command::Previous => {

@@ -1,4 +1,5 @@
-//! `cargo xtask mutants`: runs the simulator and the clients' tests with each seeded bug, which they must find.
+//! `cargo xtask mutants`: runs the simulator and the clients' tests with each seeded bug, which
+//! they must find.
 //!
 //! The seed that found a bug is recorded and tried first the next time. If it no longer finds the
 //! bug, which any change of the server or the simulator can cause, the search starts at seed 1.
@@ -22,14 +23,14 @@ use crate::process;
 use crate::sim;
 use crate::workspace::Workspace;
 
-/// Where the seeds are recorded.
+/// The file with the recorded seeds.
 const FILE: &str = "tests/sim/mutants.toml";
 
 /// Seeded bugs to try.
 #[derive(Debug, Args)]
 #[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Mutants {
-    /// The most seeds for each bug.
+    /// Maximum number of seeds to try for each bug.
     #[arg(long, default_value_t = 400)]
     seeds: u64,
     /// Search from seed 1 instead of trying the recorded seeds first.
@@ -38,13 +39,13 @@ pub(crate) struct Mutants {
     /// Record the seeds that found the bugs.
     #[arg(long)]
     update: bool,
-    /// Only the bugs in the two clients, which need no simulation.
+    /// Try only the bugs in the two clients, which need no simulation.
     #[arg(long)]
     clients: bool,
-    /// Only the bugs that the simulator must find.
+    /// Try only the bugs that the simulator must find.
     #[arg(long, conflicts_with = "clients")]
     server: bool,
-    /// Only these bugs; all by default.
+    /// Try only these bugs. Default: all.
     name: Vec<String>,
 }
 
@@ -54,13 +55,13 @@ struct Mutant {
     about: String,
 }
 
-/// How a bug was found.
+/// The seed and the rules that caught a bug.
 struct Found {
     seed: u64,
     by: Vec<String>,
 }
 
-/// One call: the simulator, and what is known about its seeds.
+/// A search for seeds that catch the bugs.
 struct Hunt<'a> {
     program: &'a Path,
     seeds_max: u64,
@@ -137,7 +138,7 @@ impl Mutants {
             if !names.contains(&name) {
                 let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
                 bail!(
-                    "there is no seeded bug {name}\nhint: one of {}",
+                    "unknown seeded bug {name}\nhint: one of {}",
                     names.join(", ")
                 );
             }

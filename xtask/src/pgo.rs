@@ -1,7 +1,9 @@
-//! `cargo xtask pgo`: builds the server with profile-guided optimisation (the rustc book, chapter of that name).
+//! `cargo xtask pgo`: builds the server with profile-guided optimisation (the rustc book, chapter
+//! of that name).
 //!
-//! A request passes through thousands of small functions, and none of them takes much of the time. Only the compiler
-//! can improve such a profile, once it knows which branches are taken. docs/performance.md has the gain.
+//! A request passes through thousands of small functions, and none of them takes much of the time.
+//! Only the compiler can improve such a profile, once it knows which branches are taken.
+//! docs/performance.md has the gain.
 
 mod training;
 
@@ -17,8 +19,9 @@ use crate::workspace::Workspace;
 const PROFDATA: &str = "llvm-profdata";
 const HINT: &str = "hint: rustup component add llvm-tools";
 
-/// Builds a server that counts its branches, runs it under load, and builds it again with these counts. Returns the
-/// program. `verb` is the cargo command that builds, such as `["build"]`.
+/// Builds a server that counts its branches, runs it under load, and builds it again with these
+/// counts. Returns the path of the binary. `verb` is the cargo command that builds, such as
+/// `["build"]`.
 pub(crate) fn build(workspace: &Workspace, verb: &[&str]) -> Result<PathBuf> {
     // Checked first, because each build takes minutes.
     let mut merge = profdata(workspace)?;
@@ -35,7 +38,7 @@ pub(crate) fn build(workspace: &Workspace, verb: &[&str]) -> Result<PathBuf> {
     let flag = format!("-Cprofile-use={}", profile.display());
     let built = build_with(workspace, verb, &dir.join("use"), &flag)?;
     let program = dir.join("evermind");
-    // A running program cannot be overwritten, only replaced.
+    // A running binary cannot be overwritten, only replaced.
     let _ = fs::remove_file(&program);
     fs::copy(&built, &program).with_context(|| format!("copying {}", built.display()))?;
     Ok(program)
@@ -57,7 +60,7 @@ fn build_with(workspace: &Workspace, verb: &[&str], dir: &Path, flag: &str) -> R
     Ok(dir.join(host).join("dist/evermind"))
 }
 
-/// Prepares the program that merges counts: the toolchain's own, or else the one in the path.
+/// Prepares the tool that merges counts: the toolchain's own, or else the one in the path.
 fn profdata(workspace: &Workspace) -> Result<Command> {
     let libraries = process::output(workspace.program("rustc", &["--print", "target-libdir"]))?;
     let own = Path::new(libraries.trim())

@@ -1,4 +1,4 @@
-//! Runs programs: with their output on the terminal, captured, or both.
+//! Runs commands: with their output on the terminal, captured, or both.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -36,8 +36,8 @@ pub(crate) fn output(mut command: Command) -> Result<String> {
     String::from_utf8(output.stdout).with_context(|| format!("{shown}: not UTF-8"))
 }
 
-/// Runs a command and shows its standard error. Returns whether it succeeded, and that text without
-/// colours.
+/// Runs a command and shows its standard error. Returns `true` if it succeeded, and that text
+/// without colours.
 pub(crate) fn watched(mut command: Command) -> Result<(bool, String)> {
     let shown = shown(&command);
     eprintln!("$ {shown}");
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn colours_are_taken_out() {
+    fn colours_are_removed() {
         assert_eq!(
             plain("\u{1b}[32;1m Summary\u{1b}[0m [1 s] \u{1b}[1m2\u{1b}[0m run"),
             " Summary [1 s] 2 run"

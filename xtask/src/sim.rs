@@ -15,9 +15,9 @@ pub(crate) use self::workers::{Batch, Line, run_seeds};
 use crate::process;
 use crate::workspace::Workspace;
 
-/// The simulator's compiler flags. With `tokio_unstable` the seed decides the order of `select!`, with the getrandom
-/// backend it decides the random numbers of libraries, and `evermind_mutants` compiles the seeded bugs in, all of them
-/// inactive here.
+/// The simulator's compiler flags. With `tokio_unstable` the seed decides the order of `select!`,
+/// with the getrandom backend it decides the random numbers of libraries, and `evermind_mutants`
+/// compiles the seeded bugs in, all of them inactive here.
 const FLAGS: &str =
     r#"--cfg tokio_unstable --cfg evermind_mutants --cfg getrandom_backend="linux_getrandom""#;
 
@@ -30,8 +30,8 @@ const BATCH: u64 = 10;
 /// Seeds without `--from` begin at a multiple of this, so that two runs on one day do not overlap.
 const FRESH_STEP: u64 = 100_000;
 
-/// While something is not reached that must be, this many more seeds run, up to three times the number asked for. So
-/// rare events fail no run by chance.
+/// While required coverage is missing, this many more seeds run, up to three times the requested
+/// number. So a run does not fail merely because a rare event did not occur.
 const MORE: u64 = 50;
 
 /// Seeds to simulate.
@@ -40,10 +40,10 @@ pub(crate) struct Sim {
     /// The number of seeds.
     #[arg(long, default_value_t = 200, conflicts_with_all = ["hours", "seed"], value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// The first seed; by default one that was never used, taken from the time.
+    /// The first seed; by default a new one, derived from the current time.
     #[arg(long)]
     from: Option<u64>,
-    /// Run for so long instead of a number of seeds.
+    /// Run for this many hours instead of a number of seeds.
     #[arg(long, value_name = "N")]
     hours: Option<f64>,
     /// Run this seed only, and write its trace to a file.
@@ -52,7 +52,8 @@ pub(crate) struct Sim {
     /// Spread each cluster over three regions, 60 to 120 ms apart, with a preferred leader.
     #[arg(long)]
     regions: bool,
-    /// Replace so many nodes of one cluster, one after another, and check that the others forget them.
+    /// Replace this many nodes of one cluster, one after another, and check that the others forget
+    /// them.
     #[arg(long, value_name = "N", conflicts_with_all = ["seeds", "hours", "seed", "regions"])]
     replacements: Option<u64>,
     /// Print the summary as JSON.
@@ -85,8 +86,8 @@ fn fresh_seed() -> u64 {
 }
 
 impl Sim {
-    /// Runs the seeds. Returns `false` if one of them has a finding, or if together they do not reach everything that
-    /// they must.
+    /// Runs the seeds. Returns `false` if one of them has a finding, or if required coverage is
+    /// missing.
     pub(crate) fn run(&self, workspace: &Workspace) -> Result<bool> {
         let program = build(workspace)?;
         let folder = workspace.target_dir()?.join("sim");
@@ -120,7 +121,7 @@ impl Sim {
             until,
         };
         let flag = if self.regions { " --regions" } else { "" };
-        eprintln!("seeds from {from} on");
+        eprintln!("starting at seed {from}");
         let mut summary = Summary::default();
         let started = Instant::now();
         let mut reported = Instant::now();
@@ -142,7 +143,7 @@ impl Sim {
             let Some(name) = summary.unreached().next().filter(|_| !is_over) else {
                 break;
             };
-            eprintln!("{MORE} more seeds, because none has reached: {name}");
+            eprintln!("{MORE} more seeds, because no seed has covered: {name}");
             batch.from += batch.count;
             batch.count = MORE;
         }

@@ -55,7 +55,8 @@ const PROMTOOL: Need = Need {
     program: "promtool",
     install: "apt-get install prometheus",
 };
-/// The database server itself is not in the path. This program is, and comes with it.
+/// The database server itself is not in the path. This command is, and is installed with the
+/// server.
 const POSTGRESQL: Need = Need {
     program: "pg_createcluster",
     install: "apt-get install postgresql",
@@ -107,8 +108,8 @@ const STAGES: &[Stage] = &[
     Stage::new("dist", Part::Test, Extent::Nightly, &[TAR], tarball),
 ];
 
-/// Runs the stages of this extent, or those named, within `part` if there is one. Continues after a failure, so that one run shows all
-/// problems. Returns whether everything passed.
+/// Runs the stages of this extent, or those named, within `part` if there is one. Continues after a
+/// failure, so that one run shows all problems. Returns `true` if everything passed.
 pub(crate) fn run(
     workspace: &Workspace,
     extent: Extent,
@@ -132,7 +133,7 @@ pub(crate) fn run(
         eprintln!("== {}", stage.name);
         let start = Instant::now();
         let (verdict, note) = match (stage.run)(workspace, extent) {
-            Ok(Found::Well(note)) => (Verdict::Passed, note),
+            Ok(Found::Passed(note)) => (Verdict::Passed, note),
             Ok(Found::NotChecked(note)) => (Verdict::NotChecked, note),
             Err(error) => (Verdict::Failed, format!("{error:#}")),
         };
@@ -172,7 +173,7 @@ fn chosen(extent: Extent, only: &[String]) -> Result<Vec<&'static Stage>> {
     {
         let known: Vec<_> = STAGES.iter().map(|stage| stage.name).collect();
         bail!(
-            "there is no stage {unknown}\nhint: the stages are {}",
+            "unknown stage {unknown}\nhint: the stages are {}",
             known.join(", ")
         );
     }
@@ -182,12 +183,12 @@ fn chosen(extent: Extent, only: &[String]) -> Result<Vec<&'static Stage>> {
         .collect())
 }
 
-fn well(result: Result<()>) -> Result<Found> {
-    result.map(|()| Found::Well(String::new()))
+fn to_found(result: Result<()>) -> Result<Found> {
+    result.map(|()| Found::Passed(String::new()))
 }
 
 fn architecture(workspace: &Workspace, _: Extent) -> Result<Found> {
-    tidy::check(workspace).map(Found::Well)
+    tidy::check(workspace).map(Found::Passed)
 }
 
 fn tarball(workspace: &Workspace, _: Extent) -> Result<Found> {
@@ -198,7 +199,7 @@ fn tarball(workspace: &Workspace, _: Extent) -> Result<Found> {
         .unwrap_or_default()
         .to_string_lossy()
         .into_owned();
-    Ok(Found::Well(format!("{name}, {} KiB", bytes / 1024)))
+    Ok(Found::Passed(format!("{name}, {} KiB", bytes / 1024)))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Checks the rules of ARCHITECTURE.md. Each search has a control, something that it must find, so that a
-//! misspelled name or a renamed crate does not pass for an absence.
+//! Checks the rules of ARCHITECTURE.md. Each search has a control, something that it must find, so
+//! that a misspelled name or a renamed crate does not pass for an absence.
 
 mod cycles;
 mod direction;

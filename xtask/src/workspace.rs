@@ -1,4 +1,4 @@
-//! The cargo workspace, and the way to run programs in it.
+//! The cargo workspace, and helpers to run commands in it.
 
 use std::env;
 use std::ffi::OsString;
@@ -18,11 +18,11 @@ pub(crate) struct Workspace {
 }
 
 impl Workspace {
-    /// The workspace that this program was built from.
+    /// The workspace that this binary was built from.
     pub(crate) fn find() -> Result<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"))
             .parent()
-            .context("xtask lies in the workspace's root")?
+            .context("xtask has no parent directory")?
             .to_owned();
         let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut workspace = Self {
@@ -40,7 +40,7 @@ impl Workspace {
         Ok(workspace)
     }
 
-    /// The directory at the top.
+    /// The root directory of the workspace.
     pub(crate) fn root(&self) -> &Path {
         &self.root
     }
@@ -49,7 +49,7 @@ impl Workspace {
     pub(crate) fn target_dir(&self) -> Result<PathBuf> {
         let dir = self.metadata["target_directory"].as_str();
         Ok(dir
-            .context("cargo's metadata names no target directory")?
+            .context("cargo's metadata has no target directory")?
             .into())
     }
 
@@ -65,7 +65,7 @@ impl Workspace {
             .iter()
             .find(|package| package["name"] == "evermind")
             .and_then(|package| package["version"].as_str())
-            .context("cargo's metadata does not know the package evermind")
+            .context("cargo's metadata does not list the package evermind")
     }
 
     /// A field of `rustc -vV`, such as `host`.
@@ -73,7 +73,7 @@ impl Workspace {
         let printed = process::output(self.program("rustc", &["-vV"]))?;
         let mut fields = printed.lines().filter_map(|line| line.split_once(": "));
         let found = fields.find(|(name, _)| *name == field);
-        let (_, value) = found.with_context(|| format!("rustc does not name its {field}"))?;
+        let (_, value) = found.with_context(|| format!("rustc -vV does not print its {field}"))?;
         Ok(value.to_owned())
     }
 
@@ -87,18 +87,18 @@ impl Workspace {
         command
     }
 
-    /// Builds the programs of the workspace without optimisation, and returns their directory.
+    /// Builds the binaries of the workspace without optimisation, and returns their directory.
     ///
-    /// The tests are part of the selection, because their dependencies switch on features of tokio. Without them,
-    /// cargo would build tokio and everything above it once more.
-    pub(crate) fn build_programs(&self) -> Result<PathBuf> {
+    /// The tests are part of the selection, because their dependencies switch on features of tokio.
+    /// Without them, cargo would build tokio and everything above it once more.
+    pub(crate) fn build_binaries(&self) -> Result<PathBuf> {
         let selection = ["--workspace", "--lib", "--bins", "--tests"];
         let example = ["--example", "terminal-table"];
         process::run(self.cargo(&[&["build", "--locked"], &selection[..], &example[..]].concat()))?;
         Ok(self.target_dir()?.join("debug"))
     }
 
-    /// Prepares a program with these arguments, to run at the root.
+    /// Prepares a command with these arguments, to run at the root.
     pub(crate) fn program(&self, program: &str, args: &[&str]) -> Command {
         let mut command = Command::new(program);
         command
@@ -108,7 +108,7 @@ impl Workspace {
         command
     }
 
-    /// Returns whether a program is installed.
+    /// Returns `true` if a command is installed.
     pub(crate) fn has(&self, program: &str) -> bool {
         let path = env::var_os("PATH").unwrap_or_default();
         let cargo_bin = Path::new(&self.cargo).parent().map(Path::to_owned);

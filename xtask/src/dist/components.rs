@@ -1,5 +1,5 @@
-//! What a release is made of: a list beside the binary (`CycloneDX`), and the same inside it (`cargo auditable`), for tools
-//! that look for known vulnerabilities.
+//! The software bill of materials for vulnerability scanners: a `CycloneDX` file in the tarball,
+//! and a copy inside the binary (`cargo auditable`).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::workspace::Workspace;
 
 /// The list in the tarball.
 pub(super) const LIST: &str = "evermind.cdx.json";
-/// How the list of a binary ends where `cargo cyclonedx` writes it: beside each manifest of the workspace.
+/// The suffix of the files that `cargo cyclonedx` writes next to each manifest of the workspace.
 const WRITTEN: &str = "_bin.cdx.json";
 /// The section of the binary that `cargo auditable` adds.
 const SECTION: &[u8] = b".dep-v0";
@@ -20,7 +20,7 @@ const SECTION: &[u8] = b".dep-v0";
 const VENDORED: &str = "console/vendor/components.json";
 const TOOLS: [&str; 2] = ["cargo-auditable", "cargo-cyclonedx"];
 
-/// Fails if the programs are missing that this needs.
+/// Fails if a required tool is not installed.
 pub(super) fn check_tools(workspace: &Workspace) -> Result<()> {
     for tool in TOOLS {
         ensure!(
@@ -32,7 +32,7 @@ pub(super) fn check_tools(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// Writes the list of every crate in the binary, the same for the same commit. `date` is in seconds since 1970.
+/// Writes the list of every crate in the binary, reproducibly. `date` is in seconds since 1970.
 pub(super) fn write(workspace: &Workspace, date: &str, to: &Path) -> Result<()> {
     let mut list = workspace.cargo(&["cyclonedx", "--quiet", "--format=json"]);
     list.args([
@@ -59,7 +59,7 @@ pub(super) fn write(workspace: &Workspace, date: &str, to: &Path) -> Result<()> 
             fs::remove_file(file.path())?;
         }
     }
-    // Where it was built is nobody's business, and would differ between builds.
+    // The build path is private, and would differ between builds.
     let written = written.replace(&format!("file://{}", root.display()), "file://.");
     // Cargo does not report the JavaScript libraries that the console embeds.
     let mut list: Value = serde_json::from_str(&written).context("parsing the SBOM")?;
@@ -73,7 +73,7 @@ pub(super) fn write(workspace: &Workspace, date: &str, to: &Path) -> Result<()> 
         .with_context(|| format!("writing {}", to.display()))
 }
 
-/// Checks what a user would rely on. Returns the number of components.
+/// Checks the list in the tarball and the list in the binary. Returns the number of components.
 pub(super) fn check(folder: &Path) -> Result<usize> {
     let list: Value = serde_json::from_slice(&fs::read(folder.join(LIST))?)
         .with_context(|| format!("reading {LIST}"))?;
@@ -84,7 +84,7 @@ pub(super) fn check(folder: &Path) -> Result<usize> {
     };
     ensure!(
         has("openraft") && has("evermind-lock") && has("swagger-ui-dist") && !has("turmoil"),
-        "{LIST} does not list what the binary is made of"
+        "{LIST} does not list the binary's dependencies"
     );
     let binary = fs::read(folder.join("evermind"))?;
     ensure!(

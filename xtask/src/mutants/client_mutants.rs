@@ -1,8 +1,8 @@
-//! Seeded bugs in the two clients, and one in a rule that the simulation hardly reaches: the patches in
-//! `client/mutants`, `sdk/typescript/mutants` and `lock/mutants`.
+//! Seeded bugs in the two clients, and one in a rule that the simulation hardly reaches: the
+//! patches in `client/mutants`, `sdk/typescript/mutants` and `lock/mutants`.
 //!
-//! The first line of a patch says what is wrong, the second one names the test that must fail. Patches are applied to
-//! a copy of the working tree, so an interrupted run leaves nothing behind.
+//! The first line of a patch describes the bug, and the second line names the test that must fail.
+//! Patches are applied to a copy of the working tree, so an interrupted run leaves nothing behind.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -138,13 +138,13 @@ impl Client {
                 .iter()
                 .filter(|outcome| outcome.test.contains(name))
                 .peekable();
-            ensure!(own.peek().is_some(), "there is no test {test:?}");
+            ensure!(own.peek().is_some(), "the test {test:?} does not exist");
             ensure!(
                 own.all(|outcome| outcome.passed),
                 "{test:?} fails without any bug"
             );
         }
-        // 2. Each bug by itself.
+        // 2. Apply and test one bug at a time.
         let mut all = Vec::new();
         for patch in patches {
             apply(copy, &patch, &[])?;
@@ -203,7 +203,7 @@ fn apply(copy: &Path, patch: &Patch, options: &[&str]) -> Result<()> {
     git.env("GIT_CEILING_DIRECTORIES", copy.parent().unwrap_or(copy));
     process::output(git)
         .map(drop)
-        .context("a seeded bug no longer fits the code: make its patch again")
+        .context("a seeded bug no longer applies: regenerate its patch")
 }
 
 /// Runs the tests of a crate whose names contain one of these.

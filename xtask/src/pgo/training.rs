@@ -1,4 +1,5 @@
-//! The load under which the server counts its branches. Code that it does not reach is optimised for size.
+//! The load under which the server counts its branches. Code that it does not reach is optimised
+//! for size.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -17,8 +18,8 @@ const PORT: &str = "27600";
 /// `evermind dev` and its nodes.
 const PROCESSES: usize = 4;
 
-/// The arguments of each `evermind bench`. Few clients run for longer: they send fewer requests, and the work for each
-/// batch must count as hot too.
+/// The arguments of each `evermind bench`. Few clients run for longer: they send fewer requests,
+/// and the work for each batch must count as hot too.
 const LOADS: [&str; 11] = [
     "--clients 1 --duration 4s",
     "--clients 8 --duration 4s",
@@ -33,7 +34,7 @@ const LOADS: [&str; 11] = [
     "--clients 256 --duration 2s --workload sessions",
 ];
 
-/// What `evermind dev --json` prints.
+/// The output of `evermind dev --json`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Announcement {
@@ -42,7 +43,8 @@ struct Announcement {
     ca_file: Option<String>,
 }
 
-/// Runs every load against a cluster of `program`, without TLS and with it. The nodes write their counts to `counts`.
+/// Runs every load against a cluster of `program`, without TLS and with it. The nodes write their
+/// counts to `counts`.
 pub(super) fn run(workspace: &Workspace, program: &Path, counts: &Path) -> Result<()> {
     let program = program.to_string_lossy();
     for (name, tls) in [("plain", None), ("tls", Some("--tls"))] {
@@ -64,7 +66,8 @@ pub(super) fn run(workspace: &Workspace, program: &Path, counts: &Path) -> Resul
     Ok(())
 }
 
-/// `evermind dev` outlives a node that crashes. Without the leader's counts, its work would be optimised for size.
+/// `evermind dev` outlives a node that crashes. Without the leader's counts, its work would be
+/// optimised for size.
 fn check_counts(counts: &Path) -> Result<()> {
     let mut written = 0;
     for file in fs::read_dir(counts).with_context(|| format!("reading {}", counts.display()))? {

@@ -1,4 +1,4 @@
-//! The results of many seeds together.
+//! The combined results of many seeds.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::Line;
 
-/// A run of this many seeds must reach everything.
+/// A run of this many seeds must have all required coverage.
 const SEEDS_THAT_REACH_ALL: u64 = 200;
 
 /// Sums over all seeds.
@@ -34,7 +34,7 @@ pub(crate) struct Summary {
     unsynced_at_power_cuts: u64,
     slowest_heal_ms: u64,
     effects: BTreeMap<String, u64>,
-    /// Actions, outcomes, client behaviours and faults. What must be reached is present with a count of 0.
+    /// Actions, outcomes, client behaviours and faults. Required ones start with a count of 0.
     reached: BTreeMap<String, u64>,
     /// Seeds with findings, and the rules that found them.
     pub(crate) found: BTreeMap<u64, Vec<String>>,
@@ -78,7 +78,7 @@ impl Summary {
         }
     }
 
-    /// What a run of this many seeds must reach, and has not.
+    /// Returns the required coverage that is missing. Empty if too few seeds have run.
     pub(crate) fn unreached(&self) -> impl Iterator<Item = &str> {
         let is_long = self.seeds >= SEEDS_THAT_REACH_ALL;
         let missed = self

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 
-/// A worker without output for so long is stuck.
+/// A worker that prints nothing for this long is considered stuck.
 const SILENCE_MAX: Duration = Duration::from_mins(5);
 
 /// The result of one seed.
@@ -103,7 +103,7 @@ pub(crate) struct Batch<'a> {
     /// Seeds of one worker process.
     pub(crate) each: u64,
     pub(crate) twice_every: u64,
-    /// Whether the clusters are spread over regions.
+    /// True if the clusters are spread over regions.
     pub(crate) regions: bool,
     pub(crate) until: Option<Instant>,
 }
@@ -145,7 +145,7 @@ pub(crate) fn run_seeds(batch: &Batch<'_>, mut each: impl FnMut(Line)) -> Result
     })
 }
 
-/// Ends a worker that still runs when its thread returns.
+/// Kills a worker that is still running when its thread returns.
 struct Worker(Child);
 
 impl Drop for Worker {
@@ -168,7 +168,7 @@ fn worker(batch: &Batch<'_>, from: u64, count: u64, mut each: impl FnMut(Line)) 
     let stdout = worker.0.stdout.take();
     let stdout = stdout.context("standard output was piped")?;
     let (lines, received) = mpsc::channel();
-    // This thread ends with the output of the worker.
+    // This thread exits when the worker closes its output.
     thread::spawn(move || {
         for line in BufReader::new(stdout).lines().map_while(Result::ok) {
             if lines.send(line).is_err() {
@@ -184,7 +184,7 @@ fn worker(batch: &Batch<'_>, from: u64, count: u64, mut each: impl FnMut(Line)) 
                 SILENCE_MAX.as_secs()
             ),
             Err(RecvTimeoutError::Disconnected) => {
-                bail!("the simulator ended at seed {seed}\nhint: cargo xtask sim --seed {seed}")
+                bail!("the simulator exited at seed {seed}\nhint: cargo xtask sim --seed {seed}")
             }
         };
         each(serde_json::from_str(&line).with_context(|| format!("reading {line}"))?);

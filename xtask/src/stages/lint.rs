@@ -4,27 +4,28 @@ use std::fs;
 
 use anyhow::{Result, bail};
 
-use super::well;
+use super::to_found;
 use crate::process;
 use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 
 pub(super) fn fmt(workspace: &Workspace, _: Extent) -> Result<Found> {
-    well(process::run(workspace.cargo(&["fmt", "--all", "--check"])))
+    to_found(process::run(workspace.cargo(&["fmt", "--all", "--check"])))
 }
 
 pub(super) fn clippy(workspace: &Workspace, _: Extent) -> Result<Found> {
-    // `--all-targets` leaves out the tests with `test = false`, and cargo ignores names beside it.
+    // `--all-targets` leaves out the tests with `test = false`, and cargo ignores named targets in
+    // addition to it.
     for targets in [&["--all-targets"][..], &["--test=alerts", "--test=advice"]] {
         let mut command = workspace.cargo(&["clippy", "--workspace", "--locked"]);
         command.args(targets).args(["--", "-D", "warnings"]);
         process::run(command)?;
     }
-    Ok(Found::Well(String::new()))
+    Ok(Found::Passed(String::new()))
 }
 
-/// Builds the workspaces that no other stage builds: the fuzz targets and the peers' bench. They share the target
-/// directory, and with it the dependencies that clippy has checked.
+/// Builds the workspaces that no other stage builds: the fuzz targets and the comparison benchmark.
+/// They share the target directory, and with it the dependencies that clippy has checked.
 pub(super) fn apart(workspace: &Workspace, _: Extent) -> Result<Found> {
     let target_dir = workspace.target_dir()?;
     for name in ["fuzz", "benches/compare"] {
@@ -35,11 +36,11 @@ pub(super) fn apart(workspace: &Workspace, _: Extent) -> Result<Found> {
             .arg(&target_dir);
         process::run(command)?;
     }
-    Ok(Found::Well("fuzz, benches/compare".into()))
+    Ok(Found::Passed("fuzz, benches/compare".into()))
 }
 
-/// Builds the documentation with private items, because no crate is published and contributors are its
-/// readers. Links from public to private items are therefore allowed.
+/// Builds the documentation with private items, because no crate is published and contributors are
+/// its readers. Links from public to private items are therefore allowed.
 pub(super) fn docs(workspace: &Workspace, _: Extent) -> Result<Found> {
     let mut command = workspace.cargo(&[
         "doc",
@@ -52,7 +53,7 @@ pub(super) fn docs(workspace: &Workspace, _: Extent) -> Result<Found> {
         "RUSTDOCFLAGS",
         "-D warnings -A rustdoc::private_intra_doc_links",
     );
-    well(process::run(command))
+    to_found(process::run(command))
 }
 
 /// Checks every file whose first line names a shell.
@@ -70,7 +71,7 @@ pub(super) fn shell(workspace: &Workspace, _: Extent) -> Result<Found> {
     let mut command = workspace.program("shellcheck", &[]);
     command.args(&scripts);
     process::run(command)?;
-    Ok(Found::Well(format!("{} scripts", scripts.len())))
+    Ok(Found::Passed(format!("{} scripts", scripts.len())))
 }
 
 fn is_shell_script(bytes: &[u8]) -> bool {
@@ -93,17 +94,17 @@ pub(super) fn compose(workspace: &Workspace, _: Extent) -> Result<Found> {
             bail!("docker-compose.yml has no service {service}");
         }
     }
-    Ok(Found::Well(format!(
+    Ok(Found::Passed(format!(
         "{} services",
         services.lines().count()
     )))
 }
 
-/// Checks the systemd unit, without systemd running: its syntax, and how much a node that is taken over
-/// could reach. The bound is 2.0 of 10.
+/// Checks the systemd unit, without systemd running: its syntax, and its exposure score, which must
+/// be at most 2.0 out of 10.
 pub(super) fn systemd(workspace: &Workspace, _: Extent) -> Result<Found> {
     const UNIT: &str = "deploy/evermind.service";
-    // `verify` requires that the program exists.
+    // `verify` requires that the binary exists.
     let unit = fs::read_to_string(workspace.root().join(UNIT))?;
     let copy = workspace.target_dir()?.join("evermind.service");
     fs::create_dir_all(workspace.target_dir()?)?;
@@ -120,7 +121,7 @@ pub(super) fn systemd(workspace: &Workspace, _: Extent) -> Result<Found> {
     let exposure = table.lines().rev().find(|line| line.contains("exposure"));
     let words = exposure.unwrap_or_default().split_whitespace();
     let level = words.skip_while(|word| !word.ends_with(':')).nth(1);
-    Ok(Found::Well(format!("exposure {}", level.unwrap_or("?"))))
+    Ok(Found::Passed(format!("exposure {}", level.unwrap_or("?"))))
 }
 
 /// Checks the alerts, and runs their tests.
@@ -132,7 +133,7 @@ pub(super) fn alerts(workspace: &Workspace, _: Extent) -> Result<Found> {
     let count = checked
         .lines()
         .find_map(|line| line.trim().strip_prefix("SUCCESS: "));
-    Ok(Found::Well(count.unwrap_or("no rules").to_owned()))
+    Ok(Found::Passed(count.unwrap_or("no rules").to_owned()))
 }
 
 #[cfg(test)]

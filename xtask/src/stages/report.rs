@@ -1,4 +1,4 @@
-//! The summary of `cargo xtask test`: a table, a line of totals, and what failed.
+//! The summary of `cargo xtask test`: a table, a line of totals, and the failures.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -10,9 +10,9 @@ pub(crate) enum Verdict {
     Passed,
     /// A problem was found, or the stage could not finish.
     Failed,
-    /// A program that it needs is not installed.
+    /// A tool that it needs is not installed.
     Skipped,
-    /// This machine lacks something other than a program: the connection to a server.
+    /// This machine lacks something other than a tool, such as network access.
     NotChecked,
 }
 
@@ -31,8 +31,8 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Adds a result. The table shows the first line of the note. If the stage failed, the whole note
-    /// follows the table.
+    /// Adds a result. The table shows the first line of the note. If the stage failed, the whole
+    /// note follows the table.
     pub(crate) fn add(
         &mut self,
         stage: &'static str,
@@ -48,7 +48,7 @@ impl Report {
         });
     }
 
-    /// Returns whether nothing failed and, with `strict`, nothing was skipped.
+    /// Returns `true` if nothing failed and, with `strict`, nothing was skipped.
     pub(crate) fn is_good(&self, strict: bool) -> bool {
         self.count(Verdict::Failed) == 0 && (!strict || self.count(Verdict::Skipped) == 0)
     }
@@ -60,7 +60,8 @@ impl Report {
             .count()
     }
 
-    /// The table, the totals, and the notes of the stages that failed: a reader starts at the end of a log.
+    /// The table, the totals, and the notes of the stages that failed: a reader starts at the end
+    /// of a log.
     pub(crate) fn text(&self) -> String {
         let width = self
             .rows

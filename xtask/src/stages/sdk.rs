@@ -14,8 +14,8 @@ use crate::workspace::Workspace;
 /// The npm workspace.
 const DIRECTORY: &str = "sdk/typescript";
 
-/// The scripts in its package.json to run before the tests. The tests use the types of the built packages,
-/// so the build comes first.
+/// The scripts in its package.json to run before the tests. The tests use the types of the built
+/// packages, so the build comes first.
 const SCRIPTS: &[&str] = &[
     "check:format",
     "check:generated",
@@ -34,7 +34,7 @@ pub(super) fn all(workspace: &Workspace, _: Extent) -> Result<Found> {
         command.current_dir(workspace.root().join(DIRECTORY));
         command
     };
-    let programs = workspace.build_programs()?;
+    let binaries = workspace.build_binaries()?;
     process::run(npm(&["ci", "--prefer-offline"]))?;
     for script in SCRIPTS {
         process::run(npm(&["run", "--silent", script]))?;
@@ -44,16 +44,17 @@ pub(super) fn all(workspace: &Workspace, _: Extent) -> Result<Found> {
     tests
         .args(["--reporter=default", "--reporter=json"])
         .arg(format!("--outputFile.json={}", counts.display()))
-        .env("EVERMIND_BIN", programs.join("evermind"));
+        .env("EVERMIND_BIN", binaries.join("evermind"));
     counted(tests, &counts)
 }
 
-/// The lines of a failed test's message that are repeated at the end: the error, and where it was thrown.
+/// The lines of a failed test's message that are repeated at the end: the error, and where it was
+/// thrown.
 const MESSAGE_LINES: usize = 8;
 
-/// Runs the tests, and returns the totals of their report. The error has the failed tests.
+/// Runs the tests, and returns the totals of their report. An error lists the failed tests.
 fn counted(tests: Command, report: &Path) -> Result<Found> {
-    // A report of an earlier run must not be read as this one's.
+    // Do not mistake the report of an earlier run for the new report.
     if report.exists() {
         fs::remove_file(report).with_context(|| format!("removing {}", report.display()))?;
     }
@@ -62,7 +63,7 @@ fn counted(tests: Command, report: &Path) -> Result<Found> {
         .with_context(|| format!("reading {}", report.display()))
         .and_then(|text| serde_json::from_str(&text).context("reading the tests' report"));
     if passed {
-        return counts(&report?).map(Found::Well);
+        return counts(&report?).map(Found::Passed);
     }
     let failures = report.map(|report| failures(&report)).unwrap_or_default();
     if failures.is_empty() {
@@ -74,7 +75,8 @@ fn counted(tests: Command, report: &Path) -> Result<Found> {
     bail!("{} tests failed\n{}", failures.len(), failures.join("\n"));
 }
 
-/// The name and the first lines of the message of each failed test, and of each file that failed as a whole.
+/// The name and the first lines of the message of each failed test, and of each file that failed as
+/// a whole.
 fn failures(report: &Value) -> Vec<String> {
     let all = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let mut failures = Vec::new();

@@ -4,24 +4,26 @@ use anyhow::Result;
 
 use crate::workspace::Workspace;
 
-/// A program that a stage needs.
+/// A tool that a stage needs.
 pub(crate) struct Need {
     /// The name of the executable.
     pub(crate) program: &'static str,
-    /// How to install it.
+    /// The command that installs it.
     pub(crate) install: &'static str,
 }
 
-/// How much `cargo xtask test` runs.
+/// The set of stages that `cargo xtask test` runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Extent {
     /// Stages that take seconds once everything is built.
     Quick,
-    /// The tests, and the lints that compile nothing. Passes with only Rust and a C linker installed.
+    /// The tests, and the lints that compile nothing. Passes with only Rust and a C linker
+    /// installed.
     Usual,
     /// Everything, as in CI. A skipped stage is a failure.
     All,
-    /// Only with `--only`: it takes minutes, and hardly any change can break it. CI runs it each night.
+    /// Only with `--only`: it takes minutes, and hardly any change can break it. CI runs it each
+    /// night.
     Nightly,
 }
 
@@ -38,7 +40,7 @@ pub(crate) enum Part {
 /// The outcome of a stage that did not fail.
 pub(crate) enum Found {
     /// Passed. The text is shown in the table.
-    Well(String),
+    Passed(String),
     /// Could not be checked here, for this reason. Shown, but not a failure of the change.
     NotChecked(String),
 }
@@ -75,7 +77,7 @@ impl Stage {
         }
     }
 
-    /// The first program that is not installed.
+    /// Returns the first required tool that is not installed.
     pub(crate) fn missing(&self, workspace: &Workspace) -> Option<&'static Need> {
         self.needs.iter().find(|need| !workspace.has(need.program))
     }

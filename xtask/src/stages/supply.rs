@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 
-use super::well;
+use super::to_found;
 use crate::process;
 use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
@@ -18,11 +18,11 @@ pub(super) fn deny(workspace: &Workspace, _: Extent) -> Result<Found> {
     ];
     let mut command = workspace.cargo(&checks);
     command.args(["bans", "licenses", "sources"]);
-    well(process::run(command))
+    to_found(process::run(command))
 }
 
-/// Checks for known vulnerabilities. The database is downloaded on every run. If it cannot be reached, the
-/// report says so, and the stage does not fail.
+/// Checks for known vulnerabilities. The database is downloaded on every run. If it cannot be
+/// reached, the report shows that, and the stage does not fail.
 pub(super) fn advisories(workspace: &Workspace, _: Extent) -> Result<Found> {
     let command = workspace.cargo(&[
         "deny",
@@ -34,7 +34,7 @@ pub(super) fn advisories(workspace: &Workspace, _: Extent) -> Result<Found> {
     ]);
     let (passed, text) = process::watched(command)?;
     if passed {
-        return Ok(Found::Well(String::new()));
+        return Ok(Found::Passed(String::new()));
     }
     if text.contains("failed to fetch advisory database") {
         return Ok(Found::NotChecked(

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use super::well;
+use super::to_found;
 use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 use crate::{process, sim};
@@ -13,8 +13,8 @@ use crate::{process, sim};
 /// Clusters that run at once without nextest. `.config/nextest.toml` has the reason.
 const CLUSTERS_AT_ONCE: &str = "--test-threads=2";
 
-/// Runs unit and integration tests, with nextest if it is installed: it runs each test in its own process,
-/// and stops one that hangs.
+/// Runs unit and integration tests, with nextest if it is installed: it runs each test in its own
+/// process, and stops one that hangs.
 pub(super) fn all(workspace: &Workspace, extent: Extent) -> Result<Found> {
     let kinds: &[&str] = if extent == Extent::Quick {
         &["--lib", "--bins"]
@@ -44,10 +44,11 @@ pub(super) fn all(workspace: &Workspace, extent: Extent) -> Result<Found> {
     }
     // Both run, so that one call shows all failures.
     let results = [shared, alone].map(process::run);
-    well(results.into_iter().collect())
+    to_found(results.into_iter().collect())
 }
 
-/// The names of the tests that measure time, and to which nextest's configuration gives the whole machine.
+/// The names of the tests that measure time, and to which nextest's configuration gives the whole
+/// machine.
 fn timed_tests() -> impl Iterator<Item = &'static str> {
     let overrides = include_str!("../../../.config/nextest.toml").split("[[");
     overrides
@@ -59,18 +60,18 @@ fn timed_tests() -> impl Iterator<Item = &'static str> {
 /// Runs the alerts in a real Prometheus.
 pub(super) fn prometheus(workspace: &Workspace, _: Extent) -> Result<Found> {
     let args = ["test", "--workspace", "--locked", "--test", "alerts"];
-    well(process::run(workspace.cargo(&args)))
+    to_found(process::run(workspace.cargo(&args)))
 }
 
 /// Runs the statistical tests of the advice. They share the simulator's optimised build.
 pub(super) fn advice(workspace: &Workspace, _: Extent) -> Result<Found> {
     let mut command = sim::cargo(workspace, "test")?;
     command.args(["--test", "advice", "--", "--nocapture", "--test-threads=1"]);
-    well(process::run(command))
+    to_found(process::run(command))
 }
 
 pub(super) fn doc(workspace: &Workspace, _: Extent) -> Result<Found> {
-    well(process::run(workspace.cargo(&[
+    to_found(process::run(workspace.cargo(&[
         "test",
         "--workspace",
         "--locked",
@@ -85,13 +86,13 @@ pub(super) fn interleavings(workspace: &Workspace, _: Extent) -> Result<Found> {
         .args(["--manifest-path", "raft/loom/Cargo.toml"])
         .arg("--target-dir")
         .arg(workspace.target_dir()?.join("loom"));
-    well(process::run(command))
+    to_found(process::run(command))
 }
 
 /// Runs tests, and returns nextest's totals for the table.
 fn counted(command: Command) -> Result<Found> {
     let (passed, text) = process::watched(command)?;
-    let counts = counts(&text).context("the tests did not run to their end")?;
+    let counts = counts(&text).context("the test run did not complete")?;
     if !passed {
         bail!("{counts}\n{}", failures(&text).join("\n"));
     }
@@ -99,7 +100,7 @@ fn counted(command: Command) -> Result<Found> {
     if !counts.ends_with(" 0 skipped") {
         bail!("{counts}: no test may be ignored");
     }
-    Ok(Found::Well(counts.to_owned()))
+    Ok(Found::Passed(counts.to_owned()))
 }
 
 /// Extracts `2 tests run: 2 passed, 0 skipped` from nextest's last line.
@@ -108,7 +109,8 @@ fn counts(text: &str) -> Option<&str> {
     line.split_once(']').map(|(_, counts)| counts.trim())
 }
 
-/// Extracts the failed tests, which nextest lists after its totals: `FAIL [   0.008s] (1/2) evermind a::b`.
+/// Extracts the failed tests, which nextest lists after its totals:
+/// `FAIL [   0.008s] (1/2) evermind a::b`.
 fn failures(text: &str) -> Vec<&str> {
     let listed = text.rsplit_once("Summary [").map_or("", |(_, rest)| rest);
     let lines = listed.lines().skip(1).map(str::trim);

@@ -5,13 +5,13 @@ use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 
-use super::well;
+use super::to_found;
 use crate::process;
 use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 
 pub(super) fn spelling(workspace: &Workspace, _: Extent) -> Result<Found> {
-    well(process::run(
+    to_found(process::run(
         workspace.program("typos", &["--format", "brief"]),
     ))
 }
@@ -25,7 +25,7 @@ pub(super) fn references(workspace: &Workspace, _: Extent) -> Result<Found> {
         .collect();
     let (mut checked, mut missing) = (0, Vec::new());
     for file in files.lines() {
-        // Files that are not text name nothing.
+        // Binary files have no references.
         let Ok(text) = fs::read_to_string(workspace.root().join(file)) else {
             continue;
         };
@@ -49,11 +49,11 @@ pub(super) fn references(workspace: &Workspace, _: Extent) -> Result<Found> {
     if !missing.is_empty() {
         bail!("these files do not exist:\n{}", missing.join("\n"));
     }
-    Ok(Found::Well(format!("{checked} references")))
+    Ok(Found::Passed(format!("{checked} references")))
 }
 
-/// Link targets, and paths in backquotes that begin with one of the directories in `top`. A dated
-/// page names files as they were on its day.
+/// Link targets, and paths in backquotes that begin with one of the directories in `top`. Paths on
+/// a dated page are skipped, because they refer to an earlier commit.
 fn in_page<'t>(text: &'t str, top: &[&str], is_dated: bool) -> Vec<&'t str> {
     let links = text.split("](").skip(1).filter_map(|rest| {
         let target = rest.split([')', '#']).next()?;
@@ -80,7 +80,7 @@ fn in_path(char: char) -> bool {
     char.is_ascii_alphanumeric() || "/._-".contains(char)
 }
 
-/// From the root, or from where the file is that names it.
+/// Resolves `name` against the root, or against the folder of the file that refers to it.
 fn exists(root: &Path, file: &str, name: &str) -> bool {
     let folder = root.join(file).parent().map(|folder| folder.join(name));
     root.join(name).exists() || folder.is_some_and(|path| path.exists())

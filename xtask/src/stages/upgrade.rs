@@ -14,7 +14,7 @@ pub(crate) const RELEASE: &str = "5a010706af71a8c5ba49cef205cb602223dc79ba";
 /// Tests the upgrade from the last release.
 pub(super) fn stage(workspace: &Workspace, _: Extent) -> Result<Found> {
     run(workspace, RELEASE)?;
-    Ok(Found::Well(format!("from {}", &RELEASE[..7])))
+    Ok(Found::Passed(format!("from {}", &RELEASE[..7])))
 }
 
 /// Tests the upgrade from a commit, or from a binary if `from` is the path of a file.
@@ -23,11 +23,11 @@ pub(crate) fn run(workspace: &Workspace, from: &str) -> Result<()> {
         Ok(binary) if binary.is_file() => binary,
         _ => build(workspace, from)?,
     };
-    let programs = workspace.build_programs()?;
-    let mut upgrade = workspace.program(&programs.join("evermind-upgrade").to_string_lossy(), &[]);
+    let binaries = workspace.build_binaries()?;
+    let mut upgrade = workspace.program(&binaries.join("evermind-upgrade").to_string_lossy(), &[]);
     upgrade
         .env("EVERMIND_PREVIOUS", previous)
-        .env("EVERMIND_BIN", programs.join("evermind"));
+        .env("EVERMIND_BIN", binaries.join("evermind"));
     process::run(upgrade)
 }
 
@@ -53,11 +53,12 @@ pub(crate) fn build(workspace: &Workspace, from: &str) -> Result<PathBuf> {
     process::run(workspace.program("git", &["archive", "--output", &archive, commit]))?;
     // Fresh modification times: otherwise cargo would keep the build of a later commit.
     process::run(workspace.program("tar", &["-xm", "-f", &archive, "-C", &source]))?;
-    // Not in the target folder of this version: cargo takes the crates of two checkouts for the same.
+    // Not in the target folder of this version: cargo would confuse the crates of the two
+    // checkouts.
     let target = dir.join("target");
     let mut build = workspace.cargo(&["build", "--locked", "-p", "evermind"]);
     build.current_dir(&source).env("CARGO_TARGET_DIR", &target);
     process::run(build)?;
-    std::fs::copy(target.join("debug/evermind"), &program).context("keeping the program")?;
+    std::fs::copy(target.join("debug/evermind"), &program).context("copying the binary")?;
     Ok(program)
 }

@@ -1,7 +1,7 @@
 //! Proves that no two files of a crate import each other, directly or through others.
 //!
 //! An import of a re-exported name counts for the file that defines it. The re-export itself does
-//! not count, so a module can present its parts, and the parts can import one another. A part can
+//! not count, so a module can re-export its parts, and the parts can import one another. A part can
 //! also import what its parent defines, because the two are one module.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,11 +27,11 @@ const SOURCES: [&str; 9] = [
 #[derive(Debug, Default)]
 struct Module {
     imports: Vec<Name>,
-    /// Names that are available here, and where they come from.
+    /// Re-exported names, each with the path that it refers to.
     exports: BTreeMap<String, Name>,
 }
 
-/// Fails on the first cycle; the number is how many imports there are between files.
+/// Fails on the first cycle. Returns the number of imports between files.
 pub(super) fn check(workspace: &Workspace) -> Result<usize> {
     let mut edges = 0;
     for sources in SOURCES {
@@ -93,10 +93,10 @@ fn defined_in<'a>(
     depth: usize,
 ) -> Option<&'a Name> {
     for length in (0..=name.len()).rev() {
-        let Some((module, said)) = modules.get_key_value(&name[..length]) else {
+        let Some((module, printed)) = modules.get_key_value(&name[..length]) else {
             continue;
         };
-        let export = name.get(length).and_then(|item| said.exports.get(item));
+        let export = name.get(length).and_then(|item| printed.exports.get(item));
         return match export {
             Some(source) if depth < 8 => {
                 let rest = &name[length + 1..];

@@ -1,4 +1,4 @@
-//! Features of our own packages that no shipped program may enable.
+//! Features of our own packages that no shipped binary may enable.
 
 use anyhow::{Result, ensure};
 
@@ -8,10 +8,10 @@ use crate::workspace::Workspace;
 /// The test doubles of `evermind-storage`, as `cargo tree` prints the feature.
 const TESTING: &str = "evermind-storage feature \"testing\"";
 
-/// The shipped program.
+/// The shipped package.
 const PRODUCT: &str = "evermind";
 
-/// A program that needs the test doubles: the search must find the feature there.
+/// A package that needs the test doubles: the search must find the feature there.
 const CONTROL: &str = "evermind-sim";
 
 /// Fails if the product is built with the test doubles.

@@ -1,7 +1,7 @@
 //! Keeps the seeded bugs out of releases.
 //!
-//! The compiler does most of it: the type `Mutant` exists only under `--cfg evermind_mutants`, and the
-//! macro `mutant!` is empty without it, so any other use fails to compile.
+//! The compiler does most of it: the type `Mutant` exists only under `--cfg evermind_mutants`, and
+//! the macro `mutant!` is empty without it, so any other use fails to compile.
 
 use std::fs;
 use std::path::Path;
@@ -13,10 +13,10 @@ use crate::workspace::Workspace;
 /// The cfg, which only a command line may set.
 const CFG: &str = "evermind_mutants";
 
-/// A text that every program with the seeded bugs contains: `MARK` in `lock/src/mutant.rs`.
+/// A text that every binary with the seeded bugs contains: `MARK` in `lock/src/mutant.rs`.
 const MARK: &str = "this evermind was built with seeded bugs";
 
-/// The same for every program with the rules, as a positive control.
+/// A text that every binary with the lock rules contains, as a positive control.
 const CONTROL: &str = "the fencing tokens are used up";
 
 /// Fails if the workspace itself enables the seeded bugs.

@@ -10,7 +10,7 @@ use crate::workspace::Workspace;
 /// A package, and the packages that it must not use.
 struct Absence {
     package: &'static str,
-    /// Whether indirect dependencies count.
+    /// Selects direct or all dependencies.
     depth: Depth,
     absent: &'static [&'static str],
     /// Packages that the search must find.
@@ -58,8 +58,8 @@ const ABSENCES: &[Absence] = &[
         absent: &["axum", "hyper", "serde_json"],
         control: &["evermind-storage", "openraft", "tokio", "sled"],
     },
-    // The API uses sled and openraft indirectly, through the node. It does not depend on them itself, and
-    // `sources` checks that its code does not name them.
+    // The API uses sled and openraft indirectly, through the node. It does not depend on them
+    // itself, and `sources` checks that its code does not name them.
     Absence {
         package: "evermind-api",
         depth: Depth::Direct,
@@ -84,7 +84,7 @@ const ABSENCES: &[Absence] = &[
 
 /// Fails on a package that must be absent, and returns the number of absent packages.
 pub(super) fn check(workspace: &Workspace) -> Result<usize> {
-    // Each name must be a dependency of the whole program. A misspelled one is not.
+    // Each name must be a dependency of the `evermind` binary. A misspelled one is not.
     let whole = reached(workspace, "evermind", Depth::Whole)?;
     for absence in ABSENCES {
         for name in absence.absent {
