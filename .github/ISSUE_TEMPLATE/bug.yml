@@ -1,5 +1,5 @@
 name: Bug report
-description: Something does not do what the documentation says
+description: The behaviour differs from the documentation
 labels: [bug]
 body:
   - type: textarea
@@ -18,7 +18,7 @@ body:
     id: cluster
     attributes:
       label: Version and cluster
-      description: The output of `evermind --version` and `evermind cluster`, and the log of the node that answered.
+      description: The output of `evermind --version` and `evermind cluster`, and the log of the node that responded.
       render: text
     validations:
       required: true
