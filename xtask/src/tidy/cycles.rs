@@ -11,7 +11,7 @@ use anyhow::{Result, bail, ensure};
 use super::sources::{Name, Source, read_crate};
 use crate::workspace::Workspace;
 
-const SOURCES: [&str; 9] = [
+const SOURCES: &[&str] = &[
     "lock/src",
     "storage/src",
     "raft/src",
@@ -21,6 +21,8 @@ const SOURCES: [&str; 9] = [
     "server/src",
     "client/src",
     "src",
+    "benches/compare/src",
+    "benches/hot_paths",
 ];
 
 /// The imports and re-exports of one file, as paths from the root of its crate.
