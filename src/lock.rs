@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
-use evermind_client::{Acquire, Client, Error, Grant, Locks, Response, WAIT_MAX, Wait};
+use evermind_client::{AcquireRequest, Client, Error, Grant, Mode, Response, WAIT_MAX, Wait};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
@@ -186,7 +186,7 @@ fn parse_wait(text: &str) -> Result<Duration, String> {
 
 impl AcquireArgs {
     /// Builds the request. `user` is the process id for the default owner label.
-    fn request(&self, user: u32) -> Acquire {
+    fn request(&self, user: u32) -> AcquireRequest {
         let wait = match self.wait {
             Some(window) => Wait::lasting(window),
             None => Wait {
@@ -195,21 +195,21 @@ impl AcquireArgs {
                 retry_jitter_ms: duration::as_ms(self.retry_jitter),
             },
         };
-        Acquire {
-            locks: match self.keys.as_slice() {
-                [only] => only.as_str().into(),
-                several => Locks::Several(several.to_vec()),
-            },
+        let is_multi_key = self.keys.len() != 1;
+        AcquireRequest {
+            key: self.keys.first().filter(|_| !is_multi_key).cloned(),
+            keys: is_multi_key.then(|| self.keys.clone()),
             lease_ms: Some(duration::as_ms(self.lease)),
-            session: None,
-            wait,
             uuid: self.uuid.clone(),
             fifo: self.fifo,
             owner: self.owner.clone().or_else(|| owner::of(user)),
             metadata: self.metadata.clone(),
-            share: self.share.share(),
+            mode: self.share.shared.then_some(Mode::Shared),
+            limit: self.share.limit,
+            permits: self.share.limit.map(|_| self.share.permits.unwrap_or(1)),
             max_hold_ms: self.share.max_hold.map(duration::as_ms),
             lock_delay_ms: self.share.lock_delay.map(duration::as_ms),
+            ..AcquireRequest::default().with_wait(wait)
         }
     }
 }
@@ -252,7 +252,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             let fence = fence.map_or_else(String::new, |from| format!("fence  from {from}\n"));
             let text = format!(
                 "acquired {}\nuuid   {}\ntoken  {}\n{fence}lease  {} left\n",
-                request.locks,
+                request.all_keys().join(", "),
                 grant.config.uuid,
                 grant.fencing_token,
                 duration::show(grant.expires_in_ms)
@@ -310,10 +310,10 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
 }
 
 /// Acquires a lock, with a message on stderr if that takes long.
-async fn acquire(client: &Client, request: &Acquire) -> Result<Response<Grant>, Error> {
+async fn acquire(client: &Client, request: &AcquireRequest) -> Result<Response<Grant>, Error> {
     let idle = format!(
         "waiting for {}: another client holds it, or the cluster is not responding",
-        request.locks
+        request.all_keys().join(", ")
     );
     progress::wait_for(client, &idle, client.acquire(request)).await
 }

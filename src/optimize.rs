@@ -72,6 +72,8 @@ async fn locks_for(
 ) -> Result<LockStatistics, Failure> {
     let mut statistics = locks::ask(client, prefix).await?;
     for lock in &mut statistics.keys {
+        // Not part of this command's JSON output.
+        lock.failover = None;
         lock.advice
             .retain(|advice| goal.is_none() || goal == Goal::from_str(&advice.goal, false).ok());
     }

@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use evermind_client::{Acquire, Client, Code};
+use evermind_client::{AcquireRequest, Client, Code};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let nodes = ["http://127.0.0.1:7601", "http://127.0.0.1:7602"];
     let client = Client::new(nodes, &std::env::var("EVERMIND_API_KEY")?)?;
 
-    let request = Acquire::new("nightly-report", Duration::from_secs(10));
+    let request = AcquireRequest::new("nightly-report", Duration::from_secs(10));
     let grant = match client.acquire(&request).await {
         Ok(grant) => grant,
         Err(error) if error.code() == Some(&Code::LockHeld) => {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use evermind_client::{Acquire, Client};
+use evermind_client::{AcquireRequest, Client};
 
 const KEY: &str = "long-job";
 const LEASE: Duration = Duration::from_secs(3);
@@ -14,7 +14,7 @@ const LEASE: Duration = Duration::from_secs(3);
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let nodes = ["http://127.0.0.1:7601", "http://127.0.0.1:7602"];
     let client = Client::new(nodes, &std::env::var("EVERMIND_API_KEY")?)?;
-    let grant = client.acquire(&Acquire::new(KEY, LEASE)).await?;
+    let grant = client.acquire(&AcquireRequest::new(KEY, LEASE)).await?;
     let uuid = &grant.value.config.uuid;
 
     let mut job = std::pin::pin!(job());

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use evermind_client::{Acquire, Client, Wait};
+use evermind_client::{AcquireRequest, Client, Wait};
 
 const KEY: &str = "shared";
 
@@ -14,13 +14,12 @@ const KEY: &str = "shared";
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let nodes = ["http://127.0.0.1:7601", "http://127.0.0.1:7602"];
     let client = Client::new(nodes, &std::env::var("EVERMIND_API_KEY")?)?;
-    let request = Acquire {
-        // The wait ends as soon as the lock is free. It fails with `Code::LockHeld` after a minute.
-        wait: Wait::lasting(Duration::from_mins(1)),
+    let request = AcquireRequest {
         fifo: true,
-        owner: None,
-        metadata: None,
-        ..Acquire::new(KEY, Duration::from_secs(10))
+
+        // The wait ends as soon as the lock is free. It fails with `Code::LockHeld` after a minute.
+        ..AcquireRequest::new(KEY, Duration::from_secs(10))
+            .with_wait(Wait::lasting(Duration::from_mins(1)))
     };
 
     // Each request gets its own uuid, so each is another holder.

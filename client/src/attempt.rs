@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use evermind_protocol::Code;
+
 use crate::endpoint::Endpoint;
-use crate::error::{Code, Error, Problem};
+use crate::error::{Error, Problem};
 use crate::transport::{Reply, TransportError};
 
 /// The outcome of one attempt.

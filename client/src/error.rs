@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
+use evermind_protocol::{Code, LockHolder, ProblemBody};
+use serde::de::IgnoredAny;
 
 use crate::connect_error::ConnectError;
-use crate::oversight::LockHolder;
 
 /// Why an operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -107,8 +107,8 @@ impl Error {
     /// Returns the error code if the cluster refused the operation.
     ///
     /// ```no_run
-    /// # use evermind_client::{Acquire, Client, Code, Error};
-    /// # async fn run(client: Client, request: Acquire) -> Result<(), Error> {
+    /// # use evermind_client::{AcquireRequest, Client, Code, Error};
+    /// # async fn run(client: Client, request: AcquireRequest) -> Result<(), Error> {
     /// match client.acquire(&request).await {
     ///     Ok(grant) => println!("acquired with token {}", grant.value.fencing_token),
     ///     Err(error) if error.code() == Some(&Code::LockHeld) => println!("another client holds it"),
@@ -187,6 +187,9 @@ pub struct Problem {
     pub status: u16,
     /// The error code.
     pub code: Code,
+    /// The error code as text, which identifies [`Code::Other`]. For a response that is not JSON it
+    /// is `http_` followed by the status.
+    pub code_text: String,
     /// A description for people.
     pub message: String,
     /// The id of the request in the node's logs.
@@ -195,6 +198,10 @@ pub struct Problem {
     pub retry_after: Option<Duration>,
     /// Who holds the lock, with [`Code::LockHeld`] and [`Code::Evicted`].
     pub holder: Option<LockHolder>,
+    /// Set for [`Code::MaxHold`]: the largest extension that is still allowed, in ms.
+    pub max_hold_left_ms: Option<u64>,
+    /// Set for [`Code::LockHeld`] if the holder's lease has expired: the remaining lock delay in ms.
+    pub delay_ms: Option<u64>,
     /// The body as the server sent it.
     pub body: String,
     /// True if the request went to an admin route, which requires the admin token.
@@ -203,167 +210,13 @@ pub struct Problem {
     connect_error: Option<ConnectError>,
 }
 
-/// An error code of the API. Newer servers may send codes that are not listed here:
-/// [`Code::Other`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Code {
-    /// Another client still holds the lock after the wait.
-    LockHeld,
-    /// Another uuid holds the lock.
-    NotOwner,
-    /// The lock is free.
-    LockNotFound,
-    /// Someone else has released the lock by force. The message says why.
-    ForceReleased,
-    /// The grant has ended, and the lock was granted again since.
-    TokenMismatch,
-    /// Someone else has ended the wait. Do not repeat it without asking.
-    Evicted,
-    /// No client waits with this ticket.
-    WaiterNotFound,
-    /// The key is in use as a lock and not as a semaphore, or the other way round.
-    KindMismatch,
-    /// The semaphore is in use with another limit.
-    LimitMismatch,
-    /// The uuid holds the lock or waits for it on other terms.
-    UuidInUse,
-    /// The uuid has a shared lock, which cannot become exclusive.
-    WouldDeadlock,
-    /// The lease cannot be extended any further.
-    MaxHold,
-    /// The session is over, or never existed.
-    SessionNotFound,
-    /// The lock lasts as long as its session, and has no lease to extend.
-    SessionLock,
-    /// A field of the request is invalid. The message names it.
-    InvalidRequest,
-    /// The request body is larger than 64 KiB.
-    BodyTooLarge,
-    /// The API key or the admin token is missing, unknown or deleted.
-    Unauthorized,
-    /// The licence is unknown, expired or revoked.
-    LicenceInactive,
-    /// The API key may not do this, or not with this lock.
-    Forbidden,
-    /// The quota of the licence is used up for this period.
-    QuotaExceeded,
-    /// No licence has this id.
-    LicenceNotFound,
-    /// The licence has no such API key.
-    ApiKeyNotFound,
-    /// Too many requests. `Problem::retry_after` has the delay.
-    RateLimited,
-    /// A limit of the cluster was reached, for example on the length of a queue.
-    LimitReached,
-    /// The cluster has no leader. The operation was not carried out.
-    NoLeader,
-    /// The node cannot serve the request now. The operation was not carried out; another node may do it.
-    NotReady,
-    /// The cluster was restored from a backup, and grants no new locks yet. `Problem::retry_after` has the delay.
-    Restoring,
-    /// The node is shutting down. The operation was not carried out.
-    Stopping,
-    /// The request was forwarded to the leader, but its outcome is unknown. Retry it with the same
-    /// uuid.
-    OutcomeUnknown,
-    /// The `Idempotency-Key` was used for a different request.
-    IdempotencyMismatch,
-    /// The first attempt of this request was granted the lock, but that grant has ended since.
-    GrantEnded,
-    /// The cluster has no such node.
-    MemberNotFound,
-    /// The cluster does not allow it now. Nothing was done.
-    ClusterConflict,
-    /// The node does not have the events behind this cursor.
-    CursorGone,
-    /// The cluster has dropped the events that were asked for, because they are too old.
-    AuditDropped,
-    /// The cluster does not know the client that numbered this operation. This request was not applied.
-    ClientExpired,
-    /// The client had settled this operation. This request was not applied.
-    OperationStale,
-    /// Another code.
-    Other(String),
-}
-
-impl From<&str> for Code {
-    fn from(code: &str) -> Self {
-        match code {
-            "lock_held" => Code::LockHeld,
-            "not_owner" => Code::NotOwner,
-            "lock_not_found" => Code::LockNotFound,
-            "invalid_request" => Code::InvalidRequest,
-            "body_too_large" => Code::BodyTooLarge,
-            "unauthorized" => Code::Unauthorized,
-            "licence_inactive" => Code::LicenceInactive,
-            "forbidden" => Code::Forbidden,
-            "quota_exceeded" => Code::QuotaExceeded,
-            "licence_not_found" => Code::LicenceNotFound,
-            "api_key_not_found" => Code::ApiKeyNotFound,
-            "rate_limited" => Code::RateLimited,
-            "limit_reached" => Code::LimitReached,
-            "force_released" => Code::ForceReleased,
-            "token_mismatch" => Code::TokenMismatch,
-            "evicted" => Code::Evicted,
-            "waiter_not_found" => Code::WaiterNotFound,
-            "kind_mismatch" => Code::KindMismatch,
-            "limit_mismatch" => Code::LimitMismatch,
-            "uuid_in_use" => Code::UuidInUse,
-            "would_deadlock" => Code::WouldDeadlock,
-            "max_hold" => Code::MaxHold,
-            "session_not_found" => Code::SessionNotFound,
-            "session_lock" => Code::SessionLock,
-            "no_leader" => Code::NoLeader,
-            "not_ready" => Code::NotReady,
-            "restoring" => Code::Restoring,
-            "stopping" => Code::Stopping,
-            "outcome_unknown" => Code::OutcomeUnknown,
-            "idempotency_mismatch" => Code::IdempotencyMismatch,
-            "grant_ended" => Code::GrantEnded,
-            "member_not_found" => Code::MemberNotFound,
-            "cluster_conflict" => Code::ClusterConflict,
-            "cursor_gone" => Code::CursorGone,
-            "audit_dropped" => Code::AuditDropped,
-            "client_expired" => Code::ClientExpired,
-            "operation_stale" => Code::OperationStale,
-            other => Code::Other(other.to_owned()),
-        }
-    }
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ProblemBody {
-    code: Option<String>,
-    message: Option<String>,
-    detail: Option<String>,
-    title: Option<String>,
-    request_id: Option<String>,
-    holder: Option<LockHolder>,
-}
-
 /// A longer text is not shown as a message.
 const LINE_BYTES_MAX: usize = 200;
 
 impl Problem {
-    /// With [`Code::MaxHold`]: by how much the lease can still be extended, in ms.
-    pub fn max_hold_left_ms(&self) -> Option<u64> {
-        self.number("maxHoldLeft")
-    }
-
-    /// With [`Code::LockHeld`], if the holder's lease has expired: the rest of its lock delay, in ms.
-    pub fn delay_ms(&self) -> Option<u64> {
-        self.number("delay")
-    }
-
-    fn number(&self, field: &str) -> Option<u64> {
-        let body: serde_json::Value = serde_json::from_str(&self.body).ok()?;
-        body[field].as_u64()
-    }
-
-    /// Whether the response has an error code of Evermind. Otherwise it comes from a proxy.
+    /// Returns `true` if the response has an Evermind error code. Otherwise it is from a proxy.
     pub(crate) fn is_from_node(&self) -> bool {
-        !matches!(&self.code, Code::Other(code) if code.is_empty() || code.starts_with("http_"))
+        !self.code_text.is_empty() && !self.code_text.starts_with("http_")
     }
 
     pub(crate) fn on_admin_route(self, is_admin_route: bool) -> Self {
@@ -373,41 +226,41 @@ impl Problem {
         }
     }
 
-    /// Parses an error response. One without a JSON body gets the code `http_` and its status.
+    /// Parses an error response from a node or a proxy.
     pub(crate) fn parse(status: u16, retry_after: Option<Duration>, body: &[u8]) -> Self {
-        let text = String::from_utf8_lossy(body).into_owned();
-        let Ok(parsed) = serde_json::from_slice::<ProblemBody>(body) else {
-            // A line of text is meant for people, and a page is not.
-            let is_line = text.len() <= LINE_BYTES_MAX && !text.contains('<');
-            let line = Some(text.trim()).filter(|line| is_line && !line.is_empty());
-            let message = match line {
-                Some(line) => format!("HTTP status {status}: {line}"),
-                None => format!("HTTP status {status}"),
-            };
-            let code = Code::Other(format!("http_{status}"));
-            return Self {
-                status,
-                code,
-                message,
-                request_id: None,
-                retry_after,
-                holder: None,
-                body: text,
-                is_admin_route: false,
-                connect_error: None,
-            };
-        };
-        Self {
+        let mut problem = Self {
             status,
-            code: Code::from(parsed.code.as_deref().unwrap_or_default()),
-            message: (parsed.message.or(parsed.detail).or(parsed.title))
-                .unwrap_or_else(|| format!("HTTP status {status}")),
-            request_id: parsed.request_id,
+            code: Code::Other,
+            code_text: format!("http_{status}"),
+            message: format!("HTTP status {status}"),
+            request_id: None,
             retry_after,
-            holder: parsed.holder,
-            body: text,
+            holder: None,
+            max_hold_left_ms: None,
+            delay_ms: None,
+            body: String::from_utf8_lossy(body).into_owned(),
             is_admin_route: false,
             connect_error: None,
+        };
+        let Ok(parsed) = serde_json::from_slice::<ProblemBody<String, IgnoredAny>>(body) else {
+            // A short line of text is worth showing, but an HTML page is not.
+            let line = problem.body.trim();
+            if problem.body.len() <= LINE_BYTES_MAX && !line.contains('<') && !line.is_empty() {
+                problem.message = format!("HTTP status {status}: {line}");
+            }
+            return problem;
+        };
+        let code_text = parsed.code.unwrap_or_default();
+        let message = parsed.message.or(parsed.detail).or(parsed.title);
+        Self {
+            code: Code::from(code_text.as_str()),
+            code_text,
+            message: message.unwrap_or(problem.message),
+            request_id: parsed.request_id,
+            holder: parsed.holder,
+            max_hold_left_ms: parsed.max_hold_left,
+            delay_ms: parsed.delay,
+            ..problem
         }
     }
 }
@@ -429,6 +282,14 @@ mod tests {
     }
 
     #[test]
+    fn an_unknown_code_from_a_node_is_kept() {
+        let problem = Problem::parse(409, None, br#"{"code":"moved","shard":1}"#);
+        assert_eq!((problem.code, &*problem.code_text), (Code::Other, "moved"));
+        assert!(problem.is_from_node());
+        assert_eq!(Code::from("licence_inactive"), Code::LicenceInactive);
+    }
+
+    #[test]
     fn a_failure_names_every_node_that_was_tried() {
         let last = Error::Unreachable {
             endpoint: "http://a:1".to_owned(),
@@ -445,7 +306,10 @@ mod tests {
     #[test]
     fn an_error_of_a_proxy_has_its_status_as_code() {
         let problem = Problem::parse(502, None, b"<html>Bad gateway</html>");
-        assert_eq!(problem.code, Code::Other("http_502".into()));
+        assert_eq!(
+            (problem.code, &*problem.code_text),
+            (Code::Other, "http_502")
+        );
         assert_eq!(problem.message, "HTTP status 502");
         let problem = Problem::parse(400, None, b"This port uses TLS.\n");
         assert_eq!(problem.message, "HTTP status 400: This port uses TLS.");

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use evermind_protocol::Code;
 use tokio::task::JoinSet;
 
 use crate::attempt::{Attempt, FailedAttempt, classify};
 use crate::backoff::Backoff;
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
-use crate::error::{Code, Error, Problem};
+use crate::error::{Error, Problem};
 use crate::node_pool::{NodePool, RELEASE};
 use crate::operations::Operation;
 use crate::queued_acquire::{QUEUED_MIN, QueuedAcquire};
@@ -135,7 +136,7 @@ impl<'a> HedgedCall<'a> {
                     if matches!(reply.status, 404 | 409 | 423) && problem.is_from_node() {
                         request.answered(&reply);
                     }
-                    match self.next_part_of_wait(&problem)? {
+                    match self.next_part_of_wait(&problem) {
                         Some(call) => {
                             self.begin(call)?;
                             self.send()?;
@@ -175,7 +176,7 @@ impl<'a> HedgedCall<'a> {
         self.may_be_applied |= may_be_applied;
         // A uuid acquires and releases a lock only once. Only an extension would be applied twice.
         let call = match &mut self.queued {
-            Some(queued) => queued.next_call(Moment::now())?,
+            Some(queued) => queued.next_call(Moment::now()),
             None if may_be_applied && self.call.path != RELEASE => {
                 problem.code = Code::OutcomeUnknown;
                 return Err(Error::Refused(Box::new(problem)));
@@ -205,7 +206,7 @@ impl<'a> HedgedCall<'a> {
             if queued.may_be_silent(now) && is_queued(&self.in_flight, now) {
                 self.backoff.reset();
             }
-            if let Some(call) = queued.renew(now)? {
+            if let Some(call) = queued.renew(now) {
                 self.begin(call)?;
             }
         }
@@ -266,12 +267,12 @@ impl<'a> HedgedCall<'a> {
     }
 
     /// Returns the next part of a wait, if the server ended it earlier than the caller wants.
-    fn next_part_of_wait(&mut self, problem: &Problem) -> Result<Option<Call>, Error> {
+    fn next_part_of_wait(&mut self, problem: &Problem) -> Option<Call> {
         match &mut self.queued {
             Some(queued) if problem.status == 423 && problem.code == Code::LockHeld => {
                 queued.continue_after_refusal(Moment::now())
             }
-            _ => Ok(None),
+            _ => None,
         }
     }
 

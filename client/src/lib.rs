@@ -2,12 +2,12 @@
 //!
 //! ```no_run
 //! use std::time::Duration;
-//! use evermind_client::{Acquire, Client, Error};
+//! use evermind_client::{AcquireRequest, Client, Error};
 //!
 //! # async fn run() -> Result<(), Error> {
 //! let nodes = ["http://n1:7600", "http://n2:7600", "http://n3:7600"];
 //! let client = Client::new(nodes, "evk_…")?;
-//! let grant = client.acquire(&Acquire::new("nightly-report", Duration::from_secs(30))).await?;
+//! let grant = client.acquire(&AcquireRequest::new("nightly-report", Duration::from_secs(30))).await?;
 //! println!("fencing token {}", grant.value.fencing_token);
 //! client.release("nightly-report", &grant.value.config.uuid).await?;
 //! # Ok(())
@@ -34,44 +34,27 @@ mod clock;
 mod connect_error;
 mod endpoint;
 mod error;
-mod events;
 mod hedged_call;
 mod holder;
-mod licences;
-mod lock_statistics;
 mod majority;
-mod messages;
 mod node_pool;
 mod operations;
-mod oversight;
 mod queued_acquire;
 mod reserved_names;
 mod resolver;
-mod retry_costs;
+mod response;
 mod route;
-mod share;
 mod tls;
 mod transport;
 
-pub use client::{Backup, Client, LockEvents, LockOf};
+pub use client::{Backup, Client, LockEvents, LockOf, ReceivedEvent, Watch};
 pub use clock::{DRIFT_DIVISOR, Moment, deadline};
 pub use connect_error::ConnectError;
 pub use endpoint::Endpoint;
-pub use error::{Code, Error, Problem};
-pub use events::{LockEvent, Watch};
+pub use error::{Error, Problem};
+pub use evermind_protocol::*;
 pub use holder::new_uuid;
-pub use licences::{
-    ApiKeyInfo, ApiKeyTerms, LicenceInfo, LicenceUpdate, LicencesPage, NewApiKey, NewLicence,
-    NewLicenceKey, PastUsage, UsageInfo,
-};
-pub use lock_statistics::{Arrival, Arrivals, KeyStatistics, LockAdvice, LockStatistics, Times};
-pub use messages::{
-    Acquire, AuditEvent, AuditPage, ClusterInfo, Extended, Grant, GrantConfig, JoinToken, LockInfo,
-    Locks, LocksPage, MemberInfo, Response, Session, SharedHolder, Wait,
-};
-pub use oversight::{ForceReleased, LockHolder, SemaphoreLimit, WaiterInfo, WaitersPage};
 pub use queued_acquire::WAIT_MAX;
 pub use resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
-pub use retry_costs::{AdvisedRetries, RetryCost, RetryCosts};
-pub use share::Share;
+pub use response::Response;
 pub use tls::{Trust, tls_config};

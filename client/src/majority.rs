@@ -4,12 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use evermind_protocol::Code;
 use tokio::task::JoinSet;
 
 use crate::attempt::{Attempt, classify};
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
-use crate::error::{Code, Error};
+use crate::error::Error;
 use crate::node_pool::NodePool;
 use crate::transport::{Call, Transport};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use evermind_protocol::{AcquireRequest, Wait};
+
 use crate::clock::Moment;
-use crate::error::Error;
-use crate::messages::{Acquire, Wait};
 use crate::transport::Call;
 
 /// The longest wait that a server accepts in one request.
@@ -31,7 +31,7 @@ const OVERDUE: Duration = Duration::from_secs(3);
 /// one, or wait beside it at another node. A disconnect detaches only that request. The server
 /// takes a grant back at a disconnect only if no other request is attached.
 pub(crate) struct QueuedAcquire {
-    acquire: Acquire,
+    acquire: AcquireRequest,
     /// The end of the wait that the caller asked for.
     until: Moment,
     /// The end of the wait that the latest request asked the server for.
@@ -41,8 +41,8 @@ pub(crate) struct QueuedAcquire {
 
 impl QueuedAcquire {
     /// Returns the wait and its first call.
-    pub(crate) fn new(acquire: Acquire, now: Moment) -> Result<(Self, Call), Error> {
-        let wait = acquire.wait.duration_max();
+    pub(crate) fn new(acquire: AcquireRequest, now: Moment) -> (Self, Call) {
+        let wait = acquire.wait().duration_max();
         let mut queued = Self {
             acquire,
             until: now.plus(wait),
@@ -50,20 +50,20 @@ impl QueuedAcquire {
             request_max: REQUEST_MAX,
         };
         // The server draws the jitter for each request, so a wait with jitter cannot be split.
-        let in_parts = queued.acquire.wait.retry_jitter_ms == 0
-            && (SERVER_WAIT_MAX < wait && wait <= WAIT_MAX);
+        let in_parts =
+            queued.acquire.retry_jitter_ms == 0 && (SERVER_WAIT_MAX < wait && wait <= WAIT_MAX);
         let call = if in_parts {
-            queued.next_call(now)?
+            queued.next_call(now)
         } else {
             // Sent unchanged. The server rejects a wait that is too long.
-            to_call(&queued.acquire)?
+            to_call(&queued.acquire)
         };
-        Ok((queued, call))
+        (queued, call)
     }
 
     /// Whether the caller is willing to wait at all.
     pub(crate) fn may_wait(&self) -> bool {
-        self.acquire.wait.duration_max() > Duration::ZERO
+        self.acquire.wait().duration_max() > Duration::ZERO
     }
 
     /// Whether a server without a reply at `now` may simply be waiting.
@@ -73,35 +73,32 @@ impl QueuedAcquire {
 
     /// Returns a call that renews the server's wait, if that is about to end or is overdue. The
     /// server keeps the position in the queue.
-    pub(crate) fn renew(&mut self, now: Moment) -> Result<Option<Call>, Error> {
+    pub(crate) fn renew(&mut self, now: Moment) -> Option<Call> {
         let is_due = self.until > self.server_until
             && now.plus(RENEW_BEFORE) >= self.server_until
             && now < self.until;
         let is_overdue = self.may_wait() && now > self.server_until.plus(OVERDUE);
         if !is_due && !is_overdue {
-            return Ok(None);
+            return None;
         }
-        self.next_call(now).map(Some)
+        Some(self.next_call(now))
     }
 
     /// Returns a call that continues the wait after the server ended it, if the caller wants to
     /// wait longer.
-    pub(crate) fn continue_after_refusal(&mut self, now: Moment) -> Result<Option<Call>, Error> {
+    pub(crate) fn continue_after_refusal(&mut self, now: Moment) -> Option<Call> {
         let is_early = self.until > self.server_until && now.plus(QUEUED_MIN) < self.until;
         if !is_early || now.plus(RENEW_BEFORE) < self.server_until {
-            return Ok(None);
+            return None;
         }
-        self.next_call(now).map(Some)
+        Some(self.next_call(now))
     }
 
     /// Returns a call that waits for the rest of the time.
-    pub(crate) fn next_call(&mut self, now: Moment) -> Result<Call, Error> {
+    pub(crate) fn next_call(&mut self, now: Moment) -> Call {
         let wait = self.until.since(now).min(SERVER_WAIT_MAX);
         self.server_until = now.plus(wait);
-        to_call(&Acquire {
-            wait: Wait::lasting(wait),
-            ..self.acquire.clone()
-        })
+        to_call(&self.acquire.clone().with_wait(Wait::lasting(wait)))
     }
 
     /// How long a request may take. `response_timeout` is the time for the response after the wait.
@@ -128,11 +125,10 @@ impl QueuedAcquire {
     }
 }
 
-fn to_call(acquire: &Acquire) -> Result<Call, Error> {
-    let body = serde_json::to_vec(acquire).map_err(|error| Error::Request(error.to_string()))?;
-    Ok(Call::new(http::Method::POST, "/lock/acquire")
-        .body(body)
-        .operation())
+fn to_call(acquire: &AcquireRequest) -> Call {
+    Call::new(http::Method::POST, "/lock/acquire")
+        .json(acquire)
+        .operation()
 }
 
 #[cfg(test)]
@@ -147,15 +143,12 @@ mod tests {
     }
 
     fn queued(wait: Duration, now: Moment) -> (QueuedAcquire, Call) {
-        let acquire = Acquire {
-            locks: "k".into(),
-            lease_ms: Some(1_000),
-            wait: Wait::lasting(wait),
+        let acquire = AcquireRequest {
             uuid: Some("u".into()),
             fifo: true,
-            ..Acquire::new("", Duration::ZERO)
+            ..AcquireRequest::new("k", s(1)).with_wait(Wait::lasting(wait))
         };
-        QueuedAcquire::new(acquire, now).unwrap()
+        QueuedAcquire::new(acquire, now)
     }
 
     fn wait_ms(call: &Call) -> u64 {
@@ -169,12 +162,8 @@ mod tests {
         let start = Moment::now();
         let (mut wait, call) = queued(s(600), start);
         assert_eq!(wait_ms(&call), 600_000);
-        assert!(wait.renew(start.plus(s(599))).unwrap().is_none());
-        assert!(
-            wait.continue_after_refusal(start.plus(s(600)))
-                .unwrap()
-                .is_none()
-        );
+        assert!(wait.renew(start.plus(s(599))).is_none());
+        assert!(wait.continue_after_refusal(start.plus(s(600))).is_none());
         assert!(!queued(s(0), start).0.may_wait());
     }
 
@@ -187,7 +176,7 @@ mod tests {
         for second in 0..1_800 {
             let now = start.plus(s(second));
             assert!(wait.may_be_silent(now));
-            calls.extend(wait.renew(now).unwrap());
+            calls.extend(wait.renew(now));
         }
         let waits: Vec<u64> = calls.iter().map(wait_ms).collect();
         assert_eq!(waits, [600_000, 600_000, 600_000, 120_000]);
@@ -199,7 +188,7 @@ mod tests {
         let (mut wait, _) = queued(s(60), start);
         let late = start.plus(s(64));
         assert!(!wait.may_be_silent(late));
-        let last = wait.renew(late).unwrap().unwrap();
+        let last = wait.renew(late).unwrap();
         assert_eq!(wait_ms(&last), 0);
     }
 

@@ -18,6 +18,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::ClientConfig;
+use serde::Serialize;
 
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
@@ -68,7 +69,8 @@ impl Call {
         Self::new(Method::GET, path)
     }
 
-    pub(crate) fn body(mut self, body: impl Into<Bytes>) -> Self {
+    pub(crate) fn json(mut self, body: &impl Serialize) -> Self {
+        let body = serde_json::to_vec(body).expect("requests have only string keys");
         self.body = Some(body.into());
         self
     }

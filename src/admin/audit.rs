@@ -88,6 +88,7 @@ fn line(event: &AuditEvent) -> String {
         details,
         ..
     } = event;
+    let time = time.as_deref().unwrap_or("-");
     let outcome = event.outcome.as_deref().unwrap_or("unknown");
     let details = if details.is_empty() { "-" } else { details };
     format!("{time}  {by}@{address}  {action}  {details}  {outcome}")

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use evermind_api::SecretKind;
-use evermind_client::{ApiKeyTerms, Client, Code, Error};
+use evermind_client::{ApiKeyRequest, Client, Code, Error};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
@@ -125,13 +125,15 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             })
         }
         Command::Create { terms, .. } => {
-            let terms = ApiKeyTerms {
+            let request = ApiKeyRequest {
+                licence_key: licence_key.to_owned(),
                 name: terms.name.clone(),
                 expires: terms.expires.clone(),
                 prefix: terms.prefix.clone(),
-                permissions: terms.allow.clone(),
+                permissions: Some(terms.allow.clone()).filter(|allow| !allow.is_empty()),
+                soft_fail: false,
             };
-            let creation = client.create_api_key(licence_key, &terms);
+            let creation = client.create_api_key(&request);
             let created = runtime.block_on(progress::wait_for(&client, NO_RESPONSE_YET, creation));
             created.map(|created| {
                 say!(

@@ -7,7 +7,7 @@ mod view;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use evermind_client::{Client, Code, Error, LicenceInfo, NewLicence};
+use evermind_client::{Client, Code, CreateLicenceRequest, Error, LicenceInfo};
 use serde_json::{Value, json};
 
 pub(crate) use view::key_table;
@@ -131,17 +131,18 @@ struct OperatorArgs {
 }
 
 impl LicenceArgs {
-    fn licence(&self) -> NewLicence {
+    fn licence(&self) -> CreateLicenceRequest {
         let period = match self.period {
-            Period::Month => "month",
-            Period::None => "none",
+            Period::Month => evermind_client::Period::Month,
+            Period::None => evermind_client::Period::None,
         };
-        NewLicence {
+        CreateLicenceRequest {
             name: self.name.clone(),
             identity: self.identity.clone(),
             limit: self.limit,
-            period: Some(period.to_owned()),
+            period: Some(period),
             expires: self.expires.clone(),
+            soft_fail: false,
         }
     }
 }
@@ -196,7 +197,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
         }
         Command::DeleteKey { id, key, .. } => {
             // Deletion is idempotent, so only the key list shows whether the key still existed.
-            let keys = client.licence(id).await?.value.keys;
+            let keys = client.licence(id).await?.value.keys.unwrap_or_default();
             client.delete_licence_key(id, key).await?;
             let text = if keys.iter().any(|known| known.id == *key) {
                 format!("deleted {key} of {id}: every node rejects it now\n")
@@ -254,13 +255,12 @@ fn parse(body: &str) -> Value {
 }
 
 fn failure(error: Error) -> Failure {
-    let admin_api_is_off = Code::Other("not_found".to_owned());
     let (code, hint) = match error.code() {
         Some(Code::Unauthorized) => (
             exit::REFUSED,
             "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to the token that the nodes were started with",
         ),
-        Some(code) if *code == admin_api_is_off => (
+        Some(Code::NotFound) => (
             exit::OTHER,
             "the admin API is disabled: start every node with the same --admin-token-file; create one with `openssl rand -hex 32 > admin-token`",
         ),

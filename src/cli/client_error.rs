@@ -58,7 +58,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
                 "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to a token that the nodes were started with",
             )
         }
-        Error::Refused(problem) => of_code(&problem.code),
+        Error::Refused(problem) => of_code(problem.code),
     };
     let id = match &error {
         Error::Refused(problem) => problem.request_id.as_ref(),
@@ -75,7 +75,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
     if let Error::Refused(problem) = &error
         && let Some(holder) = &problem.holder
     {
-        let who = match problem.delay_ms() {
+        let who = match problem.delay_ms {
             Some(_) => "the lock delay of an expired lease",
             None => holder.owner.as_deref().unwrap_or("an unnamed client"),
         };
@@ -97,7 +97,7 @@ const MAYBE_CREATED: &str = "if it was created, its secret is lost: check with `
 /// A former leader may already have appended the operation to its log.
 const NO_MAJORITY: &str = "start the other nodes, or check the network between them; the requested change may still take effect once a majority is up";
 
-fn of_code(code: &Code) -> (u8, &'static str) {
+fn of_code(code: Code) -> (u8, &'static str) {
     match code {
         Code::LockHeld => (NOT_ACQUIRED, "wait longer, for example with --wait 30s"),
         Code::Evicted => (
@@ -169,7 +169,9 @@ fn of_code(code: &Code) -> (u8, &'static str) {
             REFUSED,
             "`evermind keys list` shows the permissions of each API key; `evermind keys create` creates a new key",
         ),
-        Code::LicenceInactive => (REFUSED, "ask the cluster's operator for an active licence"),
+        Code::LicenceInactive | Code::LicenceUnknown => {
+            (REFUSED, "ask the cluster's operator for an active licence")
+        }
         Code::QuotaExceeded => (
             REFUSED,
             "the licence's quota is used up: ask the cluster's operator for more",
@@ -191,9 +193,15 @@ fn of_code(code: &Code) -> (u8, &'static str) {
             UNAVAILABLE,
             "check with `evermind lock show`, or retry with the same --uuid",
         ),
-        Code::IdempotencyMismatch | Code::ClientExpired | Code::OperationStale | Code::Other(_) => {
-            (OTHER, "see the nodes' logs for details")
-        }
+        Code::IdempotencyMismatch
+        | Code::ClientExpired
+        | Code::OperationStale
+        | Code::UnsupportedMediaType
+        | Code::RequestTimeout
+        | Code::Internal
+        | Code::NotFound
+        | Code::MethodNotAllowed
+        | Code::Other => (OTHER, "see the nodes' logs for details"),
     }
 }
 
@@ -241,7 +249,7 @@ mod tests {
             ("idempotency_mismatch", 1),
             ("something_new", 1),
         ] {
-            let (exit, hint) = of_code(&Code::from(code));
+            let (exit, hint) = of_code(Code::from(code));
             assert_eq!(exit, expected, "{code}");
             assert!(!hint.is_empty());
         }

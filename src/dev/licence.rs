@@ -1,7 +1,7 @@
 //! The licence of the development cluster.
 
 use evermind_api::{Secret, SecretKind};
-use evermind_client::{Client, Code, Error, NewLicence};
+use evermind_client::{Client, Code, CreateLicenceRequest, Error};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::no_randomness;
 
@@ -28,11 +28,11 @@ pub(super) async fn valid_key(
     {
         return Ok(key);
     }
-    let licence = NewLicence {
+    let licence = CreateLicenceRequest {
         name: NAME.to_owned(),
         // The identity of the bootstrap API key, so that both see the same locks.
         identity: Some(evermind_server::BOOTSTRAP_IDENTITY.to_owned()),
-        ..NewLicence::default()
+        ..CreateLicenceRequest::default()
     };
     let admin = directory.trusted_by(Client::admin(urls(), admin_token).map_err(to_failure)?)?;
     let key = admin

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_client::{Client, Code};
+use evermind_client::{Client, Code, LicenceStatus};
 use evermind_process::exit::Failure;
 
 use super::directory::Directory;
@@ -59,7 +59,7 @@ async fn check_built_in_licence(admin: &Client) -> Result<(), Failure> {
         return Ok(());
     };
     let licences = answer.value.licences;
-    match licences.iter().find(|l| l.built_in && l.status != "active") {
+    match licences.iter().find(|l| l.built_in && l.status != LicenceStatus::Active) {
         None => Ok(()),
         Some(licence) => Err(Failure::new(format!(
             "the built-in licence {} of this cluster was revoked, and the API key of `evermind dev` depends on it",

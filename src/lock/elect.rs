@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{Client, LockEvent, Watch};
+use evermind_client::{Client, EventType, LockEvent, Watch};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use humantime::parse_duration;
@@ -87,7 +87,7 @@ async fn observe(args: &Args) -> Result<ExitCode, Failure> {
     let mut observer = Observer::default();
     loop {
         let event = events.next().await.map_err(to_failure)?;
-        if let Some(text) = observer.see(&event) {
+        if let Some(text) = observer.see(&event.value) {
             output::line(&if args.json { event.body } else { text })?;
         }
     }
@@ -108,8 +108,8 @@ impl Observer {
     fn see(&mut self, event: &LockEvent) -> Option<String> {
         let who = shown(event.owner.as_deref());
         let token = event.fencing_token.unwrap_or_default();
-        match event.kind.as_str() {
-            "held" | "granted" => {
+        match event.kind {
+            EventType::Held | EventType::Granted => {
                 self.is_current = true;
                 let is_news = token > self.newest;
                 if is_news {
@@ -117,16 +117,18 @@ impl Observer {
                 }
                 is_news.then(|| format!("{who} is the leader, with token {token}"))
             }
-            "released" | "expired" | "force_released" if token == self.newest => {
+            EventType::Released | EventType::Expired | EventType::ForceReleased
+                if token == self.newest =>
+            {
                 self.leads = Some(false);
                 Some(format!("{who} is no longer the leader ({})", event.kind))
             }
-            "lagged" => {
+            EventType::Lagged => {
                 self.is_current = false;
                 None
             }
             // The snapshot contained no holder, so there is no leader.
-            "progress" if !self.is_current && self.leads != Some(false) => {
+            EventType::Progress if !self.is_current && self.leads != Some(false) => {
                 self.leads = Some(false);
                 Some("no leader".to_owned())
             }

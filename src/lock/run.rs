@@ -12,7 +12,7 @@ pub(super) mod watchdog;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{Acquire, Code, Error, Grant, Moment, Response, Share};
+use evermind_client::{AcquireRequest, Code, Error, Grant, Moment, Response};
 use evermind_lock::limits::HOLDER_BYTES_MAX;
 use evermind_process::exit::{self, Failure};
 use evermind_process::say;
@@ -141,7 +141,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         // A hung node may use up 1/6 of the lease, which leaves time to try the other two nodes.
         extender: (args.connection.client()?)
             .with_response_timeout(EXTEND_GRACE_MIN.max(lease / 6)),
-        key: request.locks.first().to_owned(),
+        key: request.all_keys().first().cloned().unwrap_or_default(),
         uuid,
     };
     let acquired = tokio::select! {
@@ -174,7 +174,11 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     }
 }
 
-async fn acquire(args: &Args, lock: &OwnLock, request: &Acquire) -> Result<Response<Grant>, Error> {
+async fn acquire(
+    args: &Args,
+    lock: &OwnLock,
+    request: &AcquireRequest,
+) -> Result<Response<Grant>, Error> {
     loop {
         let outcome = super::acquire(&lock.client, request).await;
         match &outcome {
@@ -252,10 +256,10 @@ async fn run_command(
         held.extended(&extension);
     }
     let token = grant.value.fencing_token;
-    let fence_from = match args.lock.share.share() {
+    let fence_from = match args.lock.share.limit {
         // A semaphore's tokens do not order its holders.
-        Share::Permits { .. } => 0,
-        Share::Exclusive | Share::Shared => grant.value.fence_from.unwrap_or(token),
+        Some(_) => 0,
+        None => grant.value.fence_from.unwrap_or(token),
     };
     let set = [
         // Lock names cannot contain newlines.

@@ -3,20 +3,19 @@
 use std::time::Duration;
 
 use clap::builder::RangedI64ValueParser;
-use evermind_client::Share;
 use humantime::parse_duration;
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ShareArgs {
     /// Acquire in shared (read) mode, alongside other shared holders
     #[arg(long, conflicts_with_all = ["permits", "limit"])]
-    shared: bool,
+    pub(super) shared: bool,
     /// Use a semaphore with this many permits instead of a lock
     #[arg(long, value_name = "N", value_parser = permits())]
-    limit: Option<u32>,
+    pub(super) limit: Option<u32>,
     /// Number of semaphore permits to acquire [default: 1]
     #[arg(long, value_name = "N", requires = "limit", value_parser = permits())]
-    permits: Option<u32>,
+    pub(super) permits: Option<u32>,
     /// Maximum total time to hold the lock, including extensions; at least --lease. `run` stops its
     /// command shortly before this limit
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
@@ -30,17 +29,4 @@ pub(super) struct ShareArgs {
 
 fn permits() -> RangedI64ValueParser<u32> {
     RangedI64ValueParser::new().range(1..=1_000_000)
-}
-
-impl ShareArgs {
-    pub(super) fn share(&self) -> Share {
-        match self.limit {
-            Some(limit) => Share::Permits {
-                permits: self.permits.unwrap_or(1),
-                limit,
-            },
-            None if self.shared => Share::Shared,
-            None => Share::Exclusive,
-        }
-    }
 }

@@ -1,6 +1,6 @@
 //! Locks as tables.
 
-use evermind_client::{LockInfo, SharedHolder};
+use evermind_client::{LockInfo, Mode, SharedHolder};
 
 use super::oversight::shown;
 use crate::cli::{duration, table};
@@ -31,9 +31,14 @@ fn holders(lock: &LockInfo) -> String {
 }
 
 fn share(lock: &LockInfo) -> String {
-    match (lock.permits, lock.limit) {
+    match (lock.share.permits, lock.share.limit) {
         (Some(permits), Some(limit)) => format!("{permits} of {limit} permits"),
-        _ => lock.mode.clone().unwrap_or_else(|| "exclusive".to_owned()),
+        _ => lock
+            .share
+            .mode
+            .clone()
+            .unwrap_or(Mode::Exclusive)
+            .to_string(),
     }
 }
 

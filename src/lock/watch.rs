@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::SystemTime;
 
-use evermind_client::{Client, LockEvent, Watch};
+use evermind_client::{Client, EventType, LockEvent, Watch};
 use evermind_process::exit::Failure;
 use evermind_process::say;
 use humantime::format_rfc3339_seconds;
@@ -58,21 +58,25 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut events = client.watch(Watch {
         key: args.key.clone(),
         prefix: args.prefix.clone(),
-        types: args.types.clone(),
+        types: args.types.iter().cloned().map(EventType::from).collect(),
         snapshot: !args.all_identities && args.types.is_empty(),
         is_operator: args.all_identities,
     });
     loop {
         let event = events.next().await.map_err(to_failure)?;
-        if event.kind == "progress" {
+        if event.value.kind == EventType::Progress {
             continue;
         }
-        if event.kind == "lagged" {
+        if event.value.kind == EventType::Lagged {
             say!(
                 "evermind: some events were missed: this command fell behind or was disconnected for too long"
             );
         }
-        output::line(&if args.json { event.body } else { text(&event) })?;
+        output::line(&if args.json {
+            event.body
+        } else {
+            text(&event.value)
+        })?;
     }
 }
 
@@ -86,9 +90,10 @@ fn text(event: &LockEvent) -> String {
         ..
     } = event;
     let time = format_rfc3339_seconds(SystemTime::now());
+    let key = key.clone().unwrap_or_default();
     let lock = match identity {
         Some(identity) => format!("{identity}/{key}"),
-        None => key.clone(),
+        None => key,
     };
     let number = match (event.fencing_token, event.ticket) {
         (Some(token), _) => format!("token {token}"),

@@ -123,7 +123,7 @@ pub(super) fn describe(lock: &KeyStatistics, since_ms: u64) -> String {
         duration::show(since_ms),
         lock.acquires,
         lock.waited,
-        lock.refused + lock.refused_at_once,
+        u64::from(lock.refused) + u64::from(lock.refused_at_once),
         lock.busy,
         lock.longest_queue,
         lock.expired,

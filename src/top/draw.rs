@@ -93,7 +93,7 @@ fn node_table(nodes: &[View]) -> Table<'static> {
                 let lag = member.and_then(|member| member.lag);
                 [
                     node.id.to_string(),
-                    node.role.clone(),
+                    node.role.to_string(),
                     node.term.to_string(),
                     node.applied_index.to_string(),
                     lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string()),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use evermind_client::{LockEvent, LockInfo, LocksPage};
+use evermind_client::{EventType, LockEvent, LockInfo, LocksPage};
 
 use crate::admin::cluster::views::View;
 
@@ -44,19 +44,21 @@ impl Picture {
     }
 
     pub(super) fn see(&mut self, event: &LockEvent) {
-        let ("granted", Some(token)) = (event.kind.as_str(), event.fencing_token) else {
+        let (EventType::Granted, Some(key), Some(token)) =
+            (&event.kind, &event.key, event.fencing_token)
+        else {
             return;
         };
         if let Some(second) = self.grants.back_mut() {
             *second += 1;
         }
-        let grants = self.seen.get(&event.key).map_or(0, |seen| seen.grants);
+        let grants = self.seen.get(key).map_or(0, |seen| seen.grants);
         let seen = Seen {
             token,
             since: Instant::now(),
             grants: grants + 1,
         };
-        self.seen.insert(event.key.clone(), seen);
+        self.seen.insert(key.clone(), seen);
     }
 
     /// Stores a page of held locks. `took` is the latency of the read.

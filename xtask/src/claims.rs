@@ -21,7 +21,7 @@ const PAGES_WITH_RESULTS: [&str; 5] = [
 ];
 
 /// The source files that the results depend on.
-const PRODUCT: [&str; 11] = [
+const PRODUCT: [&str; 12] = [
     "lock/src",
     "storage/src",
     "raft/src",
@@ -29,6 +29,7 @@ const PRODUCT: [&str; 11] = [
     "advice/src",
     "process/src",
     "server/src",
+    "protocol/src",
     "client/src",
     "src",
     ":(exclude,glob)**/tests.rs",

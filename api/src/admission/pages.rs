@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use evermind_lock::names::IdentityId;
+use evermind_protocol::Code;
 use parking_lot::Mutex;
 
-use crate::contract::code::Code;
 use crate::contract::problem::Problem;
 
 /// Pages of one identity that are being requested, made or written. A page has about 1 MiB of

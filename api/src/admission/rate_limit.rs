@@ -7,15 +7,14 @@ use std::time::{Duration, Instant};
 
 use evermind_lock::command::LicenceId;
 use evermind_lock::limits::LICENCES_MAX;
+use evermind_protocol::Code;
 use governor::clock::{Clock as _, MonotonicClock};
 use governor::state::keyed::HashMapStateStore;
 use governor::{Quota, RateLimiter};
 use parking_lot::Mutex;
 
 use super::Purpose;
-use crate::contract::code::Code;
-use crate::contract::problem::Problem;
-use crate::contract::rate_limited::RateLimited;
+use crate::contract::problem::{Problem, RateLimited};
 
 /// Addresses with a bucket of their own; all others share one. Full buckets are dropped first.
 const ADDRESSES_MAX: usize = 10_000;

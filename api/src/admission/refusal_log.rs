@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use evermind_lock::command::LicenceId;
-use http::StatusCode;
 use parking_lot::Mutex;
 
 use crate::contract::ids::licence_id;
@@ -18,10 +17,7 @@ impl RefusalLog {
     /// Counts a request that was refused with 402 or 429. Ignores all others.
     pub(crate) fn note(&self, licence: LicenceId, problem: &Problem) {
         let row = problem.code().row();
-        if !matches!(
-            row.status,
-            StatusCode::PAYMENT_REQUIRED | StatusCode::TOO_MANY_REQUESTS
-        ) {
+        if !matches!(row.status, 402 | 429) {
             return;
         }
         let mut throttles = self.0.lock();

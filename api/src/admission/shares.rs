@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::command::LicenceId;
+use evermind_protocol::Code;
 use parking_lot::Mutex;
 
 use super::Purpose;
-use crate::contract::code::Code;
 use crate::contract::problem::Problem;
 
 /// The requests being served, by licence.

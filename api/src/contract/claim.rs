@@ -2,12 +2,10 @@
 
 use evermind_lock::command::SessionId;
 use evermind_lock::limits::PERMITS_MAX;
-use utoipa::openapi::schema::{Object, SchemaType, Type};
 
 use super::fields::Fields;
+use super::ids::parse_session;
 use super::problem::Problem;
-use super::schema::one_of;
-use super::session_id::parse_session;
 
 pub(crate) const MODE: &str = "mode";
 pub(crate) const PERMITS: &str = "permits";
@@ -15,9 +13,6 @@ pub(crate) const LIMIT: &str = "limit";
 pub(crate) const MAX_HOLD: &str = "maxHold";
 pub(crate) const LOCK_DELAY: &str = "lockDelay";
 pub(crate) const SESSION: &str = "session";
-
-/// The values of `mode`.
-const MODES: [&str; 2] = ["exclusive", "shared"];
 
 /// How a lock is held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,15 +88,4 @@ pub(crate) fn check(
         _ => return Ok(()),
     };
     Err(Problem::invalid(why))
-}
-
-const MODE_ABOUT: &str =
-    "`exclusive`: one holder. `shared`: beside other shared holders, as for reading.";
-
-/// Of a request.
-pub(crate) fn mode() -> Object {
-    let mut object = one_of(MODE_ABOUT, &MODES);
-    object.schema_type = SchemaType::Array(vec![Type::String, Type::Null]);
-    (object.enum_values.iter_mut()).for_each(|values| values.push(serde_json::Value::Null));
-    object
 }

@@ -1,255 +1,129 @@
-//! Events of locks, as clients read them.
+//! Converts lock events to their JSON form, and parses the query and cursors of an event stream.
 
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
-use evermind_lock::command::Description;
 use evermind_lock::lock_event::{LockChange, LockEvent, WaitEnd};
 use evermind_lock::names::Key;
 use evermind_lock::outcome::HeldReason;
 use evermind_lock::view::GrantView;
+use evermind_protocol::{EndReason, EventType};
 use evermind_raft::node::EventPosition;
-use serde::Serialize;
+use serde::Deserialize;
 use serde_json::value::RawValue;
-use utoipa::ToSchema;
-use utoipa::openapi::schema::Object;
 
-use super::description::{metadata, owner};
 use super::fields::echo;
+use super::lock_replies::{metadata, owner, share_fields};
 use super::problem::Problem;
-use super::query::{KEY, Parameters, parameters};
-use super::schema::one_of;
-use super::share::ShareReply;
 
-/// The longest that a request waits for events.
+/// The longest long poll.
 pub(crate) const WAIT_MAX: Duration = Duration::from_mins(1);
 
-/// The value of `type`.
-pub(crate) const TYPES: [&str; 12] = [
-    "held",
-    "granted",
-    "released",
-    "expired",
-    "force_released",
-    "queued",
-    "wait_ended",
-    "extended",
-    "session_ended",
-    "progress",
-    "lagged",
-    "error",
-];
+/// The event types that are sent only to clients that list them in `types`.
+pub(crate) const OPTIONAL_TYPES: [EventType; 2] = [EventType::Extended, EventType::SessionEnded];
 
-/// Sent only to clients that name them in `types`.
-pub(crate) const OPTIONAL_TYPES: [&str; 2] = ["extended", "session_ended"];
+/// An event that borrows from the model.
+pub(crate) type EventReply<'a> = evermind_protocol::LockEvent<&'a str, &'a RawValue>;
 
-/// A change of a lock, or a mark in a stream of them.
-#[derive(Default, Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-#[schema(as = LockEvent)]
-pub(crate) struct EventReply<'a> {
-    #[serde(rename = "type")]
-    #[schema(schema_with = event_type)]
-    pub(crate) kind: &'static str,
-    /// The parameter `after` with which a client goes on behind this event, at any node. Absent from `held`, `lagged` and `error`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String, required = false)]
-    pub(crate) cursor: Option<String>,
-    /// The identity whose lock it is. Only for the operator.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String, required = false)]
-    identity: Option<&'a str>,
-    /// The name of the lock. Absent from `session_ended`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String, required = false)]
-    key: Option<&'a str>,
-    /// That of the grant which began, was extended or ended.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = u64, required = false)]
-    fencing_token: Option<u64>,
-    /// That of the waiter: with `queued` and `wait_ended`, and with `granted` if it waited.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = u64, required = false)]
-    ticket: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(schema_with = reason_schema, required = false)]
-    reason: Option<&'static str>,
-    /// Of `held`: the rest of the lease, in ms.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = u64, required = false)]
-    expires_in: Option<u64>,
-    /// Of the event that ends a grant: the time since `granted`, in ms. Absent if this node does not remember that event.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = u64, required = false)]
+pub(crate) fn change(
+    event: &LockEvent,
+    cursor: String,
     held_ms: Option<u64>,
-    /// Who holds the lock, held it, or waits. Absent if the client did not say.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String, required = false)]
-    owner: Option<&'a str>,
-    /// What else the client shows.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = std::collections::HashMap<String, serde_json::Value>, required = false)]
-    metadata: Option<&'a RawValue>,
-    /// What the client asked for, if that is not an exclusive lock.
-    #[serde(flatten)]
-    share: ShareReply,
-    /// When it happened, in ms of cluster time: only differences have a meaning.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = u64, required = false)]
-    cluster_ms: Option<u64>,
-    /// Of `error`: 401 or 403, as a new request would get.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = u64, required = false)]
-    status: Option<u16>,
+    is_for_operator: bool,
+) -> EventReply<'_> {
+    let description = event.description();
+    let resource = &event.resource;
+    let mut reply = EventReply {
+        cursor: Some(cursor),
+        identity: is_for_operator.then(|| resource.identity.as_str()),
+        key: Some(resource.key.as_str()),
+        owner: description.and_then(owner),
+        metadata: description.and_then(metadata),
+        cluster_ms: Some(event.at_ms),
+        held_ms,
+        share: share_fields(event.share()),
+        ..EventReply::new(kind(event.change))
+    };
+    (reply.fencing_token, reply.ticket) = match event.change {
+        LockChange::Granted(token, ticket) => (Some(token), ticket),
+        LockChange::Released(token)
+        | LockChange::Expired(token)
+        | LockChange::ForceReleased(token)
+        | LockChange::Extended(token) => (Some(token), None),
+        LockChange::Queued(ticket) => (None, Some(ticket)),
+        LockChange::WaitEnded(ticket, why) => {
+            reply.reason = Some(wait_end(why));
+            (None, Some(ticket))
+        }
+        LockChange::SessionEnded { is_closed } => {
+            reply.key = None;
+            reply.reason = Some(if is_closed {
+                EndReason::Closed
+            } else {
+                EndReason::Expired
+            });
+            (None, None)
+        }
+        LockChange::Used(_) => (None, None),
+    };
+    reply
 }
 
-impl<'a> EventReply<'a> {
-    pub(crate) fn new(
-        event: &'a LockEvent,
-        cursor: String,
-        held_ms: Option<u64>,
-        is_for_operator: bool,
-    ) -> Self {
-        let described = event.description();
-        let resource = &event.resource;
-        let mut reply = Self {
-            kind: kind(event.change),
-            cursor: Some(cursor),
-            identity: is_for_operator.then(|| resource.identity.as_str()),
-            key: Some(resource.key.as_str()),
-            owner: described.and_then(owner),
-            metadata: described.and_then(metadata),
-            cluster_ms: Some(event.at_ms),
-            held_ms,
-            share: event.share().into(),
-            ..Self::default()
-        };
-        (reply.fencing_token, reply.ticket) = match event.change {
-            LockChange::Granted(token, ticket) => (Some(token), ticket),
-            LockChange::Released(token)
-            | LockChange::Expired(token)
-            | LockChange::ForceReleased(token)
-            | LockChange::Extended(token) => (Some(token), None),
-            LockChange::Queued(ticket) => (None, Some(ticket)),
-            LockChange::WaitEnded(ticket, why) => {
-                reply.reason = Some(wait_end(why));
-                (None, Some(ticket))
-            }
-            LockChange::SessionEnded { is_closed } => {
-                reply.key = None;
-                reply.reason = Some(SESSION_ENDS[usize::from(is_closed)]);
-                (None, None)
-            }
-            LockChange::Used(_) => (None, None),
-        };
-        reply
-    }
-
-    pub(crate) fn held(key: &'a Key, grant: &'a GrantView) -> Self {
-        let described: &Description = &grant.description;
-        Self {
-            kind: "held",
-            key: Some(key.as_str()),
-            fencing_token: Some(grant.fencing_token),
-            expires_in: Some(grant.expires_in_ms),
-            owner: owner(described),
-            metadata: metadata(described),
-            share: grant.share.into(),
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn progress(cursor: String) -> Self {
-        Self {
-            kind: "progress",
-            cursor: Some(cursor),
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn error(problem: &Problem) -> Self {
-        Self {
-            kind: "error",
-            status: Some(problem.code().row().status.as_u16()),
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn lagged() -> Self {
-        Self {
-            kind: "lagged",
-            ..Self::default()
-        }
+pub(crate) fn held<'a>(key: &'a Key, grant: &'a GrantView) -> EventReply<'a> {
+    EventReply {
+        key: Some(key.as_str()),
+        fencing_token: Some(grant.fencing_token),
+        expires_in_ms: Some(grant.expires_in_ms),
+        owner: owner(&grant.description),
+        metadata: metadata(&grant.description),
+        share: share_fields(grant.share),
+        ..EventReply::new(EventType::Held)
     }
 }
 
-/// The `type` of the event for a change.
-pub(crate) fn kind(change: LockChange) -> &'static str {
+pub(crate) fn progress(cursor: String) -> EventReply<'static> {
+    EventReply {
+        cursor: Some(cursor),
+        ..EventReply::new(EventType::Progress)
+    }
+}
+
+pub(crate) fn error(problem: &Problem) -> EventReply<'static> {
+    EventReply {
+        status: Some(problem.code().row().status),
+        ..EventReply::new(EventType::Error)
+    }
+}
+
+pub(crate) fn kind(change: LockChange) -> EventType {
     match change {
-        LockChange::Granted(..) => "granted",
-        LockChange::Released(_) => "released",
-        LockChange::Expired(_) => "expired",
-        LockChange::ForceReleased(_) => "force_released",
-        LockChange::Queued(_) => "queued",
-        LockChange::WaitEnded(..) => "wait_ended",
-        LockChange::Extended(_) => "extended",
-        LockChange::SessionEnded { .. } => "session_ended",
-        // The log of events does not keep these.
-        LockChange::Used(_) => "used",
+        LockChange::Granted(..) => EventType::Granted,
+        LockChange::Released(_) => EventType::Released,
+        LockChange::Expired(_) => EventType::Expired,
+        LockChange::ForceReleased(_) => EventType::ForceReleased,
+        LockChange::Queued(_) => EventType::Queued,
+        LockChange::WaitEnded(..) => EventType::WaitEnded,
+        LockChange::Extended(_) => EventType::Extended,
+        LockChange::SessionEnded { .. } => EventType::SessionEnded,
+        // The event log does not store these, and no query matches this type.
+        LockChange::Used(_) => EventType::default(),
     }
 }
 
-/// Why a wait ended without the lock.
-pub(crate) const WAIT_ENDS: [&str; 7] = [
-    "window_passed",
-    "released",
-    "disconnected",
-    "evicted",
-    "key_revoked",
-    "session_ended",
-    "limit_lowered",
-];
-
-const SESSION_ENDS: [&str; 2] = ["expired", "closed"];
-
-fn wait_end(why: WaitEnd) -> &'static str {
-    WAIT_ENDS[match why {
-        WaitEnd::Refused(HeldReason::NoWait | HeldReason::WindowPassed) => 0,
-        WaitEnd::Refused(HeldReason::ReleasedWhileWaiting) => 1,
-        WaitEnd::Refused(HeldReason::Detached) => 2,
-        WaitEnd::Refused(HeldReason::Evicted) => 3,
-        WaitEnd::KeyRevoked(_) => 4,
-        WaitEnd::SessionEnded => 5,
-        WaitEnd::LimitLowered => 6,
-    }]
+fn wait_end(why: WaitEnd) -> EndReason {
+    match why {
+        WaitEnd::Refused(HeldReason::NoWait | HeldReason::WindowPassed) => EndReason::WindowPassed,
+        WaitEnd::Refused(HeldReason::ReleasedWhileWaiting) => EndReason::Released,
+        WaitEnd::Refused(HeldReason::Detached) => EndReason::Disconnected,
+        WaitEnd::Refused(HeldReason::Evicted) => EndReason::Evicted,
+        WaitEnd::KeyRevoked(_) => EndReason::KeyRevoked,
+        WaitEnd::SessionEnded => EndReason::SessionEnded,
+        WaitEnd::LimitLowered => EndReason::LimitLowered,
+    }
 }
 
-fn event_type() -> Object {
-    let about = "`held`: a client holds the lock as the stream begins. `granted`, `released`, `expired`, `force_released`: a \
-        client got or lost it. `queued`, `wait_ended`: a client began to wait for it, or stopped without it. \
-        `extended`, `session_ended`: only if `types` names them. \
-        `progress`: everything up to `cursor` was sent. `lagged`: the stream ends, because the client read too slowly or \
-        the node has no older events. `error`: the stream ends, because its API key is no longer valid.";
-    one_of(about, &TYPES)
-}
-
-fn reason_schema() -> Object {
-    let about = "Why the wait ended without the lock. Of `session_ended`: `expired` or `closed`.";
-    one_of(about, &[&WAIT_ENDS[..], &SESSION_ENDS].concat())
-}
-
-/// Events that a client waited for.
-#[derive(Serialize, ToSchema)]
-#[schema(as = LockEvents)]
-pub(crate) struct EventsReply<'a> {
-    /// In the order in which they happened. Empty if there were none in time.
-    pub(crate) events: Vec<EventReply<'a>>,
-    /// The parameter `after` of the next request.
-    pub(crate) cursor: String,
-}
-
-/// A place in the events of a cluster, as clients keep it: `CLUSTER-INDEX`, or `CLUSTER-INDEX-COUNT` within the events of
-/// one log entry. Opaque to them.
+/// A position in the event stream. Its text form, which is opaque to clients, is `CLUSTER-INDEX`, or
+/// `CLUSTER-INDEX-COUNT` within the events of one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EventCursor {
     /// The first 32 bits of the cluster's id.
@@ -296,81 +170,80 @@ impl EventCursor {
     }
 }
 
-/// Of `GET /v1/events`.
-#[derive(Debug)]
+/// The query of `GET /v1/events`.
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "EventsParameters")]
 pub(crate) struct EventsQuery {
     pub(crate) prefix: String,
-    /// Whether `prefix` is the whole key.
+    /// True if `prefix` is a whole key.
     pub(crate) is_exact: bool,
-    /// The requested types, each once. Without the parameter: all but the optional ones.
-    types: Vec<&'static str>,
+    /// The requested types, without duplicates. The default is all except [`OPTIONAL_TYPES`].
+    types: Vec<EventType>,
     pub(crate) after: Option<EventCursor>,
     pub(crate) snapshot: bool,
-    /// `None`: a stream without an end.
+    /// The timeout of a long poll. `None` for a stream.
     pub(crate) wait: Option<Duration>,
 }
 
 impl EventsQuery {
-    pub(crate) const PARAMETERS: [&str; 6] = [KEY, "prefix", "types", "after", "snapshot", "wait"];
-
-    /// Whether the client asked for events of this type. Marks are always sent.
-    pub(crate) fn has(&self, kind: &str) -> bool {
-        self.types.contains(&kind)
+    /// Returns `true` if the client requested events of this type. Control messages are always sent.
+    pub(crate) fn has(&self, kind: &EventType) -> bool {
+        self.types.contains(kind)
     }
 }
 
-impl Parameters for EventsQuery {
-    fn read(query: Option<&str>) -> Result<Self, Problem> {
-        let [key, prefix, types, after, snapshot, wait] = parameters(query, &Self::PARAMETERS)?;
-        if key.is_some() && prefix.is_some() {
-            return Err(Problem::invalid(
-                "key selects one lock, so prefix is not allowed with it",
-            ));
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct EventsParameters {
+    key: Option<Key>,
+    prefix: Option<String>,
+    types: Option<String>,
+    after: Option<String>,
+    #[serde(default)]
+    snapshot: bool,
+    wait: Option<u64>,
+}
+
+impl TryFrom<EventsParameters> for EventsQuery {
+    type Error = String;
+
+    fn try_from(given: EventsParameters) -> Result<Self, String> {
+        let wait = given.wait.map(Duration::from_millis);
+        if given.key.is_some() && given.prefix.is_some() {
+            return Err("key selects one lock, so prefix is not allowed with it".into());
         }
-        if let Some(key) = &key {
-            Key::new(key).map_err(|error| Problem::invalid_name(KEY, &error))?;
+        if given.snapshot && (given.after.is_some() || wait.is_some()) {
+            return Err("snapshot cannot be combined with after or wait".into());
         }
-        let types = parse_types(types.as_deref())?;
-        let snapshot = match snapshot.as_deref() {
-            None | Some("false") => false,
-            Some("true") => true,
-            Some(_) => return Err(Problem::invalid("snapshot must be true or false")),
-        };
-        let after = after.as_deref().map(EventCursor::parse).transpose()?;
-        if snapshot && (after.is_some() || wait.is_some()) {
-            return Err(Problem::invalid(
-                "snapshot begins a stream with the present locks, so after and wait are not allowed with it",
-            ));
+        if wait > Some(WAIT_MAX) {
+            return Err("wait must be a whole number of ms up to 60000".into());
         }
-        let wait = wait.map(|wait| {
-            let wait = wait.parse().ok().map(Duration::from_millis);
-            wait.filter(|wait| *wait <= WAIT_MAX)
-                .ok_or_else(|| Problem::invalid("wait must be a whole number of ms up to 60000"))
-        });
+        let after = given.after.as_deref().map(EventCursor::parse).transpose();
+        let key = given.key.as_ref().map(Key::to_string);
         Ok(Self {
             is_exact: key.is_some(),
-            prefix: key.or(prefix).unwrap_or_default(),
-            types,
-            after,
-            snapshot,
-            wait: wait.transpose()?,
+            prefix: key.or(given.prefix).unwrap_or_default(),
+            types: parse_types(given.types.as_deref())?,
+            after: after.map_err(|problem| problem.detail().to_owned())?,
+            snapshot: given.snapshot,
+            wait,
         })
     }
 }
 
-/// Parses the parameter `types`. Every event is compared with the result, so it has no duplicates.
-fn parse_types(text: Option<&str>) -> Result<Vec<&'static str>, Problem> {
+/// Parses the parameter `types`. Removes duplicates, because every event is compared with the list.
+fn parse_types(text: Option<&str>) -> Result<Vec<EventType>, String> {
+    let parse = |name: &str| EventType::from(name.to_owned());
     let Some(text) = text else {
-        let is_default = |kind: &&str| !OPTIONAL_TYPES.contains(kind);
-        return Ok(TYPES.into_iter().filter(is_default).collect());
+        let all = EventType::NAMES.iter().copied().map(parse);
+        return Ok(all.filter(|kind| !OPTIONAL_TYPES.contains(kind)).collect());
     };
     let mut types = Vec::new();
-    for name in text.split(',') {
-        let Some(kind) = TYPES.into_iter().find(|kind| *kind == name) else {
-            let (name, known) = (echo(name), TYPES.join(", "));
-            let detail = format!("unknown type {name:?}; types are {known}");
-            return Err(Problem::invalid(detail));
-        };
+    for kind in text.split(',').map(parse) {
+        if let EventType::Other(name) = &kind {
+            let (name, known) = (echo(name), EventType::NAMES.join(", "));
+            return Err(format!("unknown type {name:?}; types are {known}"));
+        }
         if !types.contains(&kind) {
             types.push(kind);
         }
@@ -386,8 +259,8 @@ mod tests {
     #[test]
     fn a_repeated_type_is_stored_once() {
         let query = format!("types={}granted", "expired,".repeat(4_000));
-        let query = EventsQuery::read(Some(&query)).unwrap();
-        assert_eq!(query.types, ["expired", "granted"]);
+        let query: EventsQuery = crate::contract::decode::query(Some(&query)).unwrap();
+        assert_eq!(query.types, [EventType::Expired, EventType::Granted]);
     }
 
     #[test]

@@ -203,11 +203,6 @@ impl<'a, const N: usize> Fields<'a, N> {
         self.given(name).map(RawValue::get)
     }
 
-    /// Whether the field is there, if only as null.
-    pub(crate) fn has(&self, name: &str) -> bool {
-        self.value(name).is_some()
-    }
-
     fn value(&self, name: &str) -> Option<&'a RawValue> {
         let at = self.names.iter().position(|known| *known == name)?;
         self.values[at]

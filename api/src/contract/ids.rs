@@ -1,6 +1,9 @@
-//! The public ids of licences and API keys, as in `lic_7` and `key_12`.
+//! The text form of the ids of licences (`lic_7`), API keys (`key_12`) and sessions (`evs_0f…`).
 
-use evermind_lock::command::{KeyId, LicenceId};
+use data_encoding::HEXLOWER;
+use evermind_lock::command::{KeyId, LicenceId, SessionId};
+
+const SESSION_PREFIX: &str = "evs_";
 
 pub(crate) fn key_id(KeyId(number): KeyId) -> String {
     format!("key_{number}")
@@ -24,9 +27,28 @@ fn number(text: &str, prefix: &str) -> Option<u64> {
     digits.parse().ok().filter(|_| plain)
 }
 
+pub(crate) fn session_text(SessionId(id): SessionId) -> String {
+    format!("{SESSION_PREFIX}{}", HEXLOWER.encode(&id))
+}
+
+pub(crate) fn parse_session(text: &str) -> Option<SessionId> {
+    let digits = text.strip_prefix(SESSION_PREFIX)?;
+    let bytes = HEXLOWER.decode(digits.as_bytes()).ok()?;
+    bytes.try_into().ok().map(SessionId)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_session_has_one_id() {
+        let id = SessionId([0xab; 16]);
+        assert_eq!(parse_session(&session_text(id)), Some(id));
+        for wrong in ["", "evs_", "evs_AB", "abababababababababababababababab"] {
+            assert_eq!(parse_session(wrong), None, "{wrong}");
+        }
+    }
 
     #[test]
     fn each_licence_and_each_key_has_one_id() {

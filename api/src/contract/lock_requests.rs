@@ -7,13 +7,12 @@ use evermind_lock::limits::{
     WINDOW_MS_MAX,
 };
 use evermind_lock::names::{Holder, Key, Metadata, NameError, Owner};
-use utoipa::ToSchema;
 
 use super::claim::{self, Mode};
 use super::fields::{Fields, SOFT_FAIL};
 use super::idempotency::Fingerprint;
+use super::ids::session_text;
 use super::problem::Problem;
-use super::session_id::session_text;
 
 const KEY: &str = "key";
 const KEYS: &str = "keys";
@@ -23,70 +22,29 @@ const RETRY_DELAY: &str = "retryDelay";
 const RETRY_JITTER: &str = "retryJitter";
 const UUID: &str = "uuid";
 const FIFO: &str = "fifo";
-pub(super) const OWNER: &str = "owner";
-pub(super) const METADATA: &str = "metadata";
+const OWNER: &str = "owner";
+const METADATA: &str = "metadata";
 const EXTEND_BY: &str = "extendBy";
 
-/// `key` or `keys` is required. Every other field can be null, which means its default. `retryAttempts` x (`retryDelay` + `retryJitter`)
-/// is at most 600000 ms.
-#[derive(Debug, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = AcquireRequest, examples(json!({ "key": "nightly-report", "lease": 30000 })))]
+/// A validated [`AcquireRequest`](evermind_protocol::AcquireRequest).
+#[derive(Debug)]
 pub(crate) struct AcquireBody {
-    /// The name of the lock: 1 to 512 bytes of UTF-8 without control characters. Each identity has its own locks.
-    #[schema(value_type = Option<String>, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$")]
     pub(crate) key: Key,
-    /// Instead of `key`: 2 to 64 different locks with names of at most 4096 bytes in all. The request gets all of them
-    /// together, with one uuid, one token and one lease, or none. It costs as much as a request for each.
-    #[schema(value_type = Option<Vec<String>>, min_items = 2, max_items = 64)]
     pub(crate) keys: Option<KeySet>,
-    /// The duration of the lease, in ms, from the grant.
-    #[schema(rename = "lease", value_type = Option<u64>, minimum = 1, maximum = 86400000, default = 10000)]
     pub(crate) lease_ms: u64,
-    /// The number of retries that the waiting window stands for; 0 does not wait.
-    #[schema(rename = "retryAttempts", value_type = Option<u64>, maximum = 1000, default = 10)]
     pub(crate) retry_attempts: u32,
-    /// The delay before each retry, in ms.
-    #[schema(rename = "retryDelay", value_type = Option<u64>, maximum = 60000, default = 500)]
     pub(crate) retry_delay_ms: u64,
-    /// The largest random addition to each delay, in ms.
-    #[schema(rename = "retryJitter", value_type = Option<u64>, maximum = 60000, default = 0)]
     pub(crate) retry_jitter_ms: u64,
-    /// The name of this acquisition, and the right to extend and release it: 1 to 128 visible ASCII characters.
-    /// The default is a new `UUIDv7`.
-    #[schema(value_type = Option<String>, min_length = 1, max_length = 128, pattern = "^[!-~]+$")]
     pub(crate) uuid: Option<Holder>,
-    /// Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-    /// and 504.
-    #[schema(rename = "softFail", value_type = Option<bool>, default = false)]
     pub(crate) soft_fail: bool,
-    /// Grant the lock in the order in which requests reached the cluster, even across failovers.
-    #[schema(value_type = Option<bool>, default = false)]
     pub(crate) fifo: bool,
-    /// Who asks, for other people who want the lock: 1 to 128 bytes of UTF-8 without control characters. Shown while the
-    /// uuid holds the lock or waits for it. The first request of a uuid counts.
-    #[schema(value_type = Option<String>, min_length = 1, max_length = 128, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$")]
     pub(crate) owner: Option<Owner>,
-    /// Anything else to show: a JSON object of up to 1024 bytes without spaces.
-    #[schema(value_type = Option<std::collections::HashMap<String, serde_json::Value>>)]
     pub(crate) metadata: Option<Metadata>,
-    #[schema(schema_with = claim::mode, required = false)]
     pub(crate) mode: Option<Mode>,
-    /// The number of permits. The key is a semaphore while it has holders or waiters.
-    #[schema(value_type = Option<u32>, minimum = 1, maximum = 1000000)]
     pub(crate) limit: Option<u32>,
-    /// The permits of the semaphore to take, at most `limit`. Only with `limit`; 1 if it is missing.
-    #[schema(value_type = Option<u32>, minimum = 1, maximum = 1000000)]
     pub(crate) permits: Option<u32>,
-    /// The longest time from the grant to the end of the lease, in ms, however often it is extended: at least `lease`.
-    #[schema(rename = "maxHold", value_type = Option<u64>, minimum = 1, maximum = 86400000)]
     pub(crate) max_hold_ms: Option<u64>,
-    /// How long the lock stays closed after this lease has expired, in ms: for work that goes on although its client has
-    /// failed. Not after a release. For exclusive locks.
-    #[schema(rename = "lockDelay", value_type = Option<u64>, maximum = 60000, default = 0)]
     pub(crate) lock_delay_ms: u64,
-    /// The id of a session. Then the lock has no `lease`: it lasts as long as the session.
-    #[schema(value_type = Option<String>)]
     pub(crate) session: Option<SessionId>,
 }
 
@@ -211,29 +169,13 @@ impl AcquireBody {
     }
 }
 
-/// `uuid`, `extendBy`, and `key` or `keys` are required.
-#[derive(Debug, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(
-    as = ExtendRequest,
-    examples(json!({ "key": "nightly-report", "uuid": "01920000-0000-7000-8000-000000000000", "extendBy": 30000 }))
-)]
+/// A validated [`ExtendRequest`](evermind_protocol::ExtendRequest).
+#[derive(Debug)]
 pub(crate) struct ExtendBody {
-    /// The name of the lock. Of several that were acquired together, any one.
-    #[schema(value_type = Option<String>, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$")]
     pub(crate) key: Key,
-    /// Instead of `key`: exactly the locks that were acquired together.
-    #[schema(value_type = Option<Vec<String>>, min_items = 2, max_items = 64)]
     pub(crate) keys: Option<KeySet>,
-    /// The uuid that holds the lock.
-    #[schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$")]
     pub(crate) uuid: Holder,
-    /// Added to the current end of the lease, in ms.
-    #[schema(rename = "extendBy", minimum = 1, maximum = 86400000)]
     pub(crate) extend_by_ms: u64,
-    /// Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-    /// and 504.
-    #[schema(rename = "softFail", value_type = Option<bool>, default = false)]
     pub(crate) soft_fail: bool,
 }
 
@@ -263,26 +205,12 @@ impl ExtendBody {
     }
 }
 
-/// `uuid`, and `key` or `keys` are required.
-#[derive(Debug, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(
-    as = ReleaseRequest,
-    examples(json!({ "key": "nightly-report", "uuid": "01920000-0000-7000-8000-000000000000" }))
-)]
+/// A validated [`ReleaseRequest`](evermind_protocol::ReleaseRequest).
+#[derive(Debug)]
 pub(crate) struct ReleaseBody {
-    /// The name of the lock. Of several that were acquired together, any one.
-    #[schema(value_type = Option<String>, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$")]
     pub(crate) key: Key,
-    /// Instead of `key`: exactly the locks that were acquired together.
-    #[schema(value_type = Option<Vec<String>>, min_items = 2, max_items = 64)]
     pub(crate) keys: Option<KeySet>,
-    /// The uuid that holds the lock or waits for it.
-    #[schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$")]
     pub(crate) uuid: Holder,
-    /// Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-    /// and 504.
-    #[schema(rename = "softFail", value_type = Option<bool>, default = false)]
     pub(crate) soft_fail: bool,
 }
 
@@ -310,15 +238,13 @@ impl ReleaseBody {
     }
 }
 
-pub(super) fn owner<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<Owner>, Problem> {
+fn owner<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<Owner>, Problem> {
     let text = fields.optional_text(OWNER, &NameError::Owner)?;
     let owner = text.map(|text| Owner::new(&text)).transpose();
     owner.map_err(|error| Problem::invalid_name(OWNER, &error))
 }
 
-pub(super) fn metadata<const N: usize>(
-    fields: &Fields<'_, N>,
-) -> Result<Option<Metadata>, Problem> {
+fn metadata<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<Metadata>, Problem> {
     let sent = fields.optional_json(METADATA);
     sent.map(|sent| super::metadata::read(METADATA, sent))
         .transpose()

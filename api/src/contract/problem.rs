@@ -8,18 +8,13 @@ use axum::response::IntoResponse;
 use evermind_lock::command::Description;
 use evermind_lock::names::{Key, NameError};
 use evermind_lock::outcome::CurrentGrant;
+use evermind_protocol::{Code, LockHolder, ProblemBody};
 use http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
-use http::{HeaderName, HeaderValue, Response, StatusCode};
-use serde::Serialize;
+use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use serde_json::value::RawValue;
-use utoipa::ToSchema;
 
-use super::code::{Code, Soft};
-use super::description::{metadata, owner};
-use super::lock_replies::{Config, LOG_INDEX, json_bytes};
-use super::operation::LockOperation;
-use super::rate_limited::RateLimited;
-use super::schema::{code, false_or_null};
+use super::encode::{LOG_INDEX, json_bytes};
+use super::lock_replies::{Config, metadata, owner};
 
 const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
 const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
@@ -67,15 +62,11 @@ pub(crate) struct Problem {
 
 impl Problem {
     pub(crate) fn new(code: Code, detail: impl Into<Cow<'static, str>>) -> Self {
-        let status = code.row().status;
-        let passes = matches!(
-            status,
-            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
-        );
+        let is_temporary = matches!(code.row().status, 429 | 503);
         Self {
             code,
             detail: detail.into(),
-            retry_after: passes.then_some(1),
+            retry_after: is_temporary.then_some(1),
             holder: None,
             facts: None,
             rate_limit: None,
@@ -169,10 +160,11 @@ impl Problem {
     pub(crate) fn respond(self, operation: LockOperation, request_id: &str) -> Response<Body> {
         let row = self.code.row();
         let body = json_bytes(&self.body(operation, request_id));
-        let softened = self.is_soft && row.soft == Soft::Yes;
+        let softened = self.is_soft && row.is_soft;
+        let status = StatusCode::from_u16(row.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = Response::new(Body::from(body));
         if !softened {
-            *response.status_mut() = row.status;
+            *response.status_mut() = status;
         }
         let headers = response.headers_mut();
         let media = if softened {
@@ -184,7 +176,7 @@ impl Problem {
         if let Some(seconds) = self.retry_after {
             headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
         }
-        if row.status == StatusCode::UNAUTHORIZED {
+        if status == StatusCode::UNAUTHORIZED {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         if let Some(rate) = self.rate_limit {
@@ -202,13 +194,17 @@ impl Problem {
         if self.closes {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        if matches!(row.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+        if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             response.extensions_mut().insert(KeyRefused);
         }
         response
     }
 
-    fn body<'a>(&'a self, operation: LockOperation, request_id: &'a str) -> ProblemBody<'a> {
+    fn body<'a>(
+        &'a self,
+        operation: LockOperation,
+        request_id: &'a str,
+    ) -> ProblemBody<&'a str, &'a Config, &'a RawValue> {
         let row = self.code.row();
         // If the outcome is unknown, the response claims neither a failure nor a cost: both are null.
         let known = !self.is_unknown();
@@ -217,28 +213,27 @@ impl Problem {
         let facts = self.facts.as_deref();
         let key = facts.and_then(|facts| facts.key.as_ref());
         let description = facts.and_then(|facts| facts.description.as_ref());
-        let facts = facts.cloned().unwrap_or_default();
         ProblemBody {
             acquired: failed(LockOperation::Acquire),
             extended: failed(LockOperation::Extend),
             released: failed(LockOperation::Release),
             lock_acquisition_attempts: (operation == LockOperation::Acquire).then_some(attempts),
             config: (self.config.as_deref()).filter(|_| self.code != Code::InvalidRequest),
-            message: &self.detail,
-            uri: row.uri,
-            title: row.title,
-            status: row.status.as_u16(),
-            detail: &self.detail,
-            code: row.code,
-            request_id,
-            expires_in: facts.expires_in,
-            max_hold_left: facts.max_hold_left,
-            limit: facts.limit,
-            delay: facts.delay,
-            oldest: facts.oldest,
-            newest: facts.newest,
-            holder: self.holder.map(|current| Holder {
-                expires_in: current.expires_in_ms,
+            message: Some(&self.detail),
+            uri: Some(row.uri),
+            title: Some(row.title),
+            status: Some(row.status),
+            detail: Some(&self.detail),
+            code: Some(row.code),
+            request_id: Some(request_id),
+            expires_in: facts.and_then(|facts| facts.expires_in),
+            max_hold_left: facts.and_then(|facts| facts.max_hold_left),
+            limit: facts.and_then(|facts| facts.limit),
+            delay: facts.and_then(|facts| facts.delay),
+            oldest: facts.and_then(|facts| facts.oldest.as_deref()),
+            newest: facts.and_then(|facts| facts.newest.as_deref()),
+            holder: self.holder.map(|current| LockHolder {
+                expires_in_ms: current.expires_in_ms,
                 fencing_token: current.fencing_token,
                 waiting: current.waiting,
                 key: key.map(Key::as_str),
@@ -258,96 +253,46 @@ impl IntoResponse for Problem {
     }
 }
 
-/// A failure (RFC 9457), merged with the operation's own fields. With `softFail: true` in the request the
-/// HTTP status is 200, and `status` is what it would have been.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-#[schema(as = Problem)]
-#[allow(clippy::option_option, reason = "absent, null, or a value")]
-pub(crate) struct ProblemBody<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(schema_with = false_or_null, required = false)]
-    acquired: Option<Option<bool>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(schema_with = false_or_null, required = false)]
-    extended: Option<Option<bool>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(schema_with = false_or_null, required = false)]
-    released: Option<Option<bool>>,
-    /// Only for acquires: the attempts charged to the licence; null if unknown.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<u64>, required = false, maximum = 64064)]
-    lock_acquisition_attempts: Option<Option<u32>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Config, required = false)]
-    config: Option<&'a Config>,
-    /// An explanation for people. The same as `detail`.
-    message: &'a str,
-    /// `urn:evermind:problem:` and the code. An identifier: nothing is served there.
-    #[serde(rename = "type")]
-    uri: &'a str,
-    /// The meaning of the code, always in the same words.
-    title: &'a str,
-    /// The HTTP status, or what it would have been without `softFail`.
-    #[schema(value_type = u64, minimum = 400, maximum = 599)]
-    status: u16,
-    /// An explanation for people.
-    detail: &'a str,
-    #[schema(schema_with = code)]
-    code: &'a str,
-    /// The same as the header `X-Request-Id`.
-    request_id: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Holder, required = false)]
-    holder: Option<Holder<'a>>,
-    /// With `max_hold`: the rest of the lease, which has not changed, in ms.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = u64, required = false)]
-    expires_in: Option<u64>,
-    /// With `max_hold`: by how much the lease can still be extended, in ms.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = u64, required = false)]
-    max_hold_left: Option<u64>,
-    /// With `limit_mismatch`: the limit of the semaphore.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = u32, required = false)]
-    limit: Option<u32>,
-    /// With `lock_held`, if the lease of `holder` has expired: the rest of its `lockDelay`, in ms.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = u64, required = false)]
-    delay: Option<u64>,
-    /// With `cursor_gone`: the oldest cursor that this node can continue from.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String, required = false)]
-    oldest: Option<String>,
-    /// With `oldest`: the newest cursor of this node.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String, required = false)]
-    newest: Option<String>,
+/// The operation of a request. The error responses of the three lock operations have extra fields.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LockOperation {
+    Acquire,
+    Extend,
+    Release,
+    /// Any other request.
+    Other,
 }
 
-/// Only with `lock_held`: the current grant. Never the holder's uuid, which is the right to release it.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-#[schema(as = LockHolder)]
-pub(crate) struct Holder<'a> {
-    /// The rest of its lease, in ms.
-    #[schema(maximum = 86400000)]
-    expires_in: u64,
-    #[schema(schema_with = super::schema::fencing_token)]
-    fencing_token: u64,
-    /// The number of requests that wait for the lock.
-    waiting: u64,
-    /// Of a request for several locks: the first that is held.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String, required = false)]
-    key: Option<&'a str>,
-    /// Who holds it. Absent if the client did not say.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String, required = false)]
-    owner: Option<&'a str>,
-    /// What else the client shows. Absent if there is nothing.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = std::collections::HashMap<String, serde_json::Value>, required = false)]
-    metadata: Option<&'a RawValue>,
+impl LockOperation {
+    pub(crate) fn of<B>(request: &Request<B>) -> Self {
+        match request.uri().path() {
+            _ if request.method() != Method::POST => LockOperation::Other,
+            "/lock/acquire" => LockOperation::Acquire,
+            "/lock/extend" => LockOperation::Extend,
+            "/lock/release" => LockOperation::Release,
+            _ => LockOperation::Other,
+        }
+    }
+}
+
+/// The rate limit that a request exceeded. See draft-ietf-httpapi-ratelimit-headers-10.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RateLimited {
+    pub(crate) policy: &'static str,
+    pub(crate) per_second: u32,
+    /// Until the next request is allowed.
+    pub(crate) wait: Duration,
+}
+
+impl RateLimited {
+    /// The header `RateLimit-Policy`: the quota `q` for a window of `w` seconds.
+    fn policy(&self) -> String {
+        format!("\"{}\";q={};w=1", self.policy, self.per_second)
+    }
+
+    /// The header `RateLimit`: nothing remains, and more is available in `t` seconds.
+    fn limit(&self) -> String {
+        let seconds = self.wait.as_millis().div_ceil(1000).max(1);
+        format!("\"{}\";r=0;t={seconds}", self.policy)
+    }
 }

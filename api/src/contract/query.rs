@@ -1,51 +1,38 @@
-//! Keys in paths, and the parameters of queries.
+//! Query parameters, and lock keys in paths.
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use evermind_lock::command::LicenceId;
 use evermind_lock::names::{Key, NameError, Reason};
 use evermind_raft::api::Consistency;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 
+use super::decode::percent_decode;
 use super::fields::read_body;
 use super::ids::parse_licence_id;
 use super::problem::Problem;
 
 /// The default number of entries on a page.
 pub(crate) const PAGE_DEFAULT: usize = 100;
-/// The largest number of entries on a page.
+/// The maximum number of entries on a page.
 pub(crate) const PAGE_MAX: usize = 1000;
 
-pub(super) const KEY: &str = "key";
-const INVALID_CURSOR: &str = "cursor must be the one from the previous page";
+const CURSOR: &str = "the cursor of the previous page";
 
-/// The parameters of a route.
-pub(crate) trait Parameters: Sized {
-    fn read(query: Option<&str>) -> Result<Self, Problem>;
-}
-
-/// Of `GET /v1/locks/{key}`.
-#[derive(Debug)]
+/// The query of `GET /v1/locks/{key}`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct LockQuery {
+    #[serde(default = "linearizable", deserialize_with = "consistency")]
     pub(crate) consistency: Consistency,
 }
 
-impl LockQuery {
-    pub(crate) const PARAMETERS: [&str; 1] = ["consistency"];
-}
-
-impl Parameters for LockQuery {
-    fn read(query: Option<&str>) -> Result<Self, Problem> {
-        let [consistency] = parameters(query, &Self::PARAMETERS)?;
-        Ok(Self {
-            consistency: parse_consistency(consistency.as_deref())?,
-        })
-    }
-}
-
-/// Of `GET /v1/locks`.
-#[derive(Debug)]
+/// The query of `GET /v1/locks`.
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "LocksParameters")]
 pub(crate) enum LocksQuery {
-    /// One lock, by `key`. The path `/v1/locks/{key}` does not work for every key: clients and proxies resolve `.`
-    /// and `..`, and proxies decode `%2F`.
+    /// One lock, selected by `key`. The path `/v1/locks/{key}` does not work for every key: clients
+    /// and proxies resolve `.` and `..`, and proxies decode `%2F`.
     One(Key, Consistency),
     Page {
         prefix: String,
@@ -55,69 +42,61 @@ pub(crate) enum LocksQuery {
     },
 }
 
-impl LocksQuery {
-    pub(crate) const PARAMETERS: [&str; 5] = [KEY, "prefix", "cursor", "limit", "consistency"];
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LocksParameters {
+    key: Option<Key>,
+    prefix: Option<String>,
+    cursor: Option<String>,
+    /// 0 if the parameter is missing.
+    #[serde(default, deserialize_with = "limit")]
+    limit: usize,
+    #[serde(default = "linearizable", deserialize_with = "consistency")]
+    consistency: Consistency,
 }
 
-impl Parameters for LocksQuery {
-    fn read(query: Option<&str>) -> Result<Self, Problem> {
-        let [key, prefix, cursor, limit, consistency] = parameters(query, &Self::PARAMETERS)?;
-        let consistency = parse_consistency(consistency.as_deref())?;
-        let Some(key) = key else {
-            return Ok(Self::Page {
+impl TryFrom<LocksParameters> for LocksQuery {
+    type Error = String;
+
+    fn try_from(given: LocksParameters) -> Result<Self, String> {
+        let limit = Some(given.limit).filter(|limit| *limit > 0);
+        let after = |text: String| parse_cursor(&text).ok_or(format!("cursor must be {CURSOR}"));
+        match (given.key, given.prefix, given.cursor, limit) {
+            (Some(key), None, None, None) => Ok(Self::One(key, given.consistency)),
+            (Some(_), ..) => Err("key cannot be combined with prefix, cursor or limit".into()),
+            (None, prefix, cursor, _) => Ok(Self::Page {
                 prefix: prefix.unwrap_or_default(),
-                after: cursor.as_deref().map(parse_cursor).transpose()?,
-                limit: parse_limit(limit.as_deref())?,
-                consistency,
-            });
-        };
-        let others = [("prefix", &prefix), ("cursor", &cursor), ("limit", &limit)];
-        if let Some((name, _)) = others.iter().find(|(_, value)| value.is_some()) {
-            return Err(Problem::invalid(format!(
-                "key selects one lock, so {name} is not allowed with it"
-            )));
+                after: cursor.map(after).transpose()?,
+                limit: limit.unwrap_or(PAGE_DEFAULT),
+                consistency: given.consistency,
+            }),
         }
-        let key = Key::new(&key).map_err(|error| Problem::invalid_name(KEY, &error))?;
-        Ok(Self::One(key, consistency))
     }
 }
 
-/// Of `GET /v1/locks/{key}/waiters`.
-#[derive(Debug)]
+/// The query of `GET /v1/locks/{key}/waiters`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct WaitersQuery {
-    /// Tickets count from 1.
+    /// The last ticket of the previous page. Tickets start at 1.
+    #[serde(default, rename = "cursor")]
     pub(crate) after: u64,
+    #[serde(default = "default_limit", deserialize_with = "limit")]
     pub(crate) limit: usize,
+    #[serde(default = "linearizable", deserialize_with = "consistency")]
     pub(crate) consistency: Consistency,
 }
 
-impl WaitersQuery {
-    pub(crate) const PARAMETERS: [&str; 3] = ["cursor", "limit", "consistency"];
-}
-
-impl Parameters for WaitersQuery {
-    fn read(query: Option<&str>) -> Result<Self, Problem> {
-        let [cursor, limit, consistency] = parameters(query, &Self::PARAMETERS)?;
-        let after = cursor.map_or(Ok(0), |cursor| cursor.parse());
-        Ok(Self {
-            after: after.map_err(|_| Problem::invalid(INVALID_CURSOR))?,
-            limit: parse_limit(limit.as_deref())?,
-            consistency: parse_consistency(consistency.as_deref())?,
-        })
-    }
-}
-
-/// Of `DELETE /v1/locks/{key}`.
-#[derive(Debug)]
+/// The query of `DELETE /v1/locks/{key}`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ForceQuery {
     pub(crate) fencing_token: u64,
     reason: Option<String>,
 }
 
 impl ForceQuery {
-    pub(crate) const PARAMETERS: [&str; 2] = ["fencingToken", "reason"];
-
-    /// The reason in the query, or else in the body, which may be empty.
+    /// Returns the reason from the query, or else from the body, which may be empty.
     pub(crate) fn reason(self, body: &[u8]) -> Result<Reason, Problem> {
         let mut text = self.reason;
         if text.is_none() && !body.is_empty() {
@@ -133,165 +112,82 @@ impl ForceQuery {
     }
 }
 
-impl Parameters for ForceQuery {
-    fn read(query: Option<&str>) -> Result<Self, Problem> {
-        let [token, reason] = parameters(query, &Self::PARAMETERS)?;
-        let token = token.and_then(|token| token.parse().ok());
-        Ok(Self {
-            fencing_token: token.ok_or_else(|| {
-                Problem::invalid("fencingToken is required: that of the grant to end")
-            })?,
-            reason,
-        })
-    }
-}
-
-/// Of `GET /admin/licences`.
-#[derive(Debug)]
+/// The query of `GET /admin/licences`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct LicencesQuery {
+    #[serde(default, rename = "cursor", deserialize_with = "licence_cursor")]
     pub(crate) after: Option<LicenceId>,
+    #[serde(default = "default_limit", deserialize_with = "limit")]
     pub(crate) limit: usize,
-}
-
-impl LicencesQuery {
-    pub(crate) const PARAMETERS: [&str; 2] = ["cursor", "limit"];
-}
-
-impl Parameters for LicencesQuery {
-    fn read(query: Option<&str>) -> Result<Self, Problem> {
-        let [cursor, limit] = parameters(query, &Self::PARAMETERS)?;
-        let after = cursor.map(|cursor| {
-            parse_licence_id(&cursor).ok_or_else(|| Problem::invalid(INVALID_CURSOR))
-        });
-        Ok(Self {
-            after: after.transpose()?,
-            limit: parse_limit(limit.as_deref())?,
-        })
-    }
 }
 
 /// The query of `GET /admin/audit`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct AuditQuery {
-    /// The newest events if there is none.
+    /// The id of the last event that the client has. `None` selects the newest events.
     pub(crate) after: Option<u64>,
+    #[serde(default = "default_limit", deserialize_with = "limit")]
     pub(crate) limit: usize,
 }
 
-impl AuditQuery {
-    pub(crate) const PARAMETERS: [&str; 2] = ["after", "limit"];
-}
-
-impl Parameters for AuditQuery {
-    fn read(query: Option<&str>) -> Result<Self, Problem> {
-        let [after, limit] = parameters(query, &Self::PARAMETERS)?;
-        let after = after.map(|after| {
-            let number = after.parse().ok();
-            number.ok_or_else(|| Problem::invalid("after must be the id of an event, or 0"))
-        });
-        Ok(Self {
-            after: after.transpose()?,
-            limit: parse_limit(limit.as_deref())?,
-        })
-    }
-}
-
-/// Reads a percent-encoded key from a segment of a path.
+/// Parses a percent-encoded key in a path segment.
 pub(crate) fn key_in_path(segment: &str) -> Result<Key, Problem> {
-    let text = decode(segment, Plus::Itself)
+    let text = percent_decode(segment)
         .ok_or_else(|| Problem::invalid("key must be percent-encoded UTF-8"))?;
-    Key::new(&text).map_err(|error| Problem::invalid_name(KEY, &error))
+    Key::new(&text).map_err(|error| Problem::invalid_name("key", &error))
 }
 
-/// The cursor for the page after this key. Opaque to clients.
+/// Returns the cursor of the page after this key. It is opaque to clients.
 pub(crate) fn cursor(after: &Key) -> String {
     HEXLOWER.encode(after.as_str().as_bytes())
 }
 
-fn parse_cursor(cursor: &str) -> Result<Key, Problem> {
-    let bytes = HEXLOWER_PERMISSIVE.decode(cursor.as_bytes()).ok();
-    let key = bytes
-        .and_then(|bytes| String::from_utf8(bytes).ok())
-        .and_then(|text| Key::new(&text).ok());
-    key.ok_or_else(|| Problem::invalid(INVALID_CURSOR))
+fn parse_cursor(cursor: &str) -> Option<Key> {
+    let bytes = HEXLOWER_PERMISSIVE.decode(cursor.as_bytes()).ok()?;
+    Key::new(str::from_utf8(&bytes).ok()?).ok()
 }
 
-pub(super) fn parse_limit(text: Option<&str>) -> Result<usize, Problem> {
-    let Some(text) = text else {
-        return Ok(PAGE_DEFAULT);
-    };
-    let digits = text.bytes().all(|byte| byte.is_ascii_digit());
-    match text.parse() {
-        Ok(limit) if digits && (1..=PAGE_MAX).contains(&limit) => Ok(limit),
-        _ => Err(Problem::invalid(format!(
-            "limit must be a whole number from 1 to {PAGE_MAX}"
-        ))),
-    }
+/// Deserializes a parameter with `parse`. `expected` completes the error "NAME must be …".
+pub(super) fn parameter<'de, D: Deserializer<'de>, T>(
+    input: D,
+    expected: &str,
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> Result<T, D::Error> {
+    let parsed = parse(&String::deserialize(input)?);
+    parsed.ok_or_else(|| D::Error::custom(format_args!("must be {expected}")))
 }
 
-fn parse_consistency(text: Option<&str>) -> Result<Consistency, Problem> {
-    match text {
-        None | Some("linearizable") => Ok(Consistency::Linearizable),
-        Some("stale") => Ok(Consistency::Stale),
-        Some(_) => Err(Problem::invalid(
-            "consistency must be linearizable or stale",
-        )),
-    }
+fn licence_cursor<'de, D: Deserializer<'de>>(input: D) -> Result<Option<LicenceId>, D::Error> {
+    parameter(input, CURSOR, parse_licence_id).map(Some)
 }
 
-/// Returns the values of the parameters `names`. Fails on unknown and duplicate ones.
-pub(super) fn parameters<const N: usize>(
-    query: Option<&str>,
-    names: &[&str; N],
-) -> Result<[Option<String>; N], Problem> {
-    let mut values = [const { None }; N];
-    for pair in query
-        .unwrap_or_default()
-        .split('&')
-        .filter(|pair| !pair.is_empty())
-    {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let Some(at) = names.iter().position(|known| *known == name) else {
-            return Err(Problem::invalid(format!(
-                "unknown parameter in the query; allowed are {}",
-                names.join(", ")
-            )));
-        };
-        if values[at].is_some() {
-            return Err(Problem::invalid(format!(
-                "duplicate parameter {name} in the query"
-            )));
-        }
-        let value = decode(value, Plus::Space)
-            .ok_or_else(|| Problem::invalid(format!("{name} must be percent-encoded UTF-8")))?;
-        values[at] = Some(value);
-    }
-    Ok(values)
+pub(super) fn default_limit() -> usize {
+    PAGE_DEFAULT
 }
 
-/// The meaning of `+`: a space in a query, as HTML forms and `URLSearchParams` write it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Plus {
-    Itself,
-    Space,
+pub(super) fn limit<'de, D: Deserializer<'de>>(input: D) -> Result<usize, D::Error> {
+    parameter(
+        input,
+        &format!("a whole number from 1 to {PAGE_MAX}"),
+        |text| {
+            let limit = text.parse().ok().filter(|_| !text.starts_with('+'));
+            limit.filter(|limit| (1..=PAGE_MAX).contains(limit))
+        },
+    )
 }
 
-/// Decodes percent-encoding strictly: a library would let `%zz` and invalid UTF-8 pass as another key.
-fn decode(text: &str, plus: Plus) -> Option<String> {
-    let mut bytes = text.bytes();
-    let mut decoded = Vec::with_capacity(text.len());
-    while let Some(byte) = bytes.next() {
-        decoded.push(match byte {
-            b'%' => hex(bytes.next()?)? << 4 | hex(bytes.next()?)?,
-            b'+' if plus == Plus::Space => b' ',
-            other => other,
-        });
-    }
-    String::from_utf8(decoded).ok()
+fn linearizable() -> Consistency {
+    Consistency::Linearizable
 }
 
-fn hex(digit: u8) -> Option<u8> {
-    let value = char::from(digit).to_digit(16)?;
-    u8::try_from(value).ok()
+fn consistency<'de, D: Deserializer<'de>>(input: D) -> Result<Consistency, D::Error> {
+    parameter(input, "linearizable or stale", |text| match text {
+        "linearizable" => Some(Consistency::Linearizable),
+        "stale" => Some(Consistency::Stale),
+        _ => None,
+    })
 }
 
 #[cfg(test)]
@@ -306,7 +202,7 @@ mod tests {
             assert_eq!(parse_cursor(&cursor(&key)).unwrap(), key);
         }
         for wrong in ["", "6", "6g", "ff", "00", "é"] {
-            assert!(parse_cursor(wrong).is_err(), "{wrong}");
+            assert!(parse_cursor(wrong).is_none(), "{wrong}");
         }
     }
 

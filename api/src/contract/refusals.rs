@@ -7,9 +7,9 @@ use evermind_lock::mutant;
 use evermind_lock::outcome::{
     CurrentGrant, HeldReason, Limit, MemberRefusal, Missing, Refusal, RevokeReason,
 };
+use evermind_protocol::Code;
 use evermind_raft::api::NodeError;
 
-use super::code::Code;
 use super::dates;
 use super::problem::{Facts, Problem};
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use evermind_protocol::Code;
 use evermind_raft::node::Histogram;
 
 use super::page::Page;
 use super::table::{LOCK_WAIT, REQUEST_DURATION, REQUESTS};
-use crate::contract::code::Code;
-use crate::contract::operation::LockOperation;
+use crate::contract::problem::LockOperation;
 
 /// What a request is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

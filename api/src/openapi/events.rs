@@ -1,18 +1,18 @@
 //! `GET /v1/events`, `/admin/events`.
 
+use evermind_protocol::{Code, EventType};
 use serde_json::Value;
 use utoipa::openapi::path::HttpMethod;
 use utoipa::openapi::schema::{Object, Type};
 
 use super::operation::{ADMIN, Access, EVENTS, Endpoint, KEY};
 use super::parameters::{count, key, query, text};
-use crate::contract::code::Code;
-use crate::contract::events::{TYPES, WAIT_MAX};
+use crate::contract::events::WAIT_MAX;
 
 pub(super) fn endpoints() -> Vec<Endpoint> {
     let types = format!(
         "Only these, separated by commas: {}. By default all but extended and session_ended.",
-        TYPES.join(", ")
+        EventType::NAMES.join(", ")
     );
     let mut snapshot = Object::with_type(Type::Boolean);
     snapshot.description = Some(

@@ -1,9 +1,9 @@
 //! `GET`, `POST` and `DELETE /api-key`.
 
+use evermind_protocol::Code;
 use utoipa::openapi::path::HttpMethod;
 
 use super::operation::{Access, BODY, Endpoint, WRITE};
-use crate::contract::code::Code;
 
 pub(super) fn endpoints() -> Vec<Endpoint> {
     const LICENCE: &[Code] = &[

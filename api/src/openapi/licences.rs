@@ -1,11 +1,11 @@
 //! `/admin/licences`.
 
+use evermind_protocol::Code;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::path::{HttpMethod, Parameter};
 
 use super::operation::{ADMIN, Access, BODY, Endpoint, WRITE};
 use super::parameters::{cursor, limit, path, text};
-use crate::contract::code::Code;
 
 fn id() -> RefOr<Parameter> {
     path("id", text("The id of the licence, as in `lic_7`."))

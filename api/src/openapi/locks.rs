@@ -1,10 +1,10 @@
 //! `POST /lock/acquire`, `/lock/extend`, `/lock/release`.
 
+use evermind_protocol::Code;
 use utoipa::openapi::path::HttpMethod;
 
 use super::operation::{Access, BODY, Endpoint, GRANT, KEY, WRITE};
 use super::parameters::{CLIENT, IDEMPOTENCY_KEY, OPERATION, header};
-use crate::contract::code::Code;
 
 pub(super) fn endpoints() -> Vec<Endpoint> {
     let endpoint = |path, id, summary, about, body, success, failures: &'static [Code]| Endpoint {

@@ -1,10 +1,10 @@
 //! `/admin/cluster`, `/admin/backup` and `/admin/audit`.
 
+use evermind_protocol::Code;
 use utoipa::openapi::path::HttpMethod;
 
 use super::operation::{ADMIN, Access, BINARY, BODY, Endpoint, WRITE};
 use super::parameters::{count, limit, path, query};
-use crate::contract::code::Code;
 
 fn audit() -> Endpoint {
     Endpoint {

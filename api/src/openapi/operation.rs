@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use evermind_protocol::Code;
 use utoipa::openapi::header::{Header, HeaderBuilder};
 use utoipa::openapi::path::{HttpMethod, Operation, OperationBuilder, Parameter};
 use utoipa::openapi::request_body::RequestBodyBuilder;
@@ -10,7 +11,6 @@ use utoipa::openapi::security::SecurityRequirement;
 use utoipa::openapi::{ContentBuilder, Ref, RefOr, Required, Response, ResponseBuilder};
 
 use super::parameters::{self, REQUEST_ID, count, text};
-use crate::contract::code::{Code, Soft};
 
 /// The credentials that a request needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -110,7 +110,7 @@ impl Endpoint {
         let (status, about, schema) = self.success;
         let mut by_status: BTreeMap<u16, Vec<Code>> = BTreeMap::new();
         for code in self.failures.iter().copied().flatten().copied() {
-            let codes = by_status.entry(code.row().status.as_u16()).or_default();
+            let codes = by_status.entry(code.row().status).or_default();
             if !codes.contains(&code) {
                 codes.push(code);
             }
@@ -174,14 +174,15 @@ impl Endpoint {
     fn failure(&self, codes: &[Code]) -> Response {
         let codes_text = codes.iter().map(|code| {
             let row = code.row();
-            let soft = match row.soft {
-                Soft::Yes if self.body.is_some() => " (200 with `softFail`)",
-                _ => "",
+            let soft = if row.is_soft && self.body.is_some() {
+                " (200 with `softFail`)"
+            } else {
+                ""
             };
             format!("`{}`: {}{soft}", row.code, row.title)
         });
         let mut response = self.plain(&codes_text.collect::<Vec<_>>().join("; "));
-        if matches!(codes[0].row().status.as_u16(), 402 | 423 | 429 | 503) {
+        if matches!(codes[0].row().status, 402 | 423 | 429 | 503) {
             response = response.header_ref("Retry-After", header("RetryAfter"));
         }
         if codes.contains(&Code::RateLimited) {
@@ -189,7 +190,7 @@ impl Endpoint {
                 .header_ref("RateLimit", header("RateLimit"))
                 .header_ref("RateLimit-Policy", header("RateLimitPolicy"));
         }
-        if codes[0].row().status.as_u16() == 401 {
+        if codes[0].row().status == 401 {
             response = response.header_ref("WWW-Authenticate", header("WwwAuthenticate"));
         }
         json(response, "application/problem+json", named("Problem"))

@@ -1,5 +1,6 @@
 //! Who waits for a lock, and how someone else ends its grants and waits.
 
+use evermind_protocol::Code;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::path::{HttpMethod, Parameter};
 
@@ -7,7 +8,6 @@ use super::operation::{ADMIN, Access, BODY, Endpoint, KEY, WRITE};
 use super::parameters::{
     consistency, count, cursor, identity, key, limit, path, query, reason, required_query, text,
 };
-use crate::contract::code::Code;
 
 pub(super) fn endpoints() -> Vec<Endpoint> {
     let mut all = of(

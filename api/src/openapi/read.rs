@@ -1,13 +1,13 @@
 //! `GET /v1/locks`, `/v1/locks/{key}`, `/v1/cluster`, `/livez`, `/readyz`.
 
 use evermind_advice::advice::Goal;
+use evermind_protocol::Code;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::path::{HttpMethod, Parameter};
 use utoipa::openapi::schema::Object;
 
 use super::operation::{Access, Endpoint, KEY};
 use super::parameters::{consistency, cursor, key, limit, path, query, required_query, text};
-use crate::contract::code::Code;
 use crate::contract::lock_statistics::Sort;
 
 fn sort() -> Object {

@@ -1,5 +1,7 @@
-//! The bodies of requests and responses.
+//! The schemas of request and response bodies.
 
+use evermind_protocol as protocol;
+use evermind_protocol::Code;
 use serde_json::Value;
 use utoipa::openapi::schema::{KnownFormat, Object, OneOfBuilder, Schema, SchemaFormat, Type};
 use utoipa::openapi::{Ref, RefOr};
@@ -7,37 +9,12 @@ use utoipa::{PartialSchema, ToSchema};
 
 use super::operation::BINARY;
 use super::parameters::text;
-use crate::contract::account_replies::{
-    ApiKeyReply, KeyReply, LicenceReply, LicencesReply, NewLicenceReply, PreviousReply, UsageReply,
-};
-use crate::contract::account_requests::{
-    ApiKeyBody, CreateLicenceBody, DeleteApiKeyBody, UpdateLicenceBody,
-};
-use crate::contract::audit_replies::{AuditEventReply, AuditReply};
-use crate::contract::cluster_requests::{JoinTokenBody, JoinTokenReply, LeaderBody, MemberBody};
-use crate::contract::code::{Code, Soft};
-use crate::contract::description::{ForceReleasedReply, WaiterReply, WaitersReply};
-use crate::contract::events::{EventReply, EventsReply};
-use crate::contract::lock_replies::{
-    AcquiredReply, ClusterReply, Config, ExtendedReply, HolderReply, Liveness, LockReply,
-    LocksReply, MemberReply, Readiness, ReleasedReply,
-};
-use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
-use crate::contract::lock_statistics::{
-    AdviceReply, ArrivalReply, ArrivalsReply, KeyReply as KeyStatisticsReply, StatisticsReply,
-    TimesReply,
-};
-use crate::contract::problem::{Holder, ProblemBody};
-use crate::contract::retry_advice::{AdvisedReply, RetryCostsReply, SettingsReply};
-use crate::contract::semaphore::{LimitBody, LimitReply};
-use crate::contract::session::{SessionBody, SessionIdBody, SessionReply};
-use crate::contract::share::ShareReply;
 
 fn of<T: ToSchema>() -> (String, RefOr<Schema>) {
     (T::name().into_owned(), flat(T::schema()))
 }
 
-/// One object instead of a combination with the fields of a share, which several bodies have among their own.
+/// Merges the `allOf` that a flattened `Share` field generates into one object.
 fn flat(schema: RefOr<Schema>) -> RefOr<Schema> {
     let RefOr::T(Schema::AllOf(parts)) = schema else {
         return schema;
@@ -46,7 +23,7 @@ fn flat(schema: RefOr<Schema>) -> RefOr<Schema> {
     whole.description = parts.description;
     for part in parts.items {
         let part = match part {
-            RefOr::Ref(_) => ShareReply::schema(),
+            RefOr::Ref(_) => protocol::Share::schema(),
             part @ RefOr::T(_) => part,
         };
         if let RefOr::T(Schema::Object(part)) = part {
@@ -60,61 +37,61 @@ fn flat(schema: RefOr<Schema>) -> RefOr<Schema> {
 
 pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
     vec![
-        of::<AcquireBody>(),
-        of::<Config>(),
-        of::<AcquiredReply>(),
-        of::<ExtendBody>(),
-        of::<ExtendedReply>(),
-        of::<ReleaseBody>(),
-        of::<ReleasedReply>(),
-        of::<LockReply>(),
-        of::<HolderReply>(),
-        of::<SessionBody>(),
-        of::<SessionIdBody>(),
-        of::<SessionReply>(),
-        of::<LocksReply>(),
-        of::<WaiterReply>(),
-        of::<WaitersReply>(),
-        of::<ForceReleasedReply>(),
-        of::<LimitBody>(),
-        of::<LimitReply>(),
-        of::<EventReply>(),
-        of::<EventsReply>(),
+        of::<protocol::AcquireRequest>(),
+        of::<protocol::GrantConfig>(),
+        of::<protocol::Grant>(),
+        of::<protocol::ExtendRequest>(),
+        of::<protocol::Extended>(),
+        of::<protocol::ReleaseRequest>(),
+        of::<protocol::Released>(),
+        of::<protocol::LockInfo>(),
+        of::<protocol::SharedHolder>(),
+        of::<protocol::SessionRequest>(),
+        of::<protocol::SessionIdRequest>(),
+        of::<protocol::Session>(),
+        of::<protocol::LocksPage>(),
+        of::<protocol::WaiterInfo>(),
+        of::<protocol::WaitersPage>(),
+        of::<protocol::ForceReleased>(),
+        of::<protocol::LimitRequest>(),
+        of::<protocol::SemaphoreLimit>(),
+        of::<protocol::LockEvent>(),
+        of::<protocol::EventsPage>(),
         ("LocksPageOrLock".to_owned(), locks_page_or_lock()),
-        of::<ClusterReply>(),
-        of::<MemberReply>(),
-        of::<RetryCostsReply<'static>>(),
-        of::<SettingsReply<'static>>(),
-        of::<AdvisedReply>(),
-        of::<StatisticsReply<'static>>(),
-        of::<KeyStatisticsReply<'static>>(),
-        of::<TimesReply>(),
-        of::<AdviceReply>(),
-        of::<ArrivalsReply>(),
-        of::<ArrivalReply>(),
-        of::<Liveness>(),
-        of::<Readiness>(),
-        of::<ApiKeyBody>(),
-        of::<ApiKeyReply>(),
-        of::<DeleteApiKeyBody>(),
-        of::<CreateLicenceBody>(),
-        of::<UpdateLicenceBody>(),
-        of::<NewLicenceReply>(),
-        of::<LicenceReply>(),
-        of::<KeyReply>(),
-        of::<LicencesReply>(),
-        of::<UsageReply>(),
-        of::<PreviousReply>(),
-        of::<AuditReply>(),
-        of::<AuditEventReply>(),
-        of::<JoinTokenBody>(),
-        of::<JoinTokenReply>(),
-        of::<MemberBody>(),
-        of::<LeaderBody>(),
-        of::<ProblemBody>(),
+        of::<protocol::ClusterInfo>(),
+        of::<protocol::MemberInfo>(),
+        of::<protocol::RetryCosts>(),
+        of::<protocol::RetryCost>(),
+        of::<protocol::AdvisedRetries>(),
+        of::<protocol::LockStatistics>(),
+        of::<protocol::KeyStatistics>(),
+        of::<protocol::Times>(),
+        of::<protocol::LockAdvice>(),
+        of::<protocol::Arrivals>(),
+        of::<protocol::Arrival>(),
+        of::<protocol::Liveness>(),
+        of::<protocol::Readiness>(),
+        of::<protocol::ApiKeyRequest>(),
+        of::<protocol::NewApiKey>(),
+        of::<protocol::DeleteApiKeyRequest>(),
+        of::<protocol::CreateLicenceRequest>(),
+        of::<protocol::UpdateLicenceRequest>(),
+        of::<protocol::NewLicenceKey>(),
+        of::<protocol::LicenceInfo>(),
+        of::<protocol::ApiKeyInfo>(),
+        of::<protocol::LicencesPage>(),
+        of::<protocol::UsageInfo>(),
+        of::<protocol::PastUsage>(),
+        of::<protocol::AuditPage>(),
+        of::<protocol::AuditEvent>(),
+        of::<protocol::JoinTokenRequest>(),
+        of::<protocol::JoinToken>(),
+        of::<protocol::MemberRequest>(),
+        of::<protocol::LeaderRequest>(),
+        of::<protocol::ProblemBody>(),
         ("ProblemCode".to_owned(), codes()),
         (BINARY.to_owned(), file()),
-        of::<Holder>(),
+        of::<protocol::LockHolder>(),
     ]
 }
 
@@ -132,11 +109,11 @@ fn file() -> RefOr<Schema> {
     file.into()
 }
 
-/// The codes, as a list for programs and as a table for people.
+/// Returns the error codes as an enum, with a table of them in its description.
 fn codes() -> RefOr<Schema> {
     let mut codes: Vec<Value> = Vec::new();
     let mut about =
-        "The kind of failure, for programs. With `softFail: true` those marked soft are HTTP 200.\n\n\
+        "The machine-readable error code. With `softFail: true`, the codes marked soft are returned with HTTP status 200.\n\n\
         | code | status | | |\n| --- | --- | --- | --- |"
             .to_owned();
     for row in Code::ALL.iter().map(|code| code.row()) {
@@ -144,8 +121,8 @@ fn codes() -> RefOr<Schema> {
         if !codes.contains(&code) {
             codes.push(code);
         }
-        let soft = if row.soft == Soft::Yes { "soft" } else { "" };
-        let status = row.status.as_u16().to_string();
+        let soft = if row.is_soft { "soft" } else { "" };
+        let status = row.status.to_string();
         about.extend([
             "\n| `", row.code, "` | ", &status, " | ", soft, " | ", row.title, " |",
         ]);

@@ -1,10 +1,10 @@
 //! Sessions.
 
+use evermind_protocol::Code;
 use utoipa::openapi::path::HttpMethod;
 
 use super::operation::{Access, BODY, Endpoint, KEY, WRITE};
 use super::parameters::{CLIENT, IDEMPOTENCY_KEY, OPERATION, header, path, text};
-use crate::contract::code::Code;
 
 const STATE: &[Code] = &[Code::SessionNotFound, Code::ClusterConflict, Code::NotReady];
 

@@ -5,20 +5,17 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use evermind_lock::limits::{ALLOWANCE_MAX, FENCING_TOKEN_MAX};
+use evermind_protocol::Code;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::document;
-use crate::contract::account_requests::{
-    ApiKeyBody, CreateLicenceBody, DeleteApiKeyBody, UpdateLicenceBody,
-};
-use crate::contract::cluster_requests::{JoinTokenBody, LeaderBody, MemberBody};
-use crate::contract::code::Code;
+use crate::contract::decode;
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
 use crate::contract::lock_statistics::{ArrivalsQuery, StatisticsQuery};
 use crate::contract::query::{AuditQuery, LicencesQuery, LockQuery, LocksQuery};
 use crate::contract::retry_advice::OptimizeQuery;
-use crate::contract::semaphore::LimitBody;
-use crate::contract::session::{SessionBody, SessionIdBody};
 
 fn text() -> String {
     let mut text = document().to_pretty_json().unwrap();
@@ -52,56 +49,58 @@ fn golden() {
     );
 }
 
+/// The other requests are deserialized by the types that their schemas are derived from.
 #[test]
-fn requests_have_the_fields_that_are_read() {
+fn lock_requests_have_the_fields_that_are_read() {
     let document = value();
-    let read: [(&str, &[&str]); 13] = [
-        ("AcquireRequest", &AcquireBody::FIELDS),
+    for (name, fields) in [
+        ("AcquireRequest", &AcquireBody::FIELDS[..]),
         ("ExtendRequest", &ExtendBody::FIELDS),
         ("ReleaseRequest", &ReleaseBody::FIELDS),
-        ("SessionRequest", &SessionBody::FIELDS),
-        ("SessionIdRequest", &SessionIdBody::FIELDS),
-        ("ApiKeyRequest", &ApiKeyBody::FIELDS),
-        ("DeleteApiKeyRequest", &DeleteApiKeyBody::FIELDS),
-        ("CreateLicenceRequest", &CreateLicenceBody::FIELDS),
-        ("JoinTokenRequest", &JoinTokenBody::FIELDS),
-        ("MemberRequest", &MemberBody::FIELDS),
-        ("LeaderRequest", &LeaderBody::FIELDS),
-        ("UpdateLicenceRequest", &UpdateLicenceBody::FIELDS),
-        ("LimitRequest", &LimitBody::FIELDS),
-    ];
-    let mut bodies = BTreeSet::new();
-    for item in document["paths"].as_object().unwrap().values() {
-        for operation in item.as_object().unwrap().values() {
-            let schema = operation.pointer("/requestBody/content/application~1json/schema/$ref");
-            bodies.extend(schema.map(|name| name.as_str().unwrap().to_owned()));
-        }
-    }
-    for (name, fields) in read {
-        let schema = &document["components"]["schemas"][name];
-        let properties = schema["properties"].as_object().unwrap();
-        let documented: BTreeSet<&str> = properties.keys().map(String::as_str).collect();
+    ] {
+        let properties = document["components"]["schemas"][name]["properties"].as_object();
+        let documented: BTreeSet<&str> = properties.unwrap().keys().map(String::as_str).collect();
         assert_eq!(documented, fields.iter().copied().collect(), "{name}");
-        assert_eq!(schema["additionalProperties"], false, "{name}");
-        assert!(
-            bodies.remove(&format!("#/components/schemas/{name}")),
-            "{name}"
-        );
     }
-    assert!(bodies.is_empty(), "not compared: {bodies:?}");
+}
+
+#[test]
+fn every_request_rejects_unknown_fields() {
+    let document = value();
+    let paths = document["paths"].as_object().unwrap().values();
+    let operations = paths.flat_map(|item| item.as_object().unwrap().values());
+    let body = "/requestBody/content/application~1json/schema/$ref";
+    for name in operations.filter_map(|operation| operation.pointer(body)?.as_str()) {
+        let schema = document.pointer(&name[1..]).unwrap();
+        assert_eq!(schema["additionalProperties"], false, "{name}");
+    }
+}
+
+#[test]
+fn shared_schemas_have_the_limits_of_the_model() {
+    let schemas = &value()["components"]["schemas"];
+    let max = |schema: &str, field: &str| &schemas[schema]["properties"][field]["maximum"];
+    assert_eq!(max("LockView", "fencingToken"), FENCING_TOKEN_MAX);
+    assert_eq!(max("Licence", "limit"), ALLOWANCE_MAX);
+}
+
+/// Returns the parameters of a query, which the error for an unknown parameter lists.
+fn parameters<T: DeserializeOwned>() -> String {
+    let problem = decode::query::<T>(Some("unknown")).err().unwrap();
+    problem.detail().rsplit("are ").next().unwrap().to_owned()
 }
 
 #[test]
 fn queries_have_the_parameters_that_are_read() {
     let document = value();
     for (path, read) in [
-        ("/v1/locks", &LocksQuery::PARAMETERS[..]),
-        ("/v1/locks/{key}", &LockQuery::PARAMETERS),
-        ("/admin/licences", &LicencesQuery::PARAMETERS),
-        ("/admin/audit", &AuditQuery::PARAMETERS),
-        ("/v1/optimize", &OptimizeQuery::PARAMETERS),
-        ("/v1/stats/keys", &StatisticsQuery::PARAMETERS),
-        ("/v1/stats/arrivals", &ArrivalsQuery::PARAMETERS),
+        ("/v1/locks", parameters::<LocksQuery>()),
+        ("/v1/locks/{key}", parameters::<LockQuery>()),
+        ("/admin/licences", parameters::<LicencesQuery>()),
+        ("/admin/audit", parameters::<AuditQuery>()),
+        ("/v1/optimize", parameters::<OptimizeQuery>()),
+        ("/v1/stats/keys", parameters::<StatisticsQuery>()),
+        ("/v1/stats/arrivals", parameters::<ArrivalsQuery>()),
     ] {
         let parameters = document["paths"][path]["get"]["parameters"]
             .as_array()
@@ -111,7 +110,7 @@ fn queries_have_the_parameters_that_are_read() {
             .filter(|parameter| parameter["in"] == "query")
             .map(|parameter| parameter["name"].as_str().unwrap())
             .collect();
-        assert_eq!(documented, read.iter().copied().collect(), "{path}");
+        assert_eq!(documented, read.split(", ").collect(), "{path}");
     }
 }
 
@@ -128,7 +127,7 @@ fn every_code_is_listed_with_its_status() {
     assert_eq!(words, codes);
     let about = schema["description"].as_str().unwrap();
     for code in Code::ALL.iter().map(|code| code.row()) {
-        let row = format!("| `{}` | {} |", code.code, code.status.as_u16());
+        let row = format!("| `{}` | {} |", code.code, code.status);
         assert!(about.contains(&row), "{row}");
     }
 }

@@ -13,6 +13,7 @@ use evermind_lock::command::{Action, AuditEntry, AuditId, CreateLimitedKey, KeyI
 use evermind_lock::limits::AUDIT_TEXT_BYTES_MAX;
 use evermind_lock::names::AuditText;
 use evermind_lock::outcome::Outcome;
+use evermind_protocol::{AuditPage, Code};
 use evermind_raft::api::Consistency::Linearizable;
 use evermind_raft::api::NodeError;
 use http::request::Parts;
@@ -25,12 +26,11 @@ use super::respond;
 use super::state::AppState;
 use super::timeout::poll_or_timeout;
 use crate::backend::Backend;
-use crate::contract::account_replies::permission_words;
-use crate::contract::audit_replies::{AuditEventReply, AuditReply};
-use crate::contract::code::Code;
+use crate::contract::accounts::permission_words;
+use crate::contract::cluster::{audit_event, wanted_role};
 use crate::contract::dates;
+use crate::contract::encode::json as json_reply;
 use crate::contract::ids::{key_id, licence_id};
-use crate::contract::lock_replies::{json as json_reply, role_text};
 use crate::contract::problem::Problem;
 use crate::contract::query::AuditQuery;
 
@@ -137,7 +137,7 @@ impl Record {
                 .with("api_key", &key_id(*key)),
             Action::ChangeMember(change) => record
                 .with("member", &change.node)
-                .with("role", &role_text(change.role))
+                .with("role", &wanted_role(change.role))
                 .with_any("replaces", change.replaces),
             Action::RaiseLevel(level) => record.with("level", &level),
             Action::ForceRelease(force) => record
@@ -377,8 +377,8 @@ pub(crate) async fn list<B: Backend>(
             ),
         ));
     }
-    Ok(json_reply(&AuditReply {
-        events: events.iter().map(AuditEventReply::new).collect(),
+    Ok(json_reply(&AuditPage {
+        events: events.iter().map(audit_event).collect(),
     }))
 }
 

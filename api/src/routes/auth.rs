@@ -9,6 +9,7 @@ use evermind_lock::command::{KeyHash, KeyId};
 use evermind_lock::licence::FoundKey;
 use evermind_lock::outcome::Refusal;
 use evermind_lock::table::LockTable;
+use evermind_protocol::Code;
 use evermind_raft::api::{Consistency, NodeError};
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
@@ -20,7 +21,6 @@ use crate::admission::Purpose;
 use crate::admission::shares::Share;
 use crate::admission::unknown_keys::UnknownKeys;
 use crate::backend::Backend;
-use crate::contract::code::Code;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{SecretKind, hash, is_secret};
 

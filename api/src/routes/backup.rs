@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
+use evermind_protocol::Code;
 use futures_util::StreamExt as _;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
@@ -14,7 +15,6 @@ use super::extract::Operator;
 use super::respond;
 use super::state::AppState;
 use crate::backend::Backend;
-use crate::contract::code::Code;
 use crate::contract::problem::Problem;
 
 /// Sends a backup at a pace that does not delay requests.

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use bytes::{Bytes, BytesMut};
+use evermind_protocol::Code;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, EXPECT};
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
 
 use super::timeout::poll_or_timeout;
-use crate::contract::code::Code;
 use crate::contract::problem::Problem;
 use crate::limits::{BODY_BYTES_MAX, DISCARD_BYTES_MAX};
 

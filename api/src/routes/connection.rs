@@ -3,8 +3,9 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use evermind_protocol::Code;
+
 use crate::admission::slots::Slot;
-use crate::contract::code::Code;
 use crate::contract::problem::Problem;
 
 /// An extension of every request for the router.

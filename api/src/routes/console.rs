@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
+use evermind_protocol::Code;
 use http::header::{AUTHORIZATION, ORIGIN, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use serde::Serialize;
@@ -16,9 +17,8 @@ use super::state::AppState;
 use crate::admission::Purpose;
 use crate::admission::browsers::FROM_CONSOLE;
 use crate::backend::Backend;
-use crate::contract::code::Code;
+use crate::contract::encode::json;
 use crate::contract::fields::{Fields, read_body};
-use crate::contract::lock_replies::json;
 use crate::contract::problem::Problem;
 
 /// Who has logged in.

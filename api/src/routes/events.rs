@@ -13,6 +13,7 @@ use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::view::{GrantView, LockView, PageSize};
+use evermind_protocol::{Code, EventType, EventsPage};
 use evermind_raft::api::Consistency;
 use evermind_raft::node::{
     EventBatch, EventFilter, EventPosition, EventsLost, SUBSCRIBERS_MAX,
@@ -31,13 +32,10 @@ use super::state::AppState;
 use crate::admission::browsers::Browser;
 use crate::admission::pages::Page;
 use crate::backend::Backend;
-use crate::contract::code::Code;
-use crate::contract::events::{
-    EventCursor, EventReply, EventsQuery, EventsReply, OPTIONAL_TYPES, kind,
-};
-use crate::contract::lock_replies::{json, json_bytes};
+use crate::contract::decode;
+use crate::contract::encode::{json, json_bytes};
+use crate::contract::events::{self, EventCursor, EventReply, EventsQuery, OPTIONAL_TYPES, kind};
 use crate::contract::problem::{Facts, Problem};
-use crate::contract::query::Parameters as _;
 
 /// How often a quiet stream says how far it is. Proxies close connections that are quiet for longer than a minute.
 const MARK_EVERY: Duration = Duration::from_secs(15);
@@ -121,7 +119,7 @@ impl Snapshot {
     fn next_part(&mut self, format: Format) -> Vec<u8> {
         let mut text = Vec::new();
         for (key, grant) in self.holders.by_ref().take(HOLDERS_PER_STEP) {
-            format.write(&EventReply::held(&key, &grant), &mut text);
+            format.write(&events::held(&key, &grant), &mut text);
         }
         text
     }
@@ -158,7 +156,7 @@ pub(crate) async fn watch<B: Backend>(
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
     let identity = Some(&admitted.caller.identity);
-    let parse = move || EventsQuery::read(query.as_deref());
+    let parse = move || decode::query::<EventsQuery>(query.as_deref());
     let query = state.time_shares.begin(identity, parse).await?;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
     let who = (Overseer::Key(Box::new(admitted)), browser);
@@ -286,7 +284,7 @@ impl<B: Backend> Feed<B> {
     }
 
     fn reply<'a>(&self, at: EventPosition, event: &'a LockEvent) -> EventReply<'a> {
-        EventReply::new(
+        events::change(
             event,
             self.cursor(at),
             self.state.events.log.held_ms(event),
@@ -338,7 +336,7 @@ impl<B: Backend> Feed<B> {
         self.check()?;
         Ok((is_last || !batch.events.is_empty()).then(|| {
             let events = batch.events.iter();
-            json(&EventsReply {
+            json(&EventsPage {
                 events: events.map(|(at, event)| self.reply(*at, event)).collect(),
                 cursor: self.cursor(batch.upto),
             })
@@ -346,7 +344,7 @@ impl<B: Backend> Feed<B> {
     }
 
     fn read(&mut self) -> Result<EventBatch, EventsLost> {
-        (self.subscription).read(|change| self.query.has(kind(change)))
+        (self.subscription).read(|change| self.query.has(&kind(change)))
     }
 
     /// Whether the node has been without a leader for so long that the client should go on at another one.
@@ -401,12 +399,13 @@ impl<B: Backend> Feed<B> {
         let mut text = Vec::new();
         let Ok(batch) = self.read() else {
             self.has_ended = true;
-            self.format.write(&EventReply::lagged(), &mut text);
+            self.format
+                .write(&EventReply::new(EventType::Lagged), &mut text);
             return text;
         };
         if let Err(problem) = self.check() {
             self.has_ended = true;
-            self.format.write(&EventReply::error(&problem), &mut text);
+            self.format.write(&events::error(&problem), &mut text);
             return text;
         }
         for (at, event) in &batch.events {
@@ -416,7 +415,7 @@ impl<B: Backend> Feed<B> {
         if is_mark_due {
             self.marked = Some(Instant::now());
             self.known = batch.upto;
-            let mark = EventReply::progress(self.cursor(batch.upto));
+            let mark = events::progress(self.cursor(batch.upto));
             self.format.write(&mark, &mut text);
         }
         text

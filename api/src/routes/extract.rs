@@ -6,18 +6,19 @@ use axum::extract::{FromRequestParts, RawPathParams};
 use evermind_lock::command::{KeyId, LicenceId, NodeId, SessionId};
 use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::Refusal;
+use evermind_protocol::Code;
 use http::request::Parts;
+use serde::de::DeserializeOwned;
 
 use super::auth::{Admitted, authenticate, authenticate_operator};
 use super::connection::ClientConnection;
 use super::state::AppState;
 use crate::admission::Purpose;
 use crate::backend::Backend;
-use crate::contract::code::Code;
-use crate::contract::ids::{parse_key_id, parse_licence_id};
+use crate::contract::decode;
+use crate::contract::ids::{parse_key_id, parse_licence_id, parse_session};
 use crate::contract::problem::Problem;
-use crate::contract::query::{Parameters, key_in_path};
-use crate::contract::session_id::parse_session;
+use crate::contract::query::key_in_path;
 
 pub(super) fn connection(head: &Parts) -> &ClientConnection {
     let connection = head.extensions.get();
@@ -78,11 +79,11 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Keeper {
 /// The parameters of the query.
 pub(crate) struct Query<T>(pub(crate) T);
 
-impl<S: Sync, T: Parameters> FromRequestParts<S> for Query<T> {
+impl<S: Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Problem> {
-        T::read(head.uri.query()).map(Self)
+        decode::query(head.uri.query()).map(Self)
     }
 }
 

@@ -7,9 +7,9 @@ use axum::body::Body;
 use axum::extract::State;
 use bytes::Bytes;
 use evermind_lock::command::{Action, CreateLimitedKey, KeyHash, LicenceId};
-use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_lock::table::LockTable;
+use evermind_protocol::{ApiKeyRequest, Code, DeleteApiKeyRequest, NewApiKey};
 use http::{HeaderMap, Request, Response};
 
 use super::audit::{Actor, Record, Sender};
@@ -17,11 +17,10 @@ use super::connection::ClientConnection;
 use super::state::AppState;
 use super::{auth, body, licences, respond};
 use crate::backend::Backend;
-use crate::contract::account_replies::{ApiKeyReply, LicenceReply};
-use crate::contract::account_requests::{ApiKeyBody, DeleteApiKeyBody};
-use crate::contract::code::Code;
+use crate::contract::accounts::{check_secret, key_terms, licence_info};
+use crate::contract::decode;
+use crate::contract::encode::json;
 use crate::contract::ids::key_id;
-use crate::contract::lock_replies::json;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{Secret, SecretKind, hash};
 
@@ -32,17 +31,12 @@ pub(crate) async fn create<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = open(&state, &connection, request).await?;
-    let wanted = ApiKeyBody::read(&bytes, state.wall_ms())?;
+    let wanted: ApiKeyRequest = decode::body_with_secrets(&bytes)?;
     let created = async {
+        let terms = key_terms(&wanted, state.wall_ms())?;
         let (id, licence) = find_licence(&state, &wanted.licence_key).await?;
         let secret = Secret::new(SecretKind::ApiKey)?;
         let hash = secret.hash();
-        let terms = KeyTerms {
-            name: wanted.name,
-            expires_ms: wanted.expires_ms,
-            prefix: wanted.prefix,
-            permissions: wanted.permissions,
-        };
         let action = if terms.is_unlimited() {
             Action::CreateApiKey { licence, hash }
         } else {
@@ -53,8 +47,8 @@ pub(crate) async fn create<B: Backend>(
             })
         };
         let reply = move |outcome| match outcome {
-            Outcome::ApiKeyCreated(id) => Ok(json(&ApiKeyReply {
-                api_key: secret.text(),
+            Outcome::ApiKeyCreated(id) => Ok(json(&NewApiKey {
+                api_key: secret.text().to_owned(),
                 id: key_id(id),
             })),
             other => Err(other),
@@ -77,7 +71,7 @@ pub(crate) async fn list<B: Backend>(
     let key = auth::bearer(&headers, "licence key")?;
     let (id, _) = find_licence(&state, std::str::from_utf8(key).unwrap_or_default()).await?;
     let (view, keys) = licences::find(&state, id).await?;
-    Ok(json(&LicenceReply::new(&view, Some(&keys))))
+    Ok(json(&licence_info(&view, Some(&keys))))
 }
 
 pub(crate) async fn delete<B: Backend>(
@@ -87,8 +81,10 @@ pub(crate) async fn delete<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = open(&state, &connection, request).await?;
-    let wanted = DeleteApiKeyBody::read(&bytes)?;
+    let wanted: DeleteApiKeyRequest = decode::body_with_secrets(&bytes)?;
     let deleted = async {
+        check_secret("apiKey", &wanted.api_key)?;
+        check_secret("licenceKey", &wanted.licence_key)?;
         if let Some(fault) = SecretKind::ApiKey.fault(&wanted.api_key) {
             return Err(Problem::new(Code::ApiKeyNotFound, fault));
         }

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use evermind_lock::command::{Action, CreateLicence, LicenceId, UpdateLicence};
+use evermind_lock::command::{Action, LicenceId};
 use evermind_lock::licence::{ApiKeyView, LicenceView};
-use evermind_lock::names::IdentityId;
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_lock::table::LockTable;
+use evermind_protocol::{
+    Code, CreateLicenceRequest, LicencesPage, NewLicenceKey, UpdateLicenceRequest,
+};
 use evermind_raft::api::Consistency::Linearizable;
 use http::{Request, Response, StatusCode};
 
@@ -17,15 +19,14 @@ use super::extract::{ApiKeyPath, LicencePath, Operator, Query};
 use super::state::AppState;
 use super::{body, respond};
 use crate::backend::Backend;
-use crate::contract::account_replies::{LicenceReply, LicencesReply, NewLicenceReply, UsageReply};
-use crate::contract::account_requests::{CreateLicenceBody, UpdateLicenceBody};
-use crate::contract::code::Code;
+use crate::contract::accounts::{licence_info, licence_update, new_licence, usage_info};
 use crate::contract::dates;
+use crate::contract::decode;
+use crate::contract::encode::json;
 use crate::contract::ids::licence_id;
-use crate::contract::lock_replies::json;
 use crate::contract::problem::Problem;
 use crate::contract::query::LicencesQuery;
-use crate::contract::secrets::{Secret, SecretKind, new_identity};
+use crate::contract::secrets::{Secret, SecretKind};
 
 pub(crate) async fn create<B: Backend>(
     operator: Operator,
@@ -34,36 +35,26 @@ pub(crate) async fn create<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted = CreateLicenceBody::read(&bytes, state.wall_ms())?;
-    let soft_fail = wanted.soft_fail;
-    let created = create_licence(&state, (operator, sender), wanted).await;
-    created.map_err(|problem| problem.soften(soft_fail))
+    let wanted: CreateLicenceRequest = decode::body(&bytes)?;
+    let created = create_licence(&state, (operator, sender), &wanted).await;
+    created.map_err(|problem| problem.soften(wanted.soft_fail))
 }
 
 async fn create_licence<B: Backend>(
     state: &Arc<AppState<B>>,
     (operator, sender): (Operator, Sender),
-    wanted: CreateLicenceBody,
+    wanted: &CreateLicenceRequest,
 ) -> Result<Response<Body>, Problem> {
     let secret = Secret::new(SecretKind::LicenceKey)?;
-    let identity = match wanted.identity {
-        Some(identity) => identity,
-        None => IdentityId::new(&new_identity()?).expect("a generated identity is valid"),
-    };
-    let action = Action::CreateLicence(CreateLicence {
-        name: wanted.name,
-        identity: identity.clone(),
-        key: secret.hash(),
-        limit: wanted.limit,
-        period: wanted.period,
-        expires_ms: wanted.expires_ms,
-    });
+    let licence = new_licence(wanted, secret.hash(), state.wall_ms())?;
+    let identity = licence.identity.to_string();
+    let action = Action::CreateLicence(licence);
     let reply = move |outcome| match outcome {
         Outcome::LicenceCreated(id) => {
-            let mut response = json(&NewLicenceReply {
+            let mut response = json(&NewLicenceKey {
                 id: licence_id(id),
-                identity: identity.as_str(),
-                licence_key: secret.text(),
+                identity,
+                licence_key: secret.text().to_owned(),
             });
             *response.status_mut() = StatusCode::CREATED;
             Ok(response)
@@ -86,8 +77,8 @@ pub(crate) async fn list<B: Backend>(
     let more = licences.len() > limit;
     licences.truncate(limit);
     let last = licences.last().filter(|_| more);
-    let views = licences.iter().map(|view| LicenceReply::new(view, None));
-    Ok(json(&LicencesReply {
+    let views = licences.iter().map(|view| licence_info(view, None));
+    Ok(json(&LicencesPage {
         cursor: last.map(|last| licence_id(last.id)),
         licences: views.collect(),
     }))
@@ -99,7 +90,7 @@ pub(crate) async fn show<B: Backend>(
     LicencePath(id): LicencePath,
 ) -> Result<Response<Body>, Problem> {
     let (view, keys) = find(&state, id).await?;
-    Ok(json(&LicenceReply::new(&view, Some(&keys))))
+    Ok(json(&licence_info(&view, Some(&keys))))
 }
 
 pub(crate) async fn usage<B: Backend>(
@@ -108,7 +99,7 @@ pub(crate) async fn usage<B: Backend>(
     LicencePath(id): LicencePath,
 ) -> Result<Response<Body>, Problem> {
     let (view, _) = find(&state, id).await?;
-    Ok(json(&UsageReply::new(&view)))
+    Ok(json(&usage_info(&view)))
 }
 
 pub(super) async fn find<B: Backend>(
@@ -129,13 +120,9 @@ pub(crate) async fn update<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted = UpdateLicenceBody::read(&bytes, state.wall_ms())?;
-    let action = Action::UpdateLicence(UpdateLicence {
-        licence,
-        name: wanted.name,
-        limit: wanted.limit,
-        expires_ms: wanted.expires_ms,
-    });
+    let wanted: UpdateLicenceRequest = decode::body(&bytes)?;
+    let update = licence_update(&wanted, licence, state.wall_ms());
+    let action = Action::UpdateLicence(update.map_err(|problem| problem.soften(wanted.soft_fail))?);
     let before = find(&state, licence)
         .await
         .ok()

@@ -21,6 +21,7 @@ use evermind_lock::mutant;
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 use evermind_lock::outcome::{Decision, HeldReason, Outcome, Refusal};
 use evermind_lock::view::Standing;
+use evermind_protocol::{Code, Extended, Grant, Released};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use uuid::{NoContext, Timestamp, Uuid};
 
@@ -33,15 +34,12 @@ use super::state::AppState;
 use super::{body, window};
 use crate::admission::Purpose;
 use crate::backend::{Backend, PendingAcquire};
-use crate::contract::code::Code;
+use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::fields::read_body;
 use crate::contract::idempotency::idempotency;
-use crate::contract::lock_replies::{
-    AcquiredReply, Config, ExtendedReply, ReleasedReply, json, json_bytes, ok,
-};
+use crate::contract::lock_replies::{Config, share_fields};
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
-use crate::contract::operation::LockOperation;
-use crate::contract::problem::Problem;
+use crate::contract::problem::{LockOperation, Problem};
 
 const ADVICE: HeaderName = HeaderName::from_static("evermind-advice");
 
@@ -122,7 +120,7 @@ pub(crate) async fn acquire<B: Backend>(
         uuid: (wanted.uuid.clone()).unwrap_or_else(new_holder),
         fifo: wanted.fifo,
         owner: wanted.owner.clone(),
-        share: wanted.terms().share.into(),
+        share: share_fields(wanted.terms().share),
         max_hold: wanted.max_hold_ms,
         lock_delay: (wanted.lock_delay_ms > 0).then_some(wanted.lock_delay_ms),
     };
@@ -213,14 +211,14 @@ async fn wait_for_grant<B: Backend>(
             granted.fencing_token,
         )
     });
-    let bytes = json_bytes(&AcquiredReply {
+    let bytes = json_bytes(&Grant {
         acquired: true,
         lock_acquisition_attempts: granted.attempts,
-        config,
+        config: &*config,
         message: (),
         fencing_token: granted.fencing_token,
-        expires_in,
-        waited: granted.waited_ms,
+        expires_in_ms: expires_in,
+        waited_ms: granted.waited_ms,
         fence_from,
     });
     let mut response = if granted.waited_ms == 0 {
@@ -341,11 +339,11 @@ pub(crate) async fn extend<B: Backend>(
             Outcome::Extended {
                 fencing_token,
                 expires_in_ms,
-            } => Ok(json(&ExtendedReply {
+            } => Ok(json(&Extended {
                 extended: true,
                 keys: wanted.keys,
                 message: (),
-                expires_in: expires_in_ms,
+                expires_in_ms,
                 fencing_token,
                 waiting: state.find_local(|table| match table.standing(&resource, fencing_token) {
                     Standing::Sharing { waiting } => Some(waiting),
@@ -390,7 +388,7 @@ pub(crate) async fn release<B: Backend>(
             })),
         }));
         let reply = |outcome| match outcome {
-            Outcome::Released => Ok(json(&ReleasedReply {
+            Outcome::Released => Ok(json(&Released {
                 released: true,
                 keys: wanted.keys,
                 message: (),

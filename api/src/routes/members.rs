@@ -9,6 +9,7 @@ use evermind_lock::command::{Action, ChangeMember, NodeId};
 use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::Role;
 use evermind_lock::outcome::{MemberRefusal, Refusal};
+use evermind_protocol::{Code, JoinToken, JoinTokenRequest, LeaderRequest, MemberRequest};
 use evermind_raft::api::ClusterStatus;
 use evermind_raft::peer::Replaces;
 use futures_util::future::join_all;
@@ -19,10 +20,12 @@ use super::extract::{MemberPath, Operator};
 use super::state::AppState;
 use super::{audit, body, respond};
 use crate::backend::Backend;
-use crate::contract::cluster_requests::{JoinTokenBody, JoinTokenReply, LeaderBody, MemberBody};
-use crate::contract::code::Code;
+use crate::contract::cluster::{
+    check_node, cluster_info, join_token_terms, member_role, wanted_role,
+};
 use crate::contract::dates;
-use crate::contract::lock_replies::{ClusterReply, json, role_text};
+use crate::contract::decode;
+use crate::contract::encode::json;
 use crate::contract::problem::Problem;
 
 pub(crate) async fn show<B: Backend>(
@@ -30,7 +33,7 @@ pub(crate) async fn show<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
 ) -> Response<Body> {
     let status = state.backend.status().cluster;
-    json(&ClusterReply::new(&status, state.events.cluster_id))
+    json(&cluster_info(&status, state.events.cluster_id))
 }
 
 pub(crate) async fn token<B: Backend>(
@@ -40,11 +43,13 @@ pub(crate) async fn token<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted = JoinTokenBody::read(&bytes)?;
-    let ttl = Duration::from_millis(wanted.ttl_ms);
+    let wanted: JoinTokenRequest = decode::body(&bytes)?;
+    let soften = |problem: Problem| problem.soften(wanted.soft_fail);
+    let (uses, ttl_ms) = join_token_terms(&wanted).map_err(soften)?;
+    let ttl = Duration::from_millis(ttl_ms);
     let record = Record::of(sender, Actor::AdminToken(operator.0), "create-join-token")
-        .with("uses", &wanted.uses)
-        .with("ttl_ms", &wanted.ttl_ms)
+        .with("uses", &uses)
+        .with("ttl_ms", &ttl_ms)
         .with_any("replaces", wanted.replaces)
         .with_any("no_replace", wanted.no_replace.then_some(true));
     let create = move |state: Arc<AppState<B>>| async move {
@@ -56,14 +61,14 @@ pub(crate) async fn token<B: Backend>(
             None if wanted.no_replace => Replaces::Nobody,
             None => Replaces::ByAddress,
         };
-        let created = state.backend.join_token(wanted.uses, ttl, replaces).await;
+        let created = state.backend.join_token(uses, ttl, replaces).await;
         let created = created.map_err(Problem::from)?;
         let node = created.node.map(|node| format!("node {node}"));
         Ok((created, node))
     };
     let created = record.around(&state, create).await;
-    let created = created.map_err(|problem| problem.soften(wanted.soft_fail))?;
-    Ok(json(&JoinTokenReply {
+    let created = created.map_err(soften)?;
+    Ok(json(&JoinToken {
         token: created.token,
         expires_at: dates::format(created.expires_ms).unwrap_or_default(),
         node: created.node,
@@ -78,15 +83,17 @@ pub(crate) async fn change<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted = MemberBody::read(&bytes)?;
+    let wanted: MemberRequest = decode::body(&bytes)?;
+    let soften = |problem: Problem| problem.soften(wanted.soft_fail);
+    let role = member_role(&wanted).map_err(soften)?;
     let action = Action::ChangeMember(ChangeMember {
         node,
-        role: wanted.role,
+        role,
         replaces: wanted.replaces,
     });
     let status = state.backend.status().cluster;
     let gives_up =
-        |old: &_| wanted.role != Role::Voter || wanted.replaces.is_some_and(|other| other != *old);
+        |old: &_| role != Role::Voter || wanted.replaces.is_some_and(|other| other != *old);
     let itself = status
         .left_without(node)
         .filter(gives_up)
@@ -101,20 +108,19 @@ pub(crate) async fn change<B: Backend>(
         return Err(Problem::new(Code::ClusterConflict, detail).soften(wanted.soft_fail));
     }
     let member = status.members.iter().find(|member| member.id == node);
-    let loses_vote = member.is_some_and(|member| {
-        member.voter && wanted.role != Role::Voter && member.wanted != Some(wanted.role)
-    });
+    let loses_vote = member
+        .is_some_and(|member| member.voter && role != Role::Voter && member.wanted != Some(role));
     if loses_vote && !wanted.force {
         let checked = check_majority_without(&state.backend, &status, node).await;
-        checked.map_err(|problem| problem.soften(wanted.soft_fail))?;
+        checked.map_err(soften)?;
     }
-    let before = member.and_then(|member| member.wanted).map(role_text);
+    let before = member.and_then(|member| member.wanted).map(wanted_role);
     let record = Record::new(sender, Actor::AdminToken(operator.0), &action);
     let record = record
         .with_any("force", wanted.force.then_some(true))
         .with_any("before", before);
     let changed = record.decide(&state, action, respond::done).await;
-    changed.map_err(|problem| problem.soften(wanted.soft_fail))
+    changed.map_err(soften)
 }
 
 /// Refuses if the voters other than `node` have no majority that is up. They are probed, because a
@@ -149,7 +155,9 @@ pub(crate) async fn lead<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted = LeaderBody::read(&bytes)?;
+    let wanted: LeaderRequest = decode::body(&bytes)?;
+    let soften = |problem: Problem| problem.soften(wanted.soft_fail);
+    check_node("node", wanted.node).map_err(soften)?;
     let record = Record::of(sender, Actor::AdminToken(operator.0), "transfer-leadership");
     let hand_over = move |state: Arc<AppState<B>>| async move {
         Ok((state.backend.hand_over(wanted.node).await?, None))
@@ -158,7 +166,7 @@ pub(crate) async fn lead<B: Backend>(
         .with_any("member", wanted.node)
         .around(&state, hand_over)
         .await;
-    handed_over.map_err(|problem| problem.soften(wanted.soft_fail))?;
+    handed_over.map_err(soften)?;
     Ok(respond::no_content())
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
+use evermind_protocol::Code;
 use http::header::{CONTENT_TYPE, HOST};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response};
@@ -15,7 +16,6 @@ use super::connection::ClientConnection;
 use super::state::AppState;
 use crate::access::MetricsAccess;
 use crate::backend::Backend;
-use crate::contract::code::Code;
 use crate::contract::problem::Problem;
 use crate::metrics::node::page;
 

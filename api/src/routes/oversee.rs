@@ -7,10 +7,12 @@ use axum::extract::State;
 use bytes::Bytes;
 use evermind_lock::command::{Action, EvictWaiter, ForceRelease, KeyId, SetLimit};
 use evermind_lock::key_terms::Permission;
+use evermind_lock::limits::PERMITS_MAX;
 use evermind_lock::names::Owner;
 use evermind_lock::outcome::Outcome;
 use evermind_lock::table::LockTable;
 use evermind_lock::view::PageSize;
+use evermind_protocol::{Code, ForceReleased, LimitRequest, SemaphoreLimit};
 use evermind_raft::api::Consistency::Linearizable;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response};
@@ -21,12 +23,11 @@ use super::read::check_terms;
 use super::state::AppState;
 use super::{body, respond};
 use crate::backend::Backend;
-use crate::contract::code::Code;
-use crate::contract::description::{ForceReleasedReply, WaitersReply};
-use crate::contract::lock_replies::{LockReply, LocksReply, json, json_bytes, ok};
+use crate::contract::decode;
+use crate::contract::encode::{json, json_bytes, ok};
+use crate::contract::lock_replies::{lock_info, locks_page, waiters_page};
 use crate::contract::problem::Problem;
 use crate::contract::query::{ForceQuery, LocksQuery, WaitersQuery, cursor};
-use crate::contract::semaphore::{LimitBody, LimitReply};
 
 impl Overseer {
     /// The API key, if it is one.
@@ -61,7 +62,7 @@ pub(crate) async fn lock<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
 ) -> Result<Response<Body>, Problem> {
     match respond::read_table(&state, Linearizable, |table| table.lock(&resource)).await? {
-        Some(view) => Ok(json(&LockReply::from(&view))),
+        Some(view) => Ok(json(&lock_info(&view))),
         None => Err(Problem::new(Code::LockNotFound, "the lock is free")),
     }
 }
@@ -87,7 +88,7 @@ pub(crate) async fn locks<B: Backend>(
     let read = (state.backend).list(Linearizable, &identity, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     let cursor = page.next_after.as_ref().map(cursor);
-    let encode = || json_bytes(&LocksReply::new(&page, cursor));
+    let encode = || json_bytes(&locks_page(&page, cursor));
     let bytes = state.time_shares.run(None, encode).await;
     Ok(ok(Body::from(room.hold(bytes))))
 }
@@ -111,7 +112,7 @@ pub(crate) async fn waiters<B: Backend>(
         checked.map(|()| table.waiters(&resource, after, limit))
     };
     let page = respond::read_table(&state, consistency, read).await??;
-    let encode = || json_bytes(&WaitersReply::from(&page));
+    let encode = || json_bytes(&waiters_page(&page));
     let payer = who.key().map(|_| &resource.identity);
     let bytes = state.time_shares.run(payer, encode).await;
     Ok(ok(Body::from(room.hold(bytes))))
@@ -138,10 +139,10 @@ pub(crate) async fn release<B: Backend>(
         reason,
     });
     let reply = move |outcome| match outcome {
-        Outcome::ForceReleased(owner) => Ok(json(&ForceReleasedReply {
+        Outcome::ForceReleased(owner) => Ok(json(&ForceReleased {
             released: true,
             fencing_token,
-            owner: owner.as_ref().map(Owner::as_str),
+            owner: owner.as_ref().map(Owner::to_string),
         })),
         other => Err(other),
     };
@@ -157,16 +158,18 @@ pub(crate) async fn set_limit<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     who.may_force(&state, &sender, resource.key.as_str())?;
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let LimitBody { limit, soft_fail } = LimitBody::read(&bytes)?;
-    let key = resource.key.clone();
+    let LimitRequest { limit, soft_fail } = decode::body(&bytes)?;
+    decode::in_range("limit", limit, 1..=PERMITS_MAX)
+        .map_err(|problem| problem.soften(soft_fail))?;
+    let key = resource.key.to_string();
     let action = Action::SetLimit(SetLimit {
         caller: who.key(),
         resource,
         limit,
     });
     let reply = move |outcome| match outcome {
-        Outcome::LimitSet { permits } => Ok(json(&LimitReply {
-            key: key.as_str(),
+        Outcome::LimitSet { permits } => Ok(json(&SemaphoreLimit {
+            key,
             limit,
             permits_in_use: permits,
         })),

@@ -9,7 +9,7 @@ use http::header::{
 use http::{HeaderValue, Request, Response, StatusCode};
 
 use super::respond::not_found;
-use crate::contract::lock_replies::ok;
+use crate::contract::encode::ok;
 use crate::contract::problem::Problem;
 
 /// Generated from the sources. A test checks that it is up to date.

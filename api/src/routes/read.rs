@@ -11,6 +11,7 @@ use evermind_lock::names::{Key, Resource};
 use evermind_lock::outcome::{Missing, Refusal};
 use evermind_lock::table::LockTable;
 use evermind_lock::view::PageSize;
+use evermind_protocol::{Code, Liveness, Readiness};
 use evermind_raft::api::Consistency;
 use http::Response;
 
@@ -19,10 +20,9 @@ use super::extract::{LockPath, Query, Reader};
 use super::respond;
 use super::state::AppState;
 use crate::backend::Backend;
-use crate::contract::code::Code;
-use crate::contract::lock_replies::{
-    ClusterReply, Liveness, LockReply, LocksReply, Readiness, json, json_bytes, ok,
-};
+use crate::contract::cluster::cluster_info;
+use crate::contract::encode::{json, json_bytes, ok};
+use crate::contract::lock_replies::{lock_info, locks_page};
 use crate::contract::problem::Problem;
 use crate::contract::query::{LockQuery, LocksQuery, cursor};
 
@@ -52,9 +52,9 @@ async fn one<B: Backend>(
     };
     let read = |table: &LockTable| table.check_key(caller.id).map(|()| table.lock(&resource));
     match respond::read_table(state, consistency, read).await?? {
-        Some(view) if view.grants.len() <= FEW_HOLDERS => Ok(json(&LockReply::from(&view))),
+        Some(view) if view.grants.len() <= FEW_HOLDERS => Ok(json(&lock_info(&view))),
         Some(view) => {
-            let encode = || json(&LockReply::from(&view));
+            let encode = || json(&lock_info(&view));
             Ok(state.time_shares.run(Some(&caller.identity), encode).await)
         }
         None => Err(Problem::new(Code::LockNotFound, "the lock is free")),
@@ -97,7 +97,7 @@ pub(crate) async fn locks<B: Backend>(
     // Checked after the listing, so that a deleted key never sees later state.
     check_key(&state, caller.id)?;
     let cursor = page.next_after.as_ref().map(cursor);
-    let encode = || json_bytes(&LocksReply::new(&page, cursor));
+    let encode = || json_bytes(&locks_page(&page, cursor));
     let bytes = state.time_shares.run(Some(&caller.identity), encode).await;
     Ok(ok(Body::from(room.hold(bytes))))
 }
@@ -107,7 +107,7 @@ pub(crate) async fn cluster<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
 ) -> Response<Body> {
     let status = state.backend.status().cluster;
-    json(&ClusterReply::new(&status, state.events.cluster_id))
+    json(&cluster_info(&status, state.events.cluster_id))
 }
 
 /// Says nothing about the cluster: restarting a node does not bring back a majority.

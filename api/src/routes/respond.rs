@@ -8,14 +8,14 @@ use std::time::Duration;
 use axum::body::Body;
 use evermind_lock::outcome::{Decision, Outcome, Refusal};
 use evermind_lock::table::LockTable;
+use evermind_protocol::Code;
 use evermind_raft::api::{Consistency, NodeError};
 use http::{HeaderValue, Response, StatusCode};
 
 use super::state::AppState;
 use super::timeout::poll_or_timeout;
 use crate::backend::Backend;
-use crate::contract::code::Code;
-use crate::contract::lock_replies::LOG_INDEX;
+use crate::contract::encode::LOG_INDEX;
 use crate::contract::problem::Problem;
 
 /// Waits for a read. Nothing is proposed, so a timeout is 503 and never an unknown outcome.

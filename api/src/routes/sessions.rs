@@ -5,18 +5,19 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::{Action, SessionCommand, SessionId, SessionStep};
-use evermind_lock::outcome::Outcome;
+use evermind_lock::outcome::{Outcome, Refusal};
+use evermind_protocol::{Session, SessionIdRequest, SessionRequest};
 use http::{HeaderMap, Request, Response};
 
 use super::extract::{Keeper, SessionPath};
 use super::state::AppState;
 use super::{body, respond};
 use crate::backend::Backend;
+use crate::contract::encode::json;
 use crate::contract::idempotency::idempotency;
-use crate::contract::lock_replies::json;
+use crate::contract::ids::{parse_session, session_text};
 use crate::contract::problem::Problem;
-use crate::contract::session::{SessionBody, SessionIdBody, SessionReply};
-use crate::contract::session_id::session_text;
+use crate::contract::{decode, session};
 
 pub(crate) async fn open<B: Backend>(
     keeper: Keeper,
@@ -25,16 +26,17 @@ pub(crate) async fn open<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted = SessionBody::read(&bytes)?;
+    let wanted: SessionRequest<_> = decode::body(&bytes)?;
     let (soft_fail, ttl_ms) = (wanted.soft_fail, wanted.ttl_ms);
+    let description = session::validate(&wanted).map_err(|problem| problem.soften(soft_fail))?;
     let mut id = SessionId([0; 16]);
     getrandom::fill(&mut id.0)?;
     let idempotency = idempotency(
         &headers,
-        || wanted.fingerprint(keeper.0.caller.id),
+        || session::fingerprint(keeper.0.caller.id, ttl_ms, &description),
         || state.cluster_ms(),
     )?;
-    let step = SessionStep::open(ttl_ms, wanted.description(), idempotency);
+    let step = SessionStep::open(ttl_ms, description, idempotency);
     let opened = decide(&state, &keeper, id, step).await;
     opened.map_err(|problem| problem.soften(soft_fail))
 }
@@ -62,8 +64,11 @@ async fn by_body<B: Backend>(
     step: SessionStep,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let SessionIdBody { session, soft_fail } = SessionIdBody::read(&bytes)?;
-    let decided = decide(state, keeper, session, step).await;
+    let SessionIdRequest { session, soft_fail } = decode::body_with_secrets(&bytes)?;
+    let decided = match parse_session(&session) {
+        Some(id) => decide(state, keeper, id, step).await,
+        None => Err(Refusal::SessionNotFound { attempts: 0 }.into()),
+    };
     decided.map_err(|problem| problem.soften(soft_fail))
 }
 
@@ -95,10 +100,10 @@ async fn decide<B: Backend>(
         id,
         step,
     }));
-    let open = |id, expires_in| {
-        json(&SessionReply {
+    let open = |id, expires_in_ms| {
+        json(&Session {
             id: session_text(id),
-            expires_in,
+            expires_in_ms,
             prefer_other_node: is_keep_alive && state.backend.sheds_keep_alives(),
         })
     };

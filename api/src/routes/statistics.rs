@@ -14,12 +14,12 @@ use super::extract::{Query, Reader};
 use super::read::check_terms;
 use super::state::AppState;
 use crate::backend::Backend;
-use crate::contract::lock_replies::{json_bytes, ok};
+use crate::contract::encode::{json_bytes, ok};
 use crate::contract::lock_statistics::{
-    ArrivalsQuery, ArrivalsReply, StatisticsQuery, StatisticsReply,
+    ArrivalsQuery, StatisticsQuery, advised_statistics, arrivals_reply, top_statistics,
 };
 use crate::contract::problem::Problem;
-use crate::contract::retry_advice::{OptimizeQuery, RetryCostsReply};
+use crate::contract::retry_advice::{OptimizeQuery, retry_costs_reply};
 
 /// A summary takes some microseconds. This many are one step of a time share.
 const SUMMARIES_AT_ONCE: usize = 32;
@@ -33,7 +33,7 @@ pub(crate) async fn keys<B: Backend>(
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
     let room = state.pages.reserve(identity)?;
     let (since_ms, mut locks) = summaries(&state, identity, &query.prefix).await;
-    let encode = || json_bytes(&StatisticsReply::new(since_ms, &mut locks, &query));
+    let encode = || json_bytes(&top_statistics(since_ms, &mut locks, &query));
     let bytes = state.time_shares.run(Some(identity), encode).await;
     Ok(ok(Body::from(room.hold(bytes))))
 }
@@ -48,14 +48,14 @@ pub(crate) async fn optimize<B: Backend>(
     let room = state.pages.reserve(identity)?;
     let (since_ms, locks) = summaries(&state, identity, &prefix).await;
     let encode = || {
-        let locks = StatisticsReply::advised(since_ms, &locks, goal);
+        let locks = advised_statistics(since_ms, &locks, goal);
         let (since, mut costs) = state
             .retry_costs
             .of(identity, &prefix, std::time::Instant::now());
         if goal.is_some_and(|goal| goal != Goal::Cost) {
             costs.clear();
         }
-        json_bytes(&RetryCostsReply::new(since, &costs, locks))
+        json_bytes(&retry_costs_reply(since, &costs, locks))
     };
     let bytes = state.time_shares.run(Some(identity), encode).await;
     Ok(ok(Body::from(room.hold(bytes))))
@@ -85,14 +85,14 @@ async fn summaries<B: Backend>(
 pub(crate) async fn arrivals<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,
-    Query(ArrivalsQuery(key)): Query<ArrivalsQuery>,
+    Query(ArrivalsQuery { key }): Query<ArrivalsQuery>,
 ) -> Result<Response<Body>, Problem> {
     check_terms(&admitted.caller, Permission::Read, key.as_str())?;
     let identity = admitted.caller.identity.clone();
     let room = state.pages.reserve(&identity)?;
     let resource = Resource { identity, key };
     let encode = || {
-        json_bytes(&ArrivalsReply::new(
+        json_bytes(&arrivals_reply(
             &state.events.statistics.arrivals(&resource),
         ))
     };

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
+use evermind_protocol::Code;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 
-use crate::contract::code::Code;
-use crate::contract::operation::LockOperation;
+use crate::contract::problem::LockOperation;
 use crate::log_throttle::LogThrottle;
 use crate::metrics::http::{HttpMetrics, Operation, Outcome};
 use crate::routes::delivery::WaitedGrant;

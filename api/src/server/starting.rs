@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use evermind_protocol::Code;
 use http::header::{HeaderName, SERVER};
 use http::{HeaderValue, Request, Response};
 use hyper::server::conn::http1;
@@ -15,9 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use super::app::request_id;
 use super::listen::Listen;
-use crate::contract::code::Code;
-use crate::contract::operation::LockOperation;
-use crate::contract::problem::Problem;
+use crate::contract::problem::{LockOperation, Problem};
 use crate::routes::read::livez;
 
 /// The most connections at a time.

@@ -108,17 +108,20 @@ async fn bad_bodies() {
         ("", "one JSON object"),
         (r#""evl_12345678""#, "one JSON object"),
         (r#"{"evl_12345678":1}"#, "nothing else"),
-        (r#"{"softFail":"evl_12345678"}"#, "one JSON object"),
+        (
+            r#"{"softFail":"evl_12345678"}"#,
+            "softFail must be true or false",
+        ),
         ("[]", "one JSON object"),
         ("{}", "licenceKey is required"),
-        (
-            r#"{"licenceKey":12345678}"#,
-            "licenceKey is required: a string",
-        ),
+        (r#"{"licenceKey":12345678}"#, "licenceKey must be a string"),
         (r#"{"licenceKey":""}"#, "1 to 256"),
         (r#"{"licenceKey":"a b"}"#, "visible"),
         (r#"{"licenceKey":"evl_right","apiKey":"x"}"#, "nothing else"),
-        (r#"{"licenceKey":"a","licenceKey":"b"}"#, "each once"),
+        (
+            r#"{"licenceKey":"a","licenceKey":"b"}"#,
+            "licenceKey is allowed only once",
+        ),
     ] {
         let reply = create(&server, body).await;
         assert_eq!(

@@ -1,15 +1,14 @@
 //! Operations on API keys and licences.
 
-use http::Method;
-use serde_json::json;
-
-use super::{Call, Client, Reply, bearer, encode, parse, refused};
-use crate::error::Error;
-use crate::licences::{
-    ApiKeyTerms, LicenceInfo, LicenceUpdate, LicencesPage, NewApiKey, NewLicence, NewLicenceKey,
-    UsageInfo,
+use evermind_protocol::{
+    ApiKeyRequest, CreateLicenceRequest, DeleteApiKeyRequest, LicenceInfo, LicencesPage, NewApiKey,
+    NewLicenceKey, UpdateLicenceRequest, UsageInfo,
 };
-use crate::messages::Response;
+use http::Method;
+
+use super::{Call, Client, bearer, encode, parse};
+use crate::error::Error;
+use crate::response::Response;
 
 impl Client {
     /// Creates an API key with a licence key. Only this response contains the API key.
@@ -20,15 +19,11 @@ impl Client {
     /// client does not retry then.
     pub async fn create_api_key(
         &self,
-        licence_key: &str,
-        terms: &ApiKeyTerms,
+        request: &ApiKeyRequest,
     ) -> Result<Response<NewApiKey>, Error> {
-        let body = serde_json::to_value(terms);
-        let mut body = body.map_err(|error| Error::Request(error.to_string()))?;
-        body["licenceKey"] = licence_key.into();
         let call = Call {
             creates: Some("an API key"),
-            ..Call::new(Method::POST, "/api-key").body(body.to_string())
+            ..Call::new(Method::POST, "/api-key").json(request)
         };
         parse(self.send(call, None).await?)
     }
@@ -54,9 +49,13 @@ impl Client {
     ///
     /// [`Code::ApiKeyNotFound`](crate::Code::ApiKeyNotFound) if the key belongs to another licence.
     pub async fn delete_api_key(&self, licence_key: &str, api_key: &str) -> Result<(), Error> {
-        let body = json!({ "licenceKey": licence_key, "apiKey": api_key });
-        let call = Call::new(Method::DELETE, "/api-key").body(body.to_string());
-        expect_no_content(&self.send(call, None).await?)
+        let request = DeleteApiKeyRequest {
+            licence_key: licence_key.to_owned(),
+            api_key: api_key.to_owned(),
+            soft_fail: false,
+        };
+        let call = Call::new(Method::DELETE, "/api-key").json(&request);
+        self.execute(call).await
     }
 
     /// Issues a licence. Only this response contains the licence key.
@@ -66,12 +65,11 @@ impl Client {
     /// [`Error::MaybeCreated`], as in [`Client::create_api_key`].
     pub async fn create_licence(
         &self,
-        licence: &NewLicence,
+        licence: &CreateLicenceRequest,
     ) -> Result<Response<NewLicenceKey>, Error> {
-        let body = serde_json::to_vec(licence).map_err(|e| Error::Request(e.to_string()))?;
         let call = Call {
             creates: Some("a licence"),
-            ..Call::new(Method::POST, "/admin/licences").body(body)
+            ..Call::new(Method::POST, "/admin/licences").json(licence)
         };
         parse(self.send(call, None).await?)
     }
@@ -99,7 +97,7 @@ impl Client {
     /// Deletes an API key of a licence by its id, written `key_12`. Deleting it again succeeds.
     pub async fn delete_licence_key(&self, licence: &str, key: &str) -> Result<(), Error> {
         let path = format!("/admin/licences/{}/keys/{}", encode(licence), encode(key));
-        expect_no_content(&self.send(Call::new(Method::DELETE, path), None).await?)
+        self.execute(Call::new(Method::DELETE, path)).await
     }
 
     /// Changes the name, the limit or the expiry of a licence. Its keys stay valid, and a later
@@ -108,23 +106,19 @@ impl Client {
     /// # Errors
     ///
     /// [`Code::LicenceInactive`](crate::Code::LicenceInactive) if the licence was revoked.
-    pub async fn update_licence(&self, id: &str, update: &LicenceUpdate) -> Result<(), Error> {
+    pub async fn update_licence(
+        &self,
+        id: &str,
+        update: &UpdateLicenceRequest,
+    ) -> Result<(), Error> {
         let path = format!("/admin/licences/{}", encode(id));
-        let body = serde_json::to_vec(update).map_err(|e| Error::Request(e.to_string()))?;
-        let call = Call::new(Method::PATCH, path).body(body);
-        expect_no_content(&self.send(call, None).await?)
+        let call = Call::new(Method::PATCH, path).json(update);
+        self.execute(call).await
     }
 
     /// Revokes a licence permanently. Revoking it again succeeds.
     pub async fn revoke_licence(&self, id: &str) -> Result<(), Error> {
         let path = format!("/admin/licences/{}", encode(id));
-        expect_no_content(&self.send(Call::new(Method::DELETE, path), None).await?)
-    }
-}
-
-pub(super) fn expect_no_content(reply: &Reply) -> Result<(), Error> {
-    match reply.status {
-        204 => Ok(()),
-        _ => Err(refused(reply)),
+        self.execute(Call::new(Method::DELETE, path)).await
     }
 }

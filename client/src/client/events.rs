@@ -4,14 +4,14 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use evermind_protocol::{Code, EventType, LockEvent};
 use http_body_util::BodyExt as _;
 
 use super::{Client, encode, refused};
 use crate::attempt::{Attempt, FailedAttempt, classify};
 use crate::backoff::Backoff;
 use crate::clock::Moment;
-use crate::error::{Code, Error, Problem};
-use crate::events::{LockEvent, Watch};
+use crate::error::{Error, Problem};
 use crate::reserved_names;
 use crate::transport::{Call, Download};
 
@@ -22,6 +22,31 @@ const SILENCE_MAX: Duration = Duration::from_secs(32);
 const LINE_BYTES_MAX: usize = 64 << 10;
 
 const LAGGED: &[u8] = br#"{"type":"lagged"}"#;
+
+/// The locks and event types to watch.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Watch {
+    /// Watch only the lock with this key.
+    pub key: Option<String>,
+    /// Watch only the locks whose keys start with this prefix. Ignored if `key` is set.
+    pub prefix: String,
+    /// The event types to receive. If empty, all types except `extended` and `session_ended`.
+    pub types: Vec<EventType>,
+    /// If true, the stream starts with a `held` event for each lock that is currently held.
+    pub snapshot: bool,
+    /// If true, watch the locks of all identities. Requires [`Client::admin`], and cannot be
+    /// combined with `snapshot`.
+    pub is_operator: bool,
+}
+
+/// An event from [`LockEvents::next`].
+#[derive(Debug, Clone)]
+pub struct ReceivedEvent {
+    /// The parsed event.
+    pub value: LockEvent,
+    /// The event as the server sent it.
+    pub body: String,
+}
 
 /// What happens to locks, in the order in which it happened.
 ///
@@ -62,21 +87,21 @@ impl LockEvents<'_> {
     ///
     /// [`Error::Refused`] if the API key may not watch these locks, or no longer. The error of the last node if none
     /// answers for 30 s.
-    pub async fn next(&mut self) -> Result<LockEvent, Error> {
+    pub async fn next(&mut self) -> Result<ReceivedEvent, Error> {
         loop {
             while let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
                 let line = self.unread.split_to(end + 1);
                 let event = self.read(&line)?;
                 let had_cursor = self.cursor.is_some();
-                if event.cursor.is_some() {
-                    self.cursor.clone_from(&event.cursor);
+                if event.value.cursor.is_some() {
+                    self.cursor.clone_from(&event.value.cursor);
                 }
                 let was_within_snapshot = self.is_within_snapshot;
-                self.is_within_snapshot = event.kind == "held";
-                match event.kind.as_str() {
-                    "progress" if had_cursor => {}
+                self.is_within_snapshot = event.value.kind == EventType::Held;
+                match event.value.kind {
+                    EventType::Progress if had_cursor => {}
                     // The node closes the stream. Another one may still have the events, or will refuse the API key.
-                    "lagged" | "error" => {
+                    EventType::Lagged | EventType::Error => {
                         self.download = None;
                         if was_within_snapshot {
                             return self.read(LAGGED);
@@ -115,11 +140,11 @@ impl LockEvents<'_> {
         }
     }
 
-    fn read(&self, line: &[u8]) -> Result<LockEvent, Error> {
+    fn read(&self, line: &[u8]) -> Result<ReceivedEvent, Error> {
         reserved_names::check(line).map_err(|why| self.unexpected(why))?;
-        let event = serde_json::from_slice(line).map(|event| LockEvent {
+        let event = serde_json::from_slice(line).map(|value| ReceivedEvent {
+            value,
             body: String::from_utf8_lossy(line).trim_end().to_owned(),
-            ..event
         });
         event.map_err(|error| self.unexpected(error.to_string()))
     }
@@ -134,7 +159,7 @@ impl LockEvents<'_> {
     }
 
     /// Connects to a node. Returns an event if no node has what came after the last one.
-    async fn connect(&mut self) -> Result<Option<LockEvent>, Error> {
+    async fn connect(&mut self) -> Result<Option<ReceivedEvent>, Error> {
         let nodes = &self.client.nodes;
         let since = Moment::now();
         let mut backoff = Backoff::default();
@@ -209,6 +234,7 @@ impl LockEvents<'_> {
             None => format!("{path}?prefix={}", encode(prefix)),
         };
         if !types.is_empty() {
+            let types: Vec<_> = types.iter().map(EventType::as_str).collect();
             path.push_str("&types=");
             path.extend(encode(&types.join(",")));
         }

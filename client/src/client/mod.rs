@@ -10,10 +10,14 @@ mod sessions;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use evermind_protocol::{
+    AcquireRequest, Arrivals, ClusterInfo, ExtendRequest, Extended, Grant, LockInfo,
+    LockStatistics, LocksPage, ReleaseRequest, Released, RetryCosts,
+};
 use http::{HeaderValue, Method};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::json;
 
 use crate::attempt::{Attempt, classify};
 use crate::clock::Moment;
@@ -21,18 +25,16 @@ use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
 use crate::hedged_call::HedgedCall;
 use crate::holder::new_uuid;
-use crate::lock_statistics::{Arrivals, LockStatistics};
 use crate::majority;
-use crate::messages::{Acquire, ClusterInfo, Extended, Grant, LockInfo, LocksPage, Response};
 use crate::node_pool::{NodePool, RELEASE};
 use crate::queued_acquire::QueuedAcquire;
-use crate::retry_costs::RetryCosts;
+use crate::response::Response;
 use crate::route::Nearest;
 use crate::tls::{Trust, tls_config};
 use crate::transport::{Call, Reply};
 
 pub use backup::Backup;
-pub use events::LockEvents;
+pub use events::{LockEvents, ReceivedEvent, Watch};
 pub use oversight::LockOf;
 
 /// A client of one cluster. Its connections stay open between calls.
@@ -170,10 +172,10 @@ impl Client {
     /// # Errors
     ///
     /// [`Code::LockHeld`](crate::Code::LockHeld) if the lock is still held after the wait.
-    pub async fn acquire(&self, request: &Acquire) -> Result<Response<Grant>, Error> {
+    pub async fn acquire(&self, request: &AcquireRequest) -> Result<Response<Grant>, Error> {
         let mut request = request.clone();
         request.uuid.get_or_insert_with(new_uuid);
-        let (queued, call) = QueuedAcquire::new(request, Moment::now())?;
+        let (queued, call) = QueuedAcquire::new(request, Moment::now());
         parse(self.send(call, Some(queued)).await?)
     }
 
@@ -189,23 +191,28 @@ impl Client {
         uuid: &str,
         extend_by_ms: u64,
     ) -> Result<Response<Extended>, Error> {
-        let body = json!({ "key": key, "uuid": uuid, "extendBy": extend_by_ms });
-        self.operation("/lock/extend", body.to_string()).await
+        let request = ExtendRequest {
+            key: Some(key.to_owned()),
+            uuid: uuid.to_owned(),
+            extend_by_ms,
+            ..ExtendRequest::default()
+        };
+        self.operation("/lock/extend", &request).await
     }
 
-    /// Releases a lock, or gives up the wait for it. The value is the whole response of the server.
+    /// Releases a lock, or cancels the wait for it.
     ///
     /// # Errors
     ///
     /// Those of [`Client::extend`]. A retry of the same call does not fail because the first
     /// attempt succeeded.
-    pub async fn release(
-        &self,
-        key: &str,
-        uuid: &str,
-    ) -> Result<Response<serde_json::Value>, Error> {
-        let body = json!({ "key": key, "uuid": uuid });
-        self.operation(RELEASE, body.to_string()).await
+    pub async fn release(&self, key: &str, uuid: &str) -> Result<Response<Released>, Error> {
+        let request = ReleaseRequest {
+            key: Some(key.to_owned()),
+            uuid: uuid.to_owned(),
+            ..ReleaseRequest::default()
+        };
+        self.operation(RELEASE, &request).await
     }
 
     /// Reads a held lock. `stale` allows an answer from the node's local state, which may be
@@ -314,12 +321,21 @@ impl Client {
         parse(self.send(Call::get(path), None).await?)
     }
 
+    /// Sends a call whose successful response has no body.
+    async fn execute(&self, call: Call) -> Result<(), Error> {
+        let reply = self.send(call, None).await?;
+        match reply.status {
+            204 => Ok(()),
+            _ => Err(refused(&reply)),
+        }
+    }
+
     async fn operation<T: DeserializeOwned>(
         &self,
         path: &str,
-        body: String,
+        body: &impl Serialize,
     ) -> Result<Response<T>, Error> {
-        let call = Call::new(Method::POST, path).body(body).operation();
+        let call = Call::new(Method::POST, path).json(body).operation();
         parse(self.send(call, None).await?)
     }
 

@@ -1,12 +1,11 @@
 //! Seeing and ending the locks and waits of others.
 
+use evermind_protocol::{ForceReleased, LimitRequest, LockInfo, SemaphoreLimit, WaitersPage};
 use http::Method;
 
-use super::accounts::expect_no_content;
 use super::{Call, Client, encode, parse};
 use crate::error::Error;
-use crate::messages::{LockInfo, Response};
-use crate::oversight::{ForceReleased, SemaphoreLimit, WaitersPage};
+use crate::response::Response;
 
 /// A lock, for those who look after the locks of others.
 ///
@@ -95,8 +94,11 @@ impl Client {
         semaphore: LockOf<'_>,
         limit: u32,
     ) -> Result<Response<SemaphoreLimit>, Error> {
-        let body = format!("{{\"limit\":{limit}}}");
-        let call = Call::new(Method::PATCH, semaphore.path()).body(body.into_bytes());
+        let request = LimitRequest {
+            limit,
+            soft_fail: false,
+        };
+        let call = Call::new(Method::PATCH, semaphore.path()).json(&request);
         parse(self.send(call, None).await?)
     }
 
@@ -107,6 +109,6 @@ impl Client {
     /// [`Code::WaiterNotFound`](crate::Code::WaiterNotFound) if the wait has ended, also by an earlier try of this call.
     pub async fn evict_waiter(&self, lock: LockOf<'_>, ticket: u64) -> Result<(), Error> {
         let path = format!("{}/waiters/{ticket}", lock.path());
-        expect_no_content(&self.send(Call::new(Method::DELETE, path), None).await?)
+        self.execute(Call::new(Method::DELETE, path)).await
     }
 }

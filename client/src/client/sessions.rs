@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use evermind_protocol::{Code, Session, SessionIdRequest, SessionRequest};
 use http::Method;
-use serde_json::json;
 
-use super::accounts::expect_no_content;
 use super::{Call, Client, parse};
-use crate::error::{Code, Error};
-use crate::messages::{Response, Session};
+use crate::error::Error;
+use crate::response::Response;
 
 impl Client {
     /// Opens a session, which ends `ttl` (1 s to 24 h) after the last sign of life. `owner` is what others see of its
@@ -16,12 +15,12 @@ impl Client {
     ///
     /// ```no_run
     /// use std::time::Duration;
-    /// use evermind_client::{Acquire, Client, Error};
+    /// use evermind_client::{AcquireRequest, Client, Error};
     ///
     /// # async fn run(client: Client) -> Result<(), Error> {
     /// let session = client.open_session(Duration::from_secs(15), None).await?.value;
     /// for shard in ["shard-1", "shard-2"] {
-    ///     client.acquire(&Acquire::in_session(shard, &session.id)).await?;
+    ///     client.acquire(&AcquireRequest::in_session(shard, &session.id)).await?;
     /// }
     /// // One request every 5 s keeps both.
     /// client.keep_session(&session.id).await?;
@@ -39,8 +38,12 @@ impl Client {
         owner: Option<&str>,
     ) -> Result<Response<Session>, Error> {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-        let body = json!({ "ttl": ttl_ms, "owner": owner });
-        let open = || self.operation("/v1/sessions", body.to_string());
+        let request: SessionRequest = SessionRequest {
+            ttl_ms,
+            owner: owner.map(str::to_owned),
+            ..SessionRequest::default()
+        };
+        let open = || self.operation("/v1/sessions", &request);
         match open().await {
             // A response was lost, and its session has ended or is unknown. Nobody has its id, so another does as well.
             Err(error)
@@ -72,8 +75,7 @@ impl Client {
     /// Ends a session. Its locks are free from then on. Returns `false` if it was over already, or never existed.
     pub async fn close_session(&self, id: &str) -> Result<bool, Error> {
         let call = session_call("/v1/sessions/close", id);
-        let reply = self.send(call, None).await?;
-        match expect_no_content(&reply) {
+        match self.execute(call).await {
             Err(error) if error.code() == Some(&Code::SessionNotFound) => Ok(false),
             outcome => outcome.map(|()| true),
         }
@@ -82,5 +84,8 @@ impl Client {
 
 /// The id is a secret, so it goes into the body: proxies log paths.
 fn session_call(path: &str, id: &str) -> Call {
-    Call::new(Method::POST, path).body(json!({ "session": id }).to_string())
+    Call::new(Method::POST, path).json(&SessionIdRequest {
+        session: id.to_owned(),
+        soft_fail: false,
+    })
 }

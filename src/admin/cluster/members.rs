@@ -4,7 +4,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
-use evermind_client::{Client, ClusterInfo, Code, Error, JoinToken, Response};
+use evermind_client::{
+    Client, ClusterInfo, Code, Error, JoinToken, JoinTokenRequest, MemberRequest, Response,
+    WantedRole,
+};
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
@@ -176,9 +179,14 @@ async fn carry_out(
             ..
         } => {
             let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-            let created = client
-                .create_join_token(*uses, ttl_ms, *replaces, *no_replace)
-                .await;
+            let request = JoinTokenRequest {
+                uses: Some(*uses),
+                ttl_ms: Some(ttl_ms),
+                replaces: *replaces,
+                no_replace: *no_replace,
+                soft_fail: false,
+            };
+            let created = client.create_join_token(&request).await;
             return Ok(created.map(|token| show_token(token, *uses)));
         }
         Command::TransferLeader { node, .. } => {
@@ -200,42 +208,50 @@ async fn carry_out(
             wait(observer, *timeout, Goal::AllUp).await?;
             return Ok(Ok(done("every node is up and has its role")));
         }
-        Command::Promote { node, change } => (*node, "voter", None, change, false),
+        Command::Promote { node, change } => (*node, WantedRole::Voter, None, change, false),
         Command::Demote {
             node,
             change,
             anyway,
-        } => (*node, "learner", None, change, anyway.force),
+        } => (*node, WantedRole::Learner, None, change, anyway.force),
         Command::Remove {
             node,
             change,
             anyway,
-        } => (*node, "leaving", None, change, anyway.force),
-        Command::Replace { old, new, change } => (*new, "voter", Some(*old), change, false),
+        } => (*node, WantedRole::Leaving, None, change, anyway.force),
+        Command::Replace { old, new, change } => {
+            (*new, WantedRole::Voter, Some(*old), change, false)
+        }
     };
-    if role != "voter" && !force {
+    if role != WantedRole::Voter && !force {
         check_rest(&views, node)?;
     }
-    let mut changed = client.change_member(node, role, replaces, false).await;
+    let mut request = MemberRequest {
+        role: role.clone(),
+        replaces,
+        ..MemberRequest::default()
+    };
+    let mut changed = client.change_member(node, &request).await;
     // Send `force` only when needed, because version 0.1.0 rejects the field.
     if force
         && changed
             .as_ref()
             .is_err_and(|error| error.code() == Some(&Code::ClusterConflict))
     {
-        changed = client.change_member(node, role, replaces, true).await;
+        request.force = true;
+        changed = client.change_member(node, &request).await;
     }
     if let Err(error) = changed {
         return Ok(Err(error));
     }
     let goal = Goal::Changed {
         node,
-        role,
+        role: &role,
         replaces,
     };
     wait(observer, change.timeout, goal).await?;
     Ok(Ok(done(&match (role, replaces) {
-        ("leaving", _) => format!("node {node} has left the cluster"),
+        (WantedRole::Leaving, _) => format!("node {node} has left the cluster"),
         (_, Some(old)) => format!("node {node} has taken the place of node {old}"),
         (role, None) => format!("node {node} is a {role}"),
     })))

@@ -100,7 +100,7 @@ impl Quorum {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
-    use evermind_client::{ClusterInfo, Endpoint, Error, Moment, Response};
+    use evermind_client::{ClusterInfo, Endpoint, Error, Moment, NodeRole, Response};
 
     use super::*;
 
@@ -123,7 +123,7 @@ mod tests {
         let view = leader.ok_or_else(down).map(|leader| Response {
             value: ClusterInfo {
                 id,
-                role: "follower".to_owned(),
+                role: NodeRole::Follower,
                 leader: (leader != NONE).then_some(leader),
                 term: 1,
                 members: (1..=3).map(member).collect(),
@@ -168,7 +168,7 @@ mod tests {
         let missing = |silence_ms, lag| {
             let mut view = view(1, Some(1));
             let leader = &mut view.1.as_mut().unwrap().value;
-            leader.role = "leader".to_owned();
+            leader.role = NodeRole::Leader;
             (leader.members[1].silence_ms, leader.members[1].lag) = (Some(50), Some(0));
             (leader.members[2].silence_ms, leader.members[2].lag) = (silence_ms, Some(lag));
             Quorum::of(&[view]).unwrap().missing

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{ClusterInfo, Error, MemberInfo};
+use evermind_client::{ClusterInfo, Error, MemberInfo, NodeRole, WantedRole};
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
@@ -88,7 +88,7 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     {
         say!("warning: {why}");
     }
-    if known.any(|info| info.role == "leader" && info.joint) {
+    if known.any(|info| info.role == NodeRole::Leader && info.joint) {
         say!(
             "warning: a membership change is in progress: majorities of both the old and the new voters are required"
         );
@@ -124,7 +124,7 @@ fn row((endpoint, view): &View) -> Vec<String> {
     let leader = node.leader.map(|leader| leader.to_string());
     vec![
         node.id.to_string(),
-        node.role.clone(),
+        node.role.to_string(),
         leader.unwrap_or_else(|| "-".to_owned()),
         node.term.to_string(),
         node.applied_index.to_string(),
@@ -138,16 +138,16 @@ fn members(views: &[View]) -> Vec<Vec<String>> {
     // Only the leader reports replication lag.
     let newest = known.max_by_key(|response| {
         let info = &response.value;
-        (info.role == "leader", info.term, info.applied_index)
+        (info.role == NodeRole::Leader, info.term, info.applied_index)
     });
     let mut members = newest.map_or_else(Vec::new, |response| response.value.members.clone());
     members.sort_by_key(|member| member.id);
     let row = |member: MemberInfo| {
-        let voter = match (member.voter, member.wanted.as_str()) {
-            (_, "leaving") => "leaving",
-            (true, "learner") => "demoting",
+        let voter = match (member.voter, &member.wanted) {
+            (_, WantedRole::Leaving) => "leaving",
+            (true, WantedRole::Learner) => "demoting",
             (true, _) => "yes",
-            (false, "voter") => "joining",
+            (false, WantedRole::Voter) => "joining",
             (false, _) => "no",
         };
         let or_dash = |text: String| {

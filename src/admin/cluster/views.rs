@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use evermind_client::{Client, ClusterInfo, Endpoint, Error, Response};
+use evermind_client::{Client, ClusterInfo, Endpoint, Error, NodeRole, Response};
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
@@ -85,7 +85,7 @@ pub(crate) fn of_leader(views: &[View]) -> Option<&Response<ClusterInfo>> {
     let term = known(views).map(|info| info.term).max()?;
     let mut responses = views.iter().filter_map(|(_, view)| view.as_ref().ok());
     responses.find(|Response { value: info, .. }| {
-        info.role == "leader" && info.leader == Some(info.id) && info.term == term
+        info.role == NodeRole::Leader && info.leader == Some(info.id) && info.term == term
     })
 }
 

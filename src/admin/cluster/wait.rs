@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_client::{Client, ClusterInfo, Error, MemberInfo, Moment};
+use evermind_client::{Client, ClusterInfo, Error, MemberInfo, Moment, WantedRole};
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::say;
 use tokio::time::sleep;
@@ -14,13 +14,13 @@ use crate::cli::client_error::to_failure;
 const QUERY_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Goal {
+pub(super) enum Goal<'a> {
     /// Every member is up and has its role.
     AllUp,
     /// `node` has the role, and the member that it `replaces` has left.
     Changed {
         node: u64,
-        role: &'static str,
+        role: &'a WantedRole,
         replaces: Option<u64>,
     },
     /// The cluster version is the highest that all members support.
@@ -31,7 +31,7 @@ pub(super) enum Goal {
 pub(super) async fn wait(
     client: &Client,
     timeout: Duration,
-    goal: Goal,
+    goal: Goal<'_>,
 ) -> Result<ClusterInfo, Failure> {
     let began = Moment::now();
     let mut said = String::new();
@@ -68,7 +68,7 @@ pub(super) async fn wait(
     }
 }
 
-impl Goal {
+impl Goal<'_> {
     /// Returns the view in which the goal is reached, or a description of the pending step.
     fn check(self, views: &[View], began: Moment) -> Result<&ClusterInfo, String> {
         let leader = views::of_leader(views).map(|response| &response.value);
@@ -99,9 +99,9 @@ impl Goal {
     fn pending(self, info: &ClusterInfo) -> Option<String> {
         let member = |id| info.members.iter().find(|member| member.id == id);
         // A view may be older than the change, so a settled member is not enough.
-        let lacks = |id, role: &str| match member(id) {
-            None if role == "leaving" => None,
-            Some(member) if member.wanted == role => {
+        let lacks = |id, role: &WantedRole| match member(id) {
+            None if role == &WantedRole::Leaving => None,
+            Some(member) if member.wanted == *role => {
                 (!is_settled(member)).then(|| unsettled(member))
             }
             _ => Some(format!("node {id} is changing its role")),
@@ -112,7 +112,7 @@ impl Goal {
                 node,
                 role,
                 replaces,
-            } => lacks(node, role).or_else(|| lacks(replaces?, "leaving")),
+            } => lacks(node, role).or_else(|| lacks(replaces?, &WantedRole::Leaving)),
             Self::Upgraded => {
                 let supported = info.members.iter().map(|member| member.level).min()?;
                 (info.level < supported)
@@ -134,24 +134,26 @@ fn is_up(id: u64, views: &[View], began: Moment) -> bool {
 
 /// Returns `true` if a member has its target role.
 fn is_settled(member: &MemberInfo) -> bool {
-    match member.wanted.as_str() {
-        "voter" => member.voter,
-        "learner" => !member.voter,
+    match &member.wanted {
+        WantedRole::Voter => member.voter,
+        WantedRole::Learner => !member.voter,
         _ => false,
     }
 }
 
 fn unsettled(member: &MemberInfo) -> String {
     let id = member.id;
-    match (member.wanted.as_str(), member.voter, member.lag) {
-        ("leaving", true, _) => {
+    match (&member.wanted, member.voter, member.lag) {
+        (WantedRole::Leaving, true, _) => {
             format!("node {id} remains a voter until the other voters have a majority without it")
         }
-        ("leaving", false, _) => format!("node {id} is leaving"),
-        ("voter", _, Some(0)) => format!(
+        (WantedRole::Leaving, false, _) => format!("node {id} is leaving"),
+        (WantedRole::Voter, _, Some(0)) => format!(
             "node {id} has caught up and becomes a voter after 10 s (30 s if it replaces a failed node)"
         ),
-        ("voter", _, Some(lag)) => format!("node {id} is catching up: {lag} log entries behind"),
+        (WantedRole::Voter, _, Some(lag)) => {
+            format!("node {id} is catching up: {lag} log entries behind")
+        }
         _ => format!("node {id} is changing its role"),
     }
 }
@@ -159,16 +161,16 @@ fn unsettled(member: &MemberInfo) -> String {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
-    use evermind_client::Response;
+    use evermind_client::{NodeRole, Response};
 
     use super::*;
 
     /// The view of leader 1, one second after `began`. Node 2 is a voter, node 3 a learner.
     fn leader(began: Moment, silences_ms: [u64; 2]) -> [View; 1] {
-        let member = |id, wanted: &str, silence_ms| MemberInfo {
+        let member = |id, wanted: &WantedRole, silence_ms| MemberInfo {
             id,
-            voter: wanted == "voter",
-            wanted: wanted.to_owned(),
+            voter: wanted == &WantedRole::Voter,
+            wanted: wanted.clone(),
             level: 2,
             lag: Some(0),
             silence_ms,
@@ -176,13 +178,13 @@ mod tests {
         };
         let value = ClusterInfo {
             id: 1,
-            role: "leader".to_owned(),
+            role: NodeRole::Leader,
             leader: Some(1),
             level: 1,
             members: vec![
-                member(1, "voter", None),
-                member(2, "voter", Some(silences_ms[0])),
-                member(3, "learner", Some(silences_ms[1])),
+                member(1, &WantedRole::Voter, None),
+                member(2, &WantedRole::Voter, Some(silences_ms[0])),
+                member(3, &WantedRole::Learner, Some(silences_ms[1])),
             ],
             ..ClusterInfo::default()
         };
@@ -223,11 +225,11 @@ mod tests {
             };
             goal.check(&views, began).is_ok()
         };
-        assert!(is_done(3, "learner", None) && is_done(9, "leaving", None));
-        assert!(is_done(2, "voter", Some(9)));
-        assert!(!is_done(2, "learner", None) && !is_done(2, "leaving", None));
-        assert!(!is_done(3, "voter", None) && !is_done(9, "voter", None));
-        assert!(!is_done(2, "voter", Some(1)));
+        assert!(is_done(3, &WantedRole::Learner, None) && is_done(9, &WantedRole::Leaving, None));
+        assert!(is_done(2, &WantedRole::Voter, Some(9)));
+        assert!(!is_done(2, &WantedRole::Learner, None) && !is_done(2, &WantedRole::Leaving, None));
+        assert!(!is_done(3, &WantedRole::Voter, None) && !is_done(9, &WantedRole::Voter, None));
+        assert!(!is_done(2, &WantedRole::Voter, Some(1)));
         assert!(Goal::Upgraded.check(&views, began).is_err());
     }
 }

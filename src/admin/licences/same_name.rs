@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use evermind_client::{Client, LicenceInfo};
+use evermind_client::{Client, LicenceInfo, LicenceStatus};
 use evermind_process::say;
 
 use super::all_pages;
@@ -25,9 +25,9 @@ pub(super) async fn warn(client: &Client, id: &str, name: &str) {
 
 /// Builds the warning. Ignores revoked licences, because a replacement often reuses the name.
 fn warning(id: &str, name: &str, licences: &[LicenceInfo]) -> Option<String> {
-    let mut others = licences
-        .iter()
-        .filter(|licence| licence.name == name && licence.id != id && licence.status != "revoked");
+    let mut others = licences.iter().filter(|licence| {
+        licence.name == name && licence.id != id && licence.status != LicenceStatus::Revoked
+    });
     let other = &others.next()?.id;
     let more = match others.count() {
         0 => String::new(),

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::str::FromStr;
 
-use evermind_client::LicenceUpdate;
+use evermind_client::UpdateLicenceRequest;
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
@@ -20,11 +20,12 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    pub(super) fn update(&self) -> LicenceUpdate {
-        LicenceUpdate {
+    pub(super) fn update(&self) -> UpdateLicenceRequest {
+        UpdateLicenceRequest {
             name: self.name.clone(),
             limit: self.limit.as_ref().map(|limit| limit.0),
             expires: self.expires.as_ref().map(|expiry| expiry.0.clone()),
+            soft_fail: false,
         }
     }
 }

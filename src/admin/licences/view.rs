@@ -18,10 +18,10 @@ pub(super) fn list(licences: &[LicenceInfo]) -> String {
             licence.id.clone(),
             licence.name.clone(),
             licence.identity.clone(),
-            licence.status.clone(),
+            licence.status.to_string(),
             licence.used.to_string(),
             (licence.limit).map_or_else(|| NONE.to_owned(), |limit| limit.to_string()),
-            licence.period.clone(),
+            licence.period.to_string(),
             time(licence.expires.as_deref(), NONE),
         ]
     };
@@ -42,7 +42,7 @@ pub(super) fn show(licence: &LicenceInfo, usage: &UsageInfo) -> String {
     line("licence", &format!("{}{kind}", licence.id));
     line("name", &licence.name);
     line("identity", &licence.identity);
-    line("status", &licence.status);
+    line("status", licence.status.as_str());
     line("created", &time(licence.created.as_deref(), NONE));
     line("expires", &time(licence.expires.as_deref(), "never"));
     if let Some(revoked) = &licence.revoked {
@@ -76,7 +76,8 @@ pub(super) fn show(licence: &LicenceInfo, usage: &UsageInfo) -> String {
 
 /// Formats the API keys of a licence as a table.
 pub(crate) fn key_table(licence: &LicenceInfo) -> String {
-    if licence.keys.is_empty() {
+    let keys = licence.keys.as_deref().unwrap_or_default();
+    if keys.is_empty() {
         return "no API keys\n".to_owned();
     }
     let row = |key: &ApiKeyInfo| {
@@ -96,7 +97,7 @@ pub(crate) fn key_table(licence: &LicenceInfo) -> String {
             or_dash(&key.prefix),
         ]
     };
-    let rows: Vec<_> = licence.keys.iter().map(row).collect();
+    let rows: Vec<_> = keys.iter().map(row).collect();
     let header = [
         "API KEY",
         "NAME",

@@ -29,7 +29,7 @@ impl OwnLock {
         let extend = |by_ms| self.extender.extend(&self.key, &self.uuid, by_ms);
         let extended = extend(by_ms).await;
         if let Err(Error::Refused(problem)) = &extended
-            && let Some(left_ms @ 1..) = problem.max_hold_left_ms()
+            && let Some(left_ms @ 1..) = problem.max_hold_left_ms
         {
             return extend(left_ms).await;
         }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use evermind_client::{Acquire, Client};
+use evermind_client::{AcquireRequest, Client};
 use nix::sys::signal::Signal;
 use serde_json::json;
 
@@ -113,7 +113,7 @@ fn clients_use_tls_and_a_new_node_joins_with_its_certificate() {
     let client = Client::new(urls.split(','), &cluster.api_key).unwrap();
     let client = client.with_ca(&ca).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let request = Acquire::new("k", Duration::from_mins(1));
+    let request = AcquireRequest::new("k", Duration::from_mins(1));
     let grant = runtime.block_on(client.acquire(&request)).unwrap();
     assert!(grant.value.fencing_token > 0);
 

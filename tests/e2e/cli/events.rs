@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use evermind_client::{Acquire, Client};
+use evermind_client::{AcquireRequest, Client};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
@@ -32,9 +32,9 @@ fn every_watcher_sees_each_change_once_and_in_order_while_nodes_are_killed() {
     let client = Client::new(urls.split(','), &cluster.api_key).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let cycle = |key: &str| {
-        let wanted = Acquire {
+        let wanted = AcquireRequest {
             owner: Some("ann".into()),
-            ..Acquire::new(key, SOON)
+            ..AcquireRequest::new(key, SOON)
         };
         runtime.block_on(async {
             let grant = client.acquire(&wanted).await.unwrap().value;
@@ -43,7 +43,7 @@ fn every_watcher_sees_each_change_once_and_in_order_while_nodes_are_killed() {
             grant.fencing_token
         })
     };
-    let held = runtime.block_on(client.acquire(&Acquire::new("jobs/first", 10 * SOON)));
+    let held = runtime.block_on(client.acquire(&AcquireRequest::new("jobs/first", 10 * SOON)));
     let held = held.unwrap().value.fencing_token;
 
     // Clients begin at different nodes. Each one sees the lock that is held, so it is connected.

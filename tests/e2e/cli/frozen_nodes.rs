@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use evermind_client::{Acquire, Client, Wait};
+use evermind_client::{AcquireRequest, Client, Wait};
 
 use crate::harness::command::{Running, run};
 use crate::harness::waiter::{Waiter, minute_long};
@@ -21,11 +21,10 @@ fn client_at(cluster: &TestCluster, first: u64) -> Client {
     Client::new(urls, &cluster.api_key).unwrap().in_order()
 }
 
-fn acquire(key: &str, wait: Duration) -> Acquire {
-    Acquire {
-        wait: Wait::lasting(wait),
+fn acquire(key: &str, wait: Duration) -> AcquireRequest {
+    AcquireRequest {
         uuid: Some("u".to_owned()),
-        ..Acquire::new(key, Duration::from_mins(1))
+        ..AcquireRequest::new(key, Duration::from_mins(1)).with_wait(Wait::lasting(wait))
     }
 }
 

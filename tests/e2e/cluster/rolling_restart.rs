@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use evermind_client::{Acquire, Client, Wait};
+use evermind_client::{AcquireRequest, Client, Wait};
 use serde_json::json;
 
 use crate::harness::history::History;
@@ -73,10 +73,8 @@ fn library_client(cluster: &TestCluster, number: u64, seen: &Seen) -> Result<(),
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().unwrap();
     let key = format!("shared-{}", number / 2);
-    let request = Acquire {
-        wait: Wait::lasting(Duration::from_secs(20)),
-        ..Acquire::new(&key, Duration::from_secs(20))
-    };
+    let request = AcquireRequest::new(&key, Duration::from_secs(20))
+        .with_wait(Wait::lasting(Duration::from_secs(20)));
     runtime.block_on(async {
         while seen.cycle() {
             let grant = client.acquire(&request).await;

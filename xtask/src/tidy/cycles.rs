@@ -19,6 +19,7 @@ const SOURCES: &[&str] = &[
     "advice/src",
     "process/src",
     "server/src",
+    "protocol/src",
     "client/src",
     "src",
     "benches/compare/src",

@@ -26,6 +26,9 @@ const LIBRARIES: [(&str, &[&str], &str); 2] = [
 /// The client uses only HTTP, and none of the server's packages.
 const CLIENT: &str = "evermind-client";
 
+/// The JSON types that the server and the client share. They depend on no other package.
+const PROTOCOL: &str = "evermind-protocol";
+
 /// The packages under `tests/`. Only they and the tests of `evermind` may use them.
 const PROOFS: [&str; 4] = [
     "evermind-checker",
@@ -69,6 +72,9 @@ fn is_allowed(from: &str, to: &str, kind: Kind) -> bool {
     let is_proof = |name: &str| PROOFS.contains(&name);
     if is_proof(to) {
         return is_proof(from) || (from == "evermind" && kind == Kind::TestsOnly);
+    }
+    if from == PROTOCOL || to == PROTOCOL {
+        return from == CLIENT || is_proof(from) || rank(from) >= rank("evermind-api");
     }
     let library = |name: &str| LIBRARIES.iter().find(|library| library.0 == name);
     if let Some((_, _, lowest)) = library(to) {
@@ -142,6 +148,8 @@ mod tests {
         assert!(ships("evermind", "evermind-client"));
         assert!(!ships("evermind-client", "evermind-lock"));
         assert!(!ships("evermind-api", "evermind-client"));
+        assert!(ships("evermind-api", PROTOCOL) && ships(CLIENT, PROTOCOL));
+        assert!(!ships(PROTOCOL, "evermind-lock") && !ships("evermind-raft", PROTOCOL));
         assert!(!ships("evermind-server", "evermind-client"));
         assert!(!ships("xtask", "evermind-lock"));
         assert!(!ships("evermind", "xtask"));

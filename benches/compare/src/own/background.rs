@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
-use evermind_client::{ApiKeyTerms, Client, NewLicence};
+use evermind_client::{ApiKeyRequest, Client, CreateLicenceRequest};
 
 use crate::systems::{ADMIN_TOKEN, API_KEY, Evermind, Setup};
 
@@ -44,13 +44,13 @@ pub(super) fn backups<T>(
 /// Returns the API key of a second team: one team may not have 1,000 subscribers.
 pub(super) async fn other_team(cluster: &Evermind) -> Result<String> {
     let admin = Client::admin(cluster.urls().split(','), ADMIN_TOKEN)?;
-    let licence = NewLicence {
+    let licence = CreateLicenceRequest {
         name: "other".to_owned(),
-        ..NewLicence::default()
+        ..CreateLicenceRequest::default()
     };
     let licence_key = admin.create_licence(&licence).await?.value.licence_key;
     Ok(admin
-        .create_api_key(&licence_key, &ApiKeyTerms::default())
+        .create_api_key(&ApiKeyRequest { licence_key, ..ApiKeyRequest::default() })
         .await?
         .value
         .api_key)

@@ -1,5 +1,7 @@
 //! API keys and licences.
 
+use serde_json::json;
+
 use super::*;
 
 const MADE: &str = r#"{"apiKey":"evk_1","id":"key_7"}"#;
@@ -31,10 +33,7 @@ async fn a_creation_is_retried_if_nothing_was_created() {
         &busy.url,
         &good.url,
     ]);
-    let made = client
-        .create_api_key("evl_1", &ApiKeyTerms::default())
-        .await
-        .unwrap();
+    let made = client.create_api_key(&key_request()).await.unwrap();
     assert_eq!(
         (made.value.api_key, made.value.id),
         ("evk_1".into(), "key_7".into())
@@ -59,10 +58,7 @@ async fn a_creation_with_an_unknown_outcome_is_not_retried() {
         let unsure = Node::new(vec![step]).await;
         let other = Node::new(vec![Step::Answer(200, MADE)]).await;
         let client = without_key(&[&unsure.url, &other.url]);
-        let Err(error) = client
-            .create_api_key("evl_1", &ApiKeyTerms::default())
-            .await
-        else {
+        let Err(error) = client.create_api_key(&key_request()).await else {
             panic!("the outcome is unknown");
         };
         assert!(matches!(error, Error::MaybeCreated { .. }), "{error}");
@@ -81,7 +77,7 @@ async fn a_refused_creation_is_not_reported_as_uncertain() {
     let body = r#"{"code":"licence_inactive","message":"revoked"}"#;
     let node = Node::new(vec![Step::Answer(403, body)]).await;
     let error = without_key(&[&node.url])
-        .create_api_key("evl_1", &ApiKeyTerms::default())
+        .create_api_key(&key_request())
         .await
         .err();
     assert_eq!(error.unwrap().code(), Some(&Code::LicenceInactive));
@@ -129,19 +125,19 @@ async fn the_operator_manages_licences() {
     ];
     let node = Node::new(steps.into()).await;
     let client = Client::admin([&node.url], "a-token").unwrap();
-    let licence = NewLicence {
+    let licence = CreateLicenceRequest {
         name: "a".into(),
         limit: Some(5),
-        ..NewLicence::default()
+        ..CreateLicenceRequest::default()
     };
     let answer = client.create_licence(&licence).await.unwrap();
     assert_eq!(answer.value.licence_key, "evl_1");
     let page = client.licences(Some("lic_1")).await.unwrap();
     assert_eq!(page.value.cursor.as_deref(), Some("lic_2"));
     client.revoke_licence("lic/2").await.unwrap();
-    let update = LicenceUpdate {
+    let update = UpdateLicenceRequest {
         limit: Some(None),
-        ..LicenceUpdate::default()
+        ..UpdateLicenceRequest::default()
     };
     client.update_licence("lic_2", &update).await.unwrap();
     let error = client.create_licence(&licence).await.err().unwrap();

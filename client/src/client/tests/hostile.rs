@@ -1,7 +1,6 @@
 //! Responses that no node sends.
 
 use super::*;
-use crate::events::Watch;
 
 #[tokio::test]
 async fn an_event_is_bounded_before_it_is_parsed() {

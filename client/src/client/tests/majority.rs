@@ -20,10 +20,7 @@ async fn without_a_majority_the_nodes_are_listed_within_three_seconds() {
     for creates in [false, true] {
         let start = Moment::now();
         let error = if creates {
-            client
-                .create_api_key("evl_x", &ApiKeyTerms::default())
-                .await
-                .err()
+            client.create_api_key(&key_request()).await.err()
         } else {
             client.acquire(&request()).await.err()
         };
@@ -58,6 +55,6 @@ async fn a_wait_for_a_lock_is_not_cut_short() {
     let busy = Node::new(vec![late]).await;
     let client = impatient(&[DOWN, &busy.url, "http://127.0.0.1:2"]);
     let wait = Wait::lasting(Duration::from_secs(10));
-    let granted = client.acquire(&Acquire { wait, ..request() }).await;
+    let granted = client.acquire(&request().with_wait(wait)).await;
     assert_eq!(granted.unwrap().value.fencing_token, 42);
 }

@@ -9,16 +9,15 @@ mod silence;
 
 use std::sync::{Arc, Mutex};
 
+use evermind_protocol::{ApiKeyRequest, Code, CreateLicenceRequest, UpdateLicenceRequest, Wait};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
-use crate::error::Code;
-use crate::licences::{ApiKeyTerms, LicenceUpdate, NewLicence};
-use crate::messages::Wait;
 
-const GRANTED: &str = r#"{"acquired":true,"lockAcquisitionAttempts":1,"config":{"key":"k","lease":5000,"uuid":"u-1","fifo":false},"message":null,"fencingToken":42,"expiresIn":5000,"waited":1000}"#;
+const RELEASED: &str = r#"{"released":true,"message":null}"#;
+const GRANTED: &str = r#"{"acquired":true,"lockAcquisitionAttempts":1,"config":{"key":"k","lease":5000,"retryAttempts":0,"retryDelay":0,"retryJitter":0,"uuid":"u-1","fifo":false},"message":null,"fencingToken":42,"expiresIn":5000,"waited":1000}"#;
 
 /// The reaction of a node to one request.
 enum Step {
@@ -197,12 +196,15 @@ fn client(nodes: &[&Node]) -> Client {
     Client::new(urls, "evk_test").unwrap().in_order()
 }
 
-fn request() -> Acquire {
-    let wait = Wait::lasting(Duration::ZERO);
-    Acquire {
-        wait,
-        ..Acquire::new("k", Duration::from_secs(5))
+fn key_request() -> ApiKeyRequest {
+    ApiKeyRequest {
+        licence_key: "evl_1".to_owned(),
+        ..ApiKeyRequest::default()
     }
+}
+
+fn request() -> AcquireRequest {
+    AcquireRequest::new("k", Duration::from_secs(5)).with_wait(Wait::lasting(Duration::ZERO))
 }
 
 #[tokio::test]
@@ -234,7 +236,7 @@ const EXPIRED: &str = r#"{"code":"client_expired"}"#;
 
 #[tokio::test]
 async fn an_operation_of_a_forgotten_client_is_sent_again_by_a_new_one() {
-    let steps = vec![Step::Answer(409, EXPIRED), Step::Answer(200, "{}")];
+    let steps = vec![Step::Answer(409, EXPIRED), Step::Answer(200, RELEASED)];
     let node = Node::new(steps).await;
     client(&[&node]).release("k", "u").await.unwrap();
     let seen = node.seen();
@@ -275,7 +277,7 @@ async fn a_release_has_succeeded_if_the_lock_was_released_by_an_earlier_try() {
     let steps = vec![Step::Answer(409, EXPIRED), Step::Answer(404, free)];
     let node = Node::new(steps).await;
     let released = client(&[&hung, &node]).release("k", "u").await.unwrap();
-    assert_eq!(released.value["released"], true);
+    assert!(released.value.released);
 
     // The first try of this one was not applied.
     let steps = vec![Step::Answer(409, EXPIRED), Step::Answer(404, free)];
@@ -344,11 +346,7 @@ async fn a_silent_node_is_avoided_by_later_calls() {
 
 #[tokio::test]
 async fn a_rate_limited_request_waits_as_long_as_the_server_asks() {
-    let node = Node::new(vec![
-        Step::RetryAfter(1),
-        Step::Answer(200, r#"{"released":true}"#),
-    ])
-    .await;
+    let node = Node::new(vec![Step::RetryAfter(1), Step::Answer(200, RELEASED)]).await;
     let start = Moment::now();
     client(&[&node]).release("k", "u").await.unwrap();
     assert!(Moment::now().since(start) >= Duration::from_secs(1));
@@ -400,7 +398,7 @@ async fn a_response_of_another_api_is_an_error() {
         Err(Error::UnexpectedResponse { status: 200, .. })
     ));
     let error = client.show("k", false).await.unwrap_err();
-    assert_eq!(error.code(), Some(&Code::Other("http_404".into())));
+    assert!(matches!(error, Error::Refused(problem) if problem.code_text == "http_404"));
 }
 
 #[tokio::test]

@@ -2,8 +2,6 @@
 
 use super::*;
 
-const RELEASED: &str = r#"{"released":true,"message":null}"#;
-
 #[tokio::test]
 async fn a_client_goes_to_the_node_of_its_region() {
     let answers = || (0..1_000).map(|_| Step::Answer(200, RELEASED)).collect();

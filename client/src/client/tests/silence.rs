@@ -2,7 +2,6 @@
 
 use super::*;
 
-const RELEASED: &str = r#"{"released":true,"message":null}"#;
 const EXTENDED: &str = r#"{"extended":true,"message":null,"expiresIn":7000,"fencingToken":42}"#;
 const SHOWN: &str = r#"{"key":"k","fencingToken":1,"expiresIn":2,"waiting":3,"fifo":true}"#;
 const HELD: &str =
@@ -11,11 +10,8 @@ const NO_LEADER: &str = r#"{"code":"no_leader","message":"no leader right now"}"
 /// A third of the default lease.
 const IN_TIME: Duration = Duration::from_millis(3_300);
 
-fn waiting(wait: Duration) -> Acquire {
-    Acquire {
-        wait: Wait::lasting(wait),
-        ..request()
-    }
+fn waiting(wait: Duration) -> AcquireRequest {
+    request().with_wait(Wait::lasting(wait))
 }
 
 /// All copies have the same `Idempotency-Key` and body, so the operation is carried out once.
@@ -81,7 +77,7 @@ async fn a_creation_is_not_hedged() {
     let client = Client::without_key([&slow.url, &other.url]).unwrap();
     client
         .in_order()
-        .create_api_key("evl_1", &ApiKeyTerms::default())
+        .create_api_key(&key_request())
         .await
         .unwrap();
     assert!(other.seen().is_empty());
@@ -96,7 +92,7 @@ async fn a_creation_is_not_sent_to_a_frozen_node() {
     let start = Moment::now();
     client
         .in_order()
-        .create_api_key("evl_1", &ApiKeyTerms::default())
+        .create_api_key(&key_request())
         .await
         .unwrap();
     assert!(Moment::now().since(start) < IN_TIME);

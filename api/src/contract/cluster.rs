@@ -1,0 +1,112 @@
+//! Converts the cluster status, membership changes and the audit log between JSON and the model.
+
+use data_encoding::HEXLOWER;
+use evermind_lock::audit;
+use evermind_lock::command::{AuditId, NodeId};
+use evermind_lock::member::Role;
+use evermind_protocol::{
+    AuditEvent, ClusterInfo, JoinTokenRequest, MemberInfo, MemberRequest, NodeRole, WantedRole,
+};
+use evermind_raft::api::{self as raft, ClusterStatus};
+
+use super::dates;
+use super::decode::in_range;
+use super::problem::Problem;
+
+/// More nodes than a cluster can have.
+const USES_MAX: u32 = 1000;
+/// 1 hour.
+const TTL_MS_DEFAULT: u64 = 3_600_000;
+/// 10 years, for machine images that cannot be given a new token at boot.
+const TTL_MS_MAX: u64 = 315_360_000_000;
+/// Far above any id that a cluster reaches.
+const NODE_MAX: u64 = (1 << 53) - 1;
+
+/// Checks the node id in the optional field `name`.
+pub(crate) fn check_node(name: &str, node: Option<NodeId>) -> Result<(), Problem> {
+    in_range(name, node.unwrap_or(1), 1..=NODE_MAX).map(drop)
+}
+
+/// Validates a request for a join token. Returns the number of uses, and the time to live in ms.
+pub(crate) fn join_token_terms(request: &JoinTokenRequest) -> Result<(u32, u64), Problem> {
+    let uses = in_range("uses", request.uses.unwrap_or(1), 1..=USES_MAX)?;
+    check_node("replaces", request.replaces)?;
+    if request.replaces.is_some() && (request.no_replace || uses > 1) {
+        let detail = "with replaces, uses must be 1 and noReplace must be false";
+        return Err(Problem::invalid(detail));
+    }
+    let ttl_ms = request.ttl_ms.unwrap_or(TTL_MS_DEFAULT);
+    Ok((uses, in_range("ttl", ttl_ms, 1000..=TTL_MS_MAX)?))
+}
+
+/// Validates a request to change a member. Returns the target role.
+pub(crate) fn member_role(request: &MemberRequest) -> Result<Role, Problem> {
+    check_node("replaces", request.replaces)?;
+    match request.role {
+        WantedRole::Voter => Ok(Role::Voter),
+        WantedRole::Learner => Ok(Role::Learner),
+        WantedRole::Leaving => Ok(Role::Leaving),
+        WantedRole::Other(_) => Err(Problem::invalid("role must be voter, learner or leaving")),
+    }
+}
+
+pub(crate) fn wanted_role(role: Role) -> WantedRole {
+    match role {
+        Role::Voter => WantedRole::Voter,
+        Role::Learner => WantedRole::Learner,
+        Role::Leaving => WantedRole::Leaving,
+    }
+}
+
+pub(crate) fn cluster_info(status: &ClusterStatus, cluster: [u8; 16]) -> ClusterInfo {
+    let members = status.members.iter().map(|member| MemberInfo {
+        id: member.id,
+        http: member.http.clone(),
+        peer: member.peer.clone(),
+        voter: member.voter,
+        wanted: member.wanted.map_or(WantedRole::Voter, wanted_role),
+        region: member.region.clone(),
+        version: member.version.clone(),
+        level: member.level,
+        lag: member.lag,
+        silence_ms: member
+            .silence
+            .map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
+    });
+    ClusterInfo {
+        id: status.id,
+        cluster_id: HEXLOWER.encode(&cluster[..4]),
+        role: match status.role {
+            raft::Role::Leader => NodeRole::Leader,
+            raft::Role::Follower => NodeRole::Follower,
+            raft::Role::Learner => NodeRole::Learner,
+            raft::Role::Candidate => NodeRole::Candidate,
+        },
+        leader: status.leader,
+        term: status.term,
+        members: members.collect(),
+        applied_index: status.applied_index,
+        global_prefix: status.global_prefix.clone(),
+        level: status.level,
+        joint: status.joint,
+        healthy: status.is_healthy(),
+        failure_tolerance: status.failure_tolerance(),
+        timing: status.timing.to_owned(),
+        disk_stalled: status.disk_stalled,
+        hold_off_ms: u64::try_from(status.hold_off.as_millis()).unwrap_or(u64::MAX),
+    }
+}
+
+pub(crate) fn audit_event((AuditId(id), event): &(AuditId, audit::AuditEvent)) -> AuditEvent {
+    let entry = &event.entry;
+    AuditEvent {
+        id: *id,
+        time: dates::format(event.at_ms),
+        by: entry.by.to_string(),
+        address: entry.address.to_string(),
+        request_id: entry.request.to_string(),
+        action: entry.action.to_string(),
+        details: entry.details.to_string(),
+        outcome: event.outcome.as_ref().map(ToString::to_string),
+    }
+}

@@ -1,0 +1,32 @@
+//! Builds JSON responses.
+
+use axum::body::Body;
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderName, HeaderValue, Response};
+use serde::Serialize;
+
+/// The header with the index of the log entry that decided a response.
+pub(crate) const LOG_INDEX: HeaderName = HeaderName::from_static("evermind-log-index");
+
+pub(crate) fn json_bytes(body: &impl Serialize) -> Bytes {
+    // Large enough for any response to a lock operation, which avoids reallocations.
+    let mut text = Vec::with_capacity(512);
+    // Only a map with keys that are not strings, or a failing `Serialize`, can fail here.
+    serde_json::to_writer(&mut text, body).expect("plain structs serialize");
+    Bytes::from(text)
+}
+
+/// Returns a 200 response with an already encoded JSON body.
+pub(crate) fn ok(body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}
+
+/// Returns a 200 response with `body` encoded as JSON.
+pub(crate) fn json(body: &impl Serialize) -> Response<Body> {
+    ok(Body::from(json_bytes(body)))
+}

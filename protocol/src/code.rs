@@ -1,0 +1,105 @@
+//! Error codes.
+
+/// The properties of an error code.
+#[derive(Debug, Clone, Copy)]
+pub struct CodeInfo {
+    /// The `code` field of the error response.
+    pub code: &'static str,
+    /// The `type` field of the error response: a URN, not a URL.
+    pub uri: &'static str,
+    /// The HTTP status.
+    pub status: u16,
+    /// True if `softFail` changes the HTTP status to 200.
+    pub is_soft: bool,
+    /// The `title` field of the error response.
+    pub title: &'static str,
+}
+
+macro_rules! codes {
+    ($($name:ident = $code:literal $status:literal $is_soft:literal $title:literal,)*) => {
+        /// An error code of the API.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Code {
+            $(#[doc = concat!("`", $code, "` (HTTP ", $status, "): ", $title, ".")] $name,)*
+            /// A code from a newer server, or an error from a proxy. Servers never send it.
+            Other,
+        }
+
+        impl Code {
+            /// All codes except [`Code::Other`], in the order of their declaration.
+            pub const ALL: &[Code] = &[$(Code::$name,)*];
+
+            /// Returns the code's row in the table of errors.
+            pub fn row(self) -> CodeInfo {
+                match self {
+                    $(Code::$name => CodeInfo {
+                        code: $code,
+                        uri: concat!("urn:evermind:problem:", $code),
+                        status: $status,
+                        is_soft: $is_soft,
+                        title: $title,
+                    },)*
+                    Code::Other => Code::Internal.row(),
+                }
+            }
+        }
+    };
+}
+
+// Columns: code, HTTP status, `is_soft`, title. An error that occurs before `softFail` can be read
+// is never soft.
+codes! {
+    LockHeld = "lock_held" 423 true "Another client holds the lock",
+    NotOwner = "not_owner" 409 true "Another uuid holds the lock",
+    LockNotFound = "lock_not_found" 404 true "The lock is not held",
+    ForceReleased = "force_released" 409 true "Someone else has released the lock by force",
+    TokenMismatch = "token_mismatch" 409 true "The lock was granted again since",
+    Evicted = "evicted" 423 true "Someone else has ended the wait",
+    WaiterNotFound = "waiter_not_found" 404 true "No waiter has this ticket",
+    KindMismatch = "kind_mismatch" 409 true "The key is in use as a lock and not as a semaphore, or the other way round",
+    LimitMismatch = "limit_mismatch" 409 true "The semaphore is in use with another limit",
+    UuidInUse = "uuid_in_use" 409 true "The uuid holds the lock or waits for it on other terms",
+    WouldDeadlock = "would_deadlock" 409 true "A shared lock cannot become exclusive",
+    SessionNotFound = "session_not_found" 404 true "The session is over, or does not exist",
+    SessionLock = "session_lock" 409 true "The lock lasts as long as its session",
+    MaxHold = "max_hold" 409 true "The lease cannot be extended any further",
+    GrantEnded = "grant_ended" 409 true "The grant of the repeated request has ended",
+    InvalidRequest = "invalid_request" 400 true "The request is invalid",
+    IdempotencyMismatch = "idempotency_mismatch" 422 true "The Idempotency-Key was used for another request",
+    ClientExpired = "client_expired" 409 true "The client is unknown or was forgotten; this request was not applied",
+    OperationStale = "operation_stale" 409 true "The client has settled this operation; this request was not applied",
+    UnsupportedMediaType = "unsupported_media_type" 415 false "The body is not plain JSON",
+    BodyTooLarge = "body_too_large" 413 false "The body is too large",
+    RequestTimeout = "request_timeout" 408 false "The body did not arrive in time",
+    Unauthorized = "unauthorized" 401 false "The key or token is missing or invalid",
+    LicenceUnknown = "licence_inactive" 401 false "The licence key is invalid",
+    LicenceInactive = "licence_inactive" 403 true "The licence is expired or revoked",
+    Forbidden = "forbidden" 403 true "The API key does not allow it",
+    QuotaExceeded = "quota_exceeded" 402 true "The quota of the licence is used up",
+    LicenceNotFound = "licence_not_found" 404 true "The licence does not exist",
+    ApiKeyNotFound = "api_key_not_found" 404 true "The licence has no such API key",
+    MemberNotFound = "member_not_found" 404 true "The cluster has no such node",
+    ClusterConflict = "cluster_conflict" 409 true "The cluster does not allow it now; nothing was done",
+    CursorGone = "cursor_gone" 410 true "The events behind this cursor are no longer on this node",
+    AuditDropped = "audit_dropped" 410 true "These events are no longer in the audit log",
+    RateLimited = "rate_limited" 429 false "Too many requests",
+    LimitReached = "limit_reached" 429 false "A limit is reached",
+    NoLeader = "no_leader" 503 true "The cluster has no leader; nothing was done",
+    NotReady = "not_ready" 503 true "This node cannot serve the request now, another one may; nothing was done",
+    Restoring = "restoring" 503 true "The cluster was restored from a backup and grants no new locks yet; nothing was done",
+    Stopping = "stopping" 503 true "This node is shutting down; nothing was done",
+    Internal = "internal" 500 true "Internal error on this node; nothing was done",
+    OutcomeUnknown = "outcome_unknown" 504 false "The outcome of the request is unknown",
+    NotFound = "not_found" 404 false "The path does not exist",
+    MethodNotAllowed = "method_not_allowed" 405 false "The path does not support this method",
+}
+
+impl From<&str> for Code {
+    /// Parses the `code` field. [`Code::LicenceUnknown`] shares its string with
+    /// [`Code::LicenceInactive`], and is parsed as the latter.
+    fn from(text: &str) -> Self {
+        let mut codes = Self::ALL.iter().copied();
+        let found = codes.find(|code| *code != Self::LicenceUnknown && code.row().code == text);
+        found.unwrap_or(Self::Other)
+    }
+}

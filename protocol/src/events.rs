@@ -1,0 +1,174 @@
+//! Lock events.
+
+use serde::{Deserialize, Serialize};
+
+use crate::metadata::Metadata;
+use crate::share::Share;
+use crate::string_enum::string_enum;
+
+string_enum! {
+    /// The event type.
+    EventType {
+        /// The lock was already held when the stream started (part of the snapshot).
+        Held = "held",
+        /// The lock was granted.
+        Granted = "granted",
+        /// The holder released the lock.
+        Released = "released",
+        /// The holder's lease expired.
+        Expired = "expired",
+        /// The lock was force-released.
+        ForceReleased = "force_released",
+        /// A request joined the queue.
+        Queued = "queued",
+        /// A request left the queue without getting the lock.
+        WaitEnded = "wait_ended",
+        /// A lease was extended. Sent only if listed in `types`.
+        Extended = "extended",
+        /// A session expired or was closed. Sent only if listed in `types`.
+        SessionEnded = "session_ended",
+        /// All events up to `cursor` have been sent.
+        Progress = "progress",
+        /// Events were lost because the client fell too far behind. The stream closes.
+        Lagged = "lagged",
+        /// The API key is no longer valid. The stream closes.
+        Error = "error",
+    }
+}
+
+string_enum! {
+    /// The reason for a `wait_ended` or `session_ended` event.
+    EndReason {
+        /// The wait timed out.
+        WindowPassed = "window_passed",
+        /// The waiter cancelled its wait with a release.
+        Released = "released",
+        /// The waiter was disconnected for too long.
+        Disconnected = "disconnected",
+        /// An operator evicted the waiter.
+        Evicted = "evicted",
+        /// The waiter's API key or licence became invalid.
+        KeyRevoked = "key_revoked",
+        /// The waiter's session expired or was closed.
+        SessionEnded = "session_ended",
+        /// The semaphore's limit was lowered below the requested number of permits.
+        LimitLowered = "limit_lowered",
+        /// The session expired.
+        Expired = "expired",
+        /// The session was closed.
+        Closed = "closed",
+    }
+}
+
+/// A change to a lock, or a control message in an event stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
+#[serde(rename_all = "camelCase")]
+pub struct LockEvent<S = String, M = Metadata> {
+    /// The event type.
+    #[serde(rename = "type")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = EventType::schema))]
+    pub kind: EventType,
+    /// The `after` parameter that resumes the stream after this event, on any node. Absent from
+    /// `held`, `lagged` and `error` events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub cursor: Option<String>,
+    /// The identity that the lock belongs to. Set only on the admin stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub identity: Option<S>,
+    /// The lock key. Absent from `session_ended` events and control messages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub key: Option<S>,
+    /// The fencing token of the grant that the event is about.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub fencing_token: Option<u64>,
+    /// The waiter's queue ticket. Set on `queued` and `wait_ended` events, and on `granted` if the
+    /// request waited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub ticket: Option<u64>,
+    /// The reason for a `wait_ended` or `session_ended` event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = EndReason::schema))]
+    pub reason: Option<EndReason>,
+    /// The remaining lease in ms. Set on `held` events.
+    #[serde(rename = "expiresIn", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub expires_in_ms: Option<u64>,
+    /// The time for which the lock was held, in ms. Set on the event that ends a grant, if the node
+    /// still has the matching `granted` event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub held_ms: Option<u64>,
+    /// The client's owner label, if it sent one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub owner: Option<S>,
+    /// The client's metadata, if it sent any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = std::collections::HashMap<String, serde_json::Value>))]
+    pub metadata: Option<M>,
+    /// The requested mode or permits.
+    #[serde(flatten)]
+    pub share: Share,
+    /// The time of the event in ms of cluster time. This is not a wall-clock time: only differences
+    /// are meaningful.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub cluster_ms: Option<u64>,
+    /// The HTTP status that a new request would get, 401 or 403. Set on `error` events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub status: Option<u16>,
+}
+
+impl<S, M> LockEvent<S, M> {
+    /// Creates an event with no optional field set.
+    pub fn new(kind: EventType) -> Self {
+        Self {
+            kind,
+            cursor: None,
+            identity: None,
+            key: None,
+            fencing_token: None,
+            ticket: None,
+            reason: None,
+            expires_in_ms: None,
+            held_ms: None,
+            owner: None,
+            metadata: None,
+            share: Share::default(),
+            cluster_ms: None,
+            status: None,
+        }
+    }
+}
+
+/// The response to a long poll for events.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = LockEvents, bound = ""))]
+pub struct EventsPage<S = String, M = Metadata> {
+    /// The events, oldest first. Empty if none occurred before the timeout.
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<LockEvent>))]
+    pub events: Vec<LockEvent<S, M>>,
+    /// The `after` parameter for the next request.
+    pub cursor: String,
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_from_a_newer_server_is_accepted() {
+        let text = r#"{"type":"moved","reason":"rebalanced","mode":"intent","shard":[1]}"#;
+        let event: LockEvent = serde_json::from_str(text).unwrap();
+        assert_eq!(event.kind, EventType::Other("moved".to_owned()));
+        assert_eq!(event.reason.unwrap().as_str(), "rebalanced");
+    }
+}

@@ -1,0 +1,52 @@
+//! The JSON types of the Evermind HTTP API, shared by the server and the Rust client.
+//!
+//! The doc comments of the fields are also the descriptions in `api/openapi.json`.
+//!
+//! - Responses ignore unknown fields, and enums keep unknown values, so that a client works with a
+//!   newer server. A field that was added after version 0.1.0 must have a default.
+//! - Requests reject unknown fields. Unset fields are not sent, so that older servers accept them.
+//! - The types on the server's hot paths have type parameters for their strings (`S`) and metadata
+//!   (`M`). The server uses borrowed types, and clients use the defaults.
+//! - Durations are in milliseconds. Timestamps are RFC 3339 strings in UTC.
+
+#![allow(
+    clippy::unreadable_literal,
+    reason = "`ToSchema` does not accept separators in the numbers of its attributes"
+)]
+
+mod api_keys;
+mod audit;
+mod cluster;
+mod code;
+mod events;
+mod licences;
+mod lock_admin;
+mod lock_requests;
+mod lock_responses;
+mod metadata;
+mod problem;
+mod retry_costs;
+#[cfg(feature = "openapi")]
+mod schema;
+mod sessions;
+mod share;
+mod statistics;
+mod string_enum;
+mod wait;
+
+pub use api_keys::*;
+pub use audit::*;
+pub use cluster::*;
+pub use code::*;
+pub use events::*;
+pub use licences::*;
+pub use lock_admin::*;
+pub use lock_requests::*;
+pub use lock_responses::*;
+pub use metadata::*;
+pub use problem::*;
+pub use retry_costs::*;
+pub use sessions::*;
+pub use share::*;
+pub use statistics::*;
+pub use wait::*;

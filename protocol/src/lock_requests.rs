@@ -1,0 +1,219 @@
+//! Requests to acquire, extend and release locks.
+//!
+//! The server does not deserialize these types. It has a faster reader for them, and a test checks
+//! that both have the same fields.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::metadata::Metadata;
+use crate::share::Mode;
+use crate::wait::Wait;
+
+/// A request to acquire a lock. Either `key` or `keys` is required. Any other field can be null,
+/// which selects its default. `retryAttempts` x (`retryDelay` + `retryJitter`) must not exceed
+/// 600000 ms.
+#[derive(Debug, Clone, Default, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(examples(json!({ "key": "nightly-report", "lease": 30000 }))))]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct AcquireRequest {
+    /// The lock key: 1 to 512 bytes of UTF-8 without control characters. Each identity has its own
+    /// key space.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub key: Option<String>,
+    /// Instead of `key`: 2 to 64 distinct keys, at most 4096 bytes in total. The locks are granted
+    /// atomically, with one uuid, one fencing token and one lease. Each key is charged like a
+    /// separate acquire.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 2, max_items = 64))]
+    pub keys: Option<Vec<String>>,
+    /// The lease duration in ms, counted from the grant: 1 ms to 24 h, 10 s by default.
+    #[serde(rename = "lease", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 86400000, default = 10000))]
+    pub lease_ms: Option<u64>,
+    /// The number of retries, up to 1000. With `retryDelay` it sets the maximum wait in the queue.
+    /// With 0 the request fails immediately if the lock is held.
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 1000, default = 10))]
+    pub retry_attempts: u32,
+    /// The delay before each retry, up to 60000 ms.
+    #[serde(rename = "retryDelay")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000, default = 500))]
+    pub retry_delay_ms: u64,
+    /// The maximum random addition to each retry delay, up to 60000 ms.
+    #[serde(rename = "retryJitter")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000, default = 0))]
+    pub retry_jitter_ms: u64,
+    /// The holder's secret id, required to extend or release the lock: 1 to 128 visible ASCII
+    /// characters. The default is a new `UUIDv7`.
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 128, pattern = "^[!-~]+$"))]
+    pub uuid: Option<String>,
+    /// If true, most errors are returned with HTTP status 200.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]
+    pub soft_fail: bool,
+    /// If true, the lock is granted in the order in which requests reached the cluster, even across
+    /// failovers.
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    pub fifo: bool,
+    /// An owner label shown to other clients while this uuid holds or waits for the lock: 1 to 128
+    /// bytes of UTF-8 without control characters. Later requests with the same uuid do not change
+    /// it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 128, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub owner: Option<String>,
+    /// A JSON object shown to other clients: at most 1024 bytes in compact form.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<std::collections::HashMap<String, serde_json::Value>>))]
+    pub metadata: Option<Metadata>,
+    /// The lock mode. The default is exclusive.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = mode))]
+    pub mode: Option<Mode>,
+    /// Makes the key a semaphore with this total number of permits, 1 to 1000000. The key remains a
+    /// semaphore while it has holders or waiters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u32>, minimum = 1, maximum = 1000000))]
+    pub limit: Option<u32>,
+    /// The number of semaphore permits to acquire, 1 to `limit`. Requires `limit`. The default is
+    /// 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u32>, minimum = 1, maximum = 1000000))]
+    pub permits: Option<u32>,
+    /// The maximum time that the lock can be held, including extensions, in ms. Must be at least
+    /// `lease`.
+    #[serde(rename = "maxHold", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 86400000))]
+    pub max_hold_ms: Option<u64>,
+    /// The time for which the lock stays unavailable after the lease expires, up to 60000 ms. This
+    /// lets the in-flight work of a failed client finish. Exclusive locks only; does not apply
+    /// after a release.
+    #[serde(rename = "lockDelay", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 60000, default = 0))]
+    pub lock_delay_ms: Option<u64>,
+    /// Instead of `lease`: a session id. The lock is held until it is released, or the session is
+    /// closed or expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session: Option<String>,
+}
+
+impl AcquireRequest {
+    /// Creates a request for an exclusive lock, with the default wait of 5 s.
+    pub fn new(key: impl Into<String>, lease: Duration) -> Self {
+        let request = Self {
+            key: Some(key.into()),
+            lease_ms: Some(u64::try_from(lease.as_millis()).unwrap_or(u64::MAX)),
+            ..Self::default()
+        };
+        request.with_wait(Wait::default())
+    }
+
+    /// Creates a request for an exclusive lock that is tied to a session instead of a lease.
+    pub fn in_session(key: impl Into<String>, session: &str) -> Self {
+        Self {
+            lease_ms: None,
+            session: Some(session.to_owned()),
+            ..Self::new(key, Duration::ZERO)
+        }
+    }
+
+    /// Sets the maximum time to wait if the lock is held.
+    #[must_use]
+    pub fn with_wait(self, wait: Wait) -> Self {
+        Self {
+            retry_attempts: wait.retry_attempts,
+            retry_delay_ms: wait.retry_delay_ms,
+            retry_jitter_ms: wait.retry_jitter_ms,
+            ..self
+        }
+    }
+
+    /// Returns the maximum time to wait if the lock is held.
+    pub fn wait(&self) -> Wait {
+        Wait {
+            retry_attempts: self.retry_attempts,
+            retry_delay_ms: self.retry_delay_ms,
+            retry_jitter_ms: self.retry_jitter_ms,
+        }
+    }
+
+    /// Returns the keys in `keys` or `key`, whichever is set.
+    pub fn all_keys(&self) -> &[String] {
+        self.keys.as_deref().unwrap_or(self.key.as_slice())
+    }
+}
+
+#[cfg(feature = "openapi")]
+fn mode() -> utoipa::openapi::Object {
+    crate::schema::nullable(Mode::schema(), None)
+}
+
+/// A request to extend a lease. `uuid`, `extendBy`, and either `key` or `keys` are required.
+#[derive(Debug, Clone, Default, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(examples(json!({ "key": "nightly-report", "uuid": "01920000-0000-7000-8000-000000000000", "extendBy": 30000 }))))]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ExtendRequest {
+    /// The lock key. For a multi-key lock, any one of its keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub key: Option<String>,
+    /// Instead of `key`: all keys of a multi-key lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 2, max_items = 64))]
+    pub keys: Option<Vec<String>>,
+    /// The uuid that holds the lock.
+    #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$"))]
+    pub uuid: String,
+    /// The time to add to the remaining lease, in ms. The result must not exceed 24 h.
+    #[serde(rename = "extendBy")]
+    #[cfg_attr(feature = "openapi", schema(minimum = 1, maximum = 86400000))]
+    pub extend_by_ms: u64,
+    /// If true, most errors are returned with HTTP status 200.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]
+    pub soft_fail: bool,
+}
+
+/// A request to release a lock or cancel a wait. `uuid` and either `key` or `keys` are required.
+#[derive(Debug, Clone, Default, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(examples(json!({ "key": "nightly-report", "uuid": "01920000-0000-7000-8000-000000000000" }))))]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ReleaseRequest {
+    /// The lock key. For a multi-key lock, any one of its keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub key: Option<String>,
+    /// Instead of `key`: all keys of a multi-key lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 2, max_items = 64))]
+    pub keys: Option<Vec<String>>,
+    /// The uuid that holds or waits for the lock.
+    #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$"))]
+    pub uuid: String,
+    /// If true, most errors are returned with HTTP status 200.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]
+    pub soft_fail: bool,
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_acquire_has_the_field_names_of_the_api() {
+        let acquire = AcquireRequest {
+            uuid: Some("u".into()),
+            ..AcquireRequest::new("k", Duration::from_secs(5))
+        };
+        assert_eq!(
+            serde_json::to_string(&acquire).unwrap(),
+            r#"{"key":"k","lease":5000,"retryAttempts":10,"retryDelay":500,"retryJitter":0,"uuid":"u","fifo":false}"#
+        );
+    }
+}

@@ -1,0 +1,225 @@
+//! Responses to lock operations and lock reads.
+
+use serde::{Deserialize, Serialize};
+
+use crate::metadata::Metadata;
+use crate::share::Share;
+
+/// The parameters of an acquire, with defaults filled in. Absent from `invalid_request` errors.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = AcquireConfig, bound = ""))]
+#[serde(rename_all = "camelCase")]
+pub struct GrantConfig<K = String, Keys = Vec<String>, U = String, O = String> {
+    /// The lock key. For a multi-key lock, the first key in byte order.
+    #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub key: K,
+    /// Set for a multi-key lock: all its keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
+    pub keys: Option<Keys>,
+    /// The lease duration in ms. Absent if the lock is tied to a session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64, minimum = 1, maximum = 86400000))]
+    pub lease: Option<u64>,
+    /// The number of retries. With `retryDelay` it sets the maximum wait in the queue.
+    #[cfg_attr(feature = "openapi", schema(value_type = u64, maximum = 1000))]
+    pub retry_attempts: u32,
+    /// The delay before each retry, in ms.
+    #[cfg_attr(feature = "openapi", schema(maximum = 60000))]
+    pub retry_delay: u64,
+    /// The maximum random addition to each retry delay, in ms.
+    #[cfg_attr(feature = "openapi", schema(maximum = 60000))]
+    pub retry_jitter: u64,
+    /// The holder's secret id, required to extend or release the lock.
+    #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$"))]
+    pub uuid: U,
+    /// True if the request required FIFO order.
+    pub fifo: bool,
+    /// The owner label, if the request had one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub owner: Option<O>,
+    /// The requested mode or permits.
+    #[serde(flatten)]
+    pub share: Share,
+    /// The maximum hold time in ms, if the request had one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub max_hold: Option<u64>,
+    /// The lock delay in ms, if the request had one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub lock_delay: Option<u64>,
+}
+
+/// The response to a successful acquire.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = AcquireResponse, bound = ""))]
+#[serde(rename_all = "camelCase")]
+pub struct Grant<C = GrantConfig> {
+    /// Always true.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::always_true))]
+    pub acquired: bool,
+    /// The attempts charged to the licence's quota: the number that polling would have needed, or 1
+    /// if the lock was free. A multi-key lock is charged for each key.
+    #[cfg_attr(feature = "openapi", schema(value_type = u64, maximum = 64064))]
+    pub lock_acquisition_attempts: u32,
+    /// The parameters of the request, with defaults filled in.
+    #[cfg_attr(feature = "openapi", schema(value_type = GrantConfig))]
+    pub config: C,
+    /// Always null.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::always_null))]
+    pub message: (),
+    /// The fencing token: below 2^53, and higher than every earlier token in the cluster. The
+    /// protected resource must reject tokens lower than the highest it has seen.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::fencing_token))]
+    pub fencing_token: u64,
+    /// The remaining lease in ms, at the time when the cluster applied the request.
+    #[serde(rename = "expiresIn")]
+    #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
+    pub expires_in_ms: u64,
+    /// The time that the request waited in the queue, in ms. 0 if the uuid already held the lock.
+    #[serde(rename = "waited")]
+    pub waited_ms: u64,
+    /// Set if the request had `mode`: the lowest fencing token that the resource should accept from
+    /// now on. For an exclusive lock, this grant's token. For a shared lock, the first token issued
+    /// since the lock became shared, so that shared holders do not fence each other out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub fence_from: Option<u64>,
+}
+
+/// The response to a successful extend.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = ExtendResponse, bound = ""))]
+#[serde(rename_all = "camelCase")]
+pub struct Extended<Keys = Vec<String>> {
+    /// Always true.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::always_true))]
+    pub extended: bool,
+    /// The `keys` of the request, if it had them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
+    pub keys: Option<Keys>,
+    /// Always null.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::always_null))]
+    pub message: (),
+    /// The remaining lease in ms, at the time when the cluster applied the request.
+    #[serde(rename = "expiresIn")]
+    #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
+    pub expires_in_ms: u64,
+    /// The grant's fencing token, which an extend does not change.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::fencing_token))]
+    pub fencing_token: u64,
+    /// Set for a shared lock or a semaphore: the number of requests waiting for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub waiting: Option<u64>,
+}
+
+/// The response to a release that freed the lock or cancelled a wait.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = ReleaseResponse, bound = ""))]
+pub struct Released<Keys = Vec<String>> {
+    /// Always true.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::always_true))]
+    pub released: bool,
+    /// The `keys` of the request, if it had them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
+    pub keys: Option<Keys>,
+    /// Always null.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::always_null))]
+    pub message: (),
+}
+
+/// A held lock. If it has several holders, the top-level fields describe the oldest holder.
+/// Holders' uuids are secret and are never included.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = LockView, bound = ""))]
+#[serde(rename_all = "camelCase")]
+pub struct LockInfo<S = String, M = Metadata> {
+    /// The lock key.
+    #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub key: S,
+    /// The holder's fencing token.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::fencing_token))]
+    pub fencing_token: u64,
+    /// The remaining lease in ms.
+    #[serde(rename = "expiresIn")]
+    #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
+    pub expires_in_ms: u64,
+    /// The number of requests waiting for the lock.
+    pub waiting: u64,
+    /// True if the holder's request required FIFO order.
+    pub fifo: bool,
+    /// The holder's owner label, if it sent one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub owner: Option<S>,
+    /// The holder's metadata, if it sent any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = std::collections::HashMap<String, serde_json::Value>))]
+    pub metadata: Option<M>,
+    /// The mode of a shared lock, or the permits that all holders of a semaphore have in total.
+    #[serde(flatten)]
+    pub share: Share,
+    /// Set for a multi-key lock: all its keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
+    pub keys: Option<Vec<S>>,
+    /// Set for a shared lock or a semaphore: its 100 oldest holders.
+    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<SharedHolder>))]
+    pub holders: Vec<SharedHolder<S, M>>,
+    /// Set for a shared lock or a semaphore: the total number of holders.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub holder_count: Option<u64>,
+    /// Set for a shared lock: the `fenceFrom` value of its holders.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub fence_from: Option<u64>,
+    /// Set if the lease has expired: the remaining `lockDelay` in ms.
+    #[serde(rename = "delay", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub delay_ms: Option<u64>,
+}
+
+/// One holder of a shared lock or a semaphore.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
+#[serde(rename_all = "camelCase")]
+pub struct SharedHolder<S = String, M = Metadata> {
+    /// The holder's fencing token.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::fencing_token))]
+    pub fencing_token: u64,
+    /// The remaining lease in ms.
+    #[serde(rename = "expiresIn")]
+    #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
+    pub expires_in_ms: u64,
+    /// Set for a semaphore: the number of permits held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u32))]
+    pub permits: Option<u32>,
+    /// The holder's owner label, if it sent one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub owner: Option<S>,
+    /// The holder's metadata, if it sent any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = std::collections::HashMap<String, serde_json::Value>))]
+    pub metadata: Option<M>,
+}
+
+/// One page of held locks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
+pub struct LocksPage<S = String, M = Metadata> {
+    /// The locks, sorted by key.
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<LockInfo>))]
+    pub locks: Vec<LockInfo<S, M>>,
+    /// The `cursor` parameter for the next page. Null on the last page.
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub cursor: Option<String>,
+}

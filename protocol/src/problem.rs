@@ -1,0 +1,115 @@
+//! The body of an error response.
+
+use serde::{Deserialize, Serialize};
+
+use crate::lock_responses::GrantConfig;
+use crate::metadata::Metadata;
+
+/// An error response: RFC 9457 problem details, plus the fields of the failed operation. If the
+/// request has `softFail: true`, the HTTP status is 200 and `status` has the real one.
+// Every field is an `Option`, because clients also parse the error responses of proxies.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Problem, bound = ""))]
+#[serde(rename_all = "camelCase")]
+#[allow(clippy::option_option, reason = "absent, null, or a value")]
+pub struct ProblemBody<S = String, C = GrantConfig, M = Metadata> {
+    /// Set for an acquire: false, or null if the outcome is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::false_or_null))]
+    pub acquired: Option<Option<bool>>,
+    /// Set for an extend: false, or null if the outcome is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::false_or_null))]
+    pub extended: Option<Option<bool>>,
+    /// Set for a release: false, or null if the outcome is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::false_or_null))]
+    pub released: Option<Option<bool>>,
+    /// Set for an acquire: the attempts charged to the licence, or null if the outcome is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 64064))]
+    pub lock_acquisition_attempts: Option<Option<u32>>,
+    /// Set for a valid acquire: its parameters, with defaults filled in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = GrantConfig))]
+    pub config: Option<C>,
+    /// A human-readable explanation, identical to `detail`.
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub message: Option<S>,
+    /// The problem type: `urn:evermind:problem:` followed by the error code.
+    #[serde(rename = "type")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub uri: Option<S>,
+    /// A short summary of the error code.
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub title: Option<S>,
+    /// The HTTP status of the error, even if `softFail` changed the response's status to 200.
+    #[cfg_attr(feature = "openapi", schema(value_type = u64, minimum = 400, maximum = 599))]
+    pub status: Option<u16>,
+    /// A human-readable explanation.
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub detail: Option<S>,
+    /// The error code. See [`Code`](crate::Code).
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::code, required = true))]
+    pub code: Option<S>,
+    /// The request id, as in the `X-Request-Id` response header.
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub request_id: Option<S>,
+    /// Set for `lock_held` and `evicted`: the current holder of the lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = LockHolder))]
+    pub holder: Option<LockHolder<S, M>>,
+    /// Set for `max_hold`: the remaining lease in ms. The lease was not extended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub expires_in: Option<u64>,
+    /// Set for `max_hold`: the largest extension that is still allowed, in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub max_hold_left: Option<u64>,
+    /// Set for `limit_mismatch`: the current limit of the semaphore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u32))]
+    pub limit: Option<u32>,
+    /// Set for `lock_held` if the holder's lease has expired: the remaining `lockDelay` in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub delay: Option<u64>,
+    /// Set for `cursor_gone`: the oldest cursor from which this node can resume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub oldest: Option<S>,
+    /// Set together with `oldest`: the newest cursor on this node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub newest: Option<S>,
+}
+
+/// The current holder of a lock, in an error response. The holder's uuid is secret and is never
+/// included.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
+#[serde(rename_all = "camelCase")]
+pub struct LockHolder<S = String, M = Metadata> {
+    /// The remaining lease in ms.
+    #[serde(rename = "expiresIn")]
+    #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
+    pub expires_in_ms: u64,
+    /// The holder's fencing token.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::fencing_token))]
+    pub fencing_token: u64,
+    /// The number of requests waiting for the lock.
+    pub waiting: u64,
+    /// Set if the request had `keys`: the first of those keys that is held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub key: Option<S>,
+    /// The holder's owner label, if it sent one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub owner: Option<S>,
+    /// The holder's metadata, if it sent any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = std::collections::HashMap<String, serde_json::Value>))]
+    pub metadata: Option<M>,
+}

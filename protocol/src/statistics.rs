@@ -1,0 +1,131 @@
+//! Lock usage statistics and tuning advice.
+
+use serde::{Deserialize, Serialize};
+
+/// Recent cluster-wide usage statistics of the busiest locks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct LockStatistics {
+    /// The period covered, in ms: the responding node's uptime, at most 30 min.
+    pub since_ms: u64,
+    /// The statistics of each lock.
+    pub keys: Vec<KeyStatistics>,
+}
+
+/// The usage statistics of one lock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct KeyStatistics {
+    /// The lock key.
+    pub key: String,
+    /// The number of completed acquires.
+    pub acquires: u64,
+    /// The number of acquires that were granted.
+    pub granted: u32,
+    /// The number of acquires that were granted after waiting.
+    pub waited: u32,
+    /// The number of acquires that timed out while waiting.
+    pub refused: u32,
+    /// The number of non-waiting acquires that failed because the lock was held.
+    pub refused_at_once: u32,
+    /// The number of leases that expired.
+    pub expired: u32,
+    /// The number of leases that expired while the client was still working: it later tried to
+    /// extend or release the lock.
+    pub expired_at_work: u32,
+    /// The number of lease extensions.
+    pub extended: u32,
+    /// The maximum queue length.
+    pub longest_queue: u32,
+    /// The percentage of time for which the lock was held.
+    pub busy: u64,
+    /// The lease of the latest acquire, in ms. 0 if it used a session.
+    pub lease: u32,
+    /// The maximum wait of the latest acquire, in ms.
+    pub window: u32,
+    /// The `retryAttempts` of the latest acquire.
+    pub retry_attempts: u32,
+    /// True if the latest acquire required FIFO order.
+    pub fifo: bool,
+    /// True if the latest acquire was for a shared lock or a semaphore.
+    pub shared: bool,
+    /// The hold times of the grants that were never extended.
+    pub holds: Times,
+    /// The wait times of acquires; 0 if the lock was free. An acquire that failed counts as waiting
+    /// longer than it did.
+    pub waits: Times,
+    /// The intervals between a grant, its extensions and its release.
+    pub extensions: Times,
+    /// The assumed failover time in ms: the longest recent failover, and at least the timing
+    /// profile's estimate. Recommended leases cover twice this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64, required = true))]
+    pub failover: Option<u64>,
+    /// The recommended changes, most important first. Empty with fewer than 200 acquires.
+    pub advice: Vec<LockAdvice>,
+}
+
+/// A summary of a latency histogram. Percentiles are in ms, rounded up by at most 12.5 %, and null
+/// if unknown.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Times {
+    /// The number of samples.
+    pub count: u64,
+    /// The median, in ms.
+    pub p50: Option<u64>,
+    /// The 99th percentile, in ms.
+    pub p99: Option<u64>,
+    /// The 99.9th percentile, in ms.
+    pub p999: Option<u64>,
+}
+
+/// A recommended change to the acquire requests for a lock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct LockAdvice {
+    /// The setting to change: `lease`, `window` (the maximum wait) or `key` (use finer-grained
+    /// keys).
+    pub setting: String,
+    /// The recommended value in ms. Null for `key`.
+    pub value: Option<u64>,
+    /// A human-readable explanation.
+    pub why: String,
+    /// The property that the change improves: `latency` or `safety`.
+    pub goal: String,
+    /// `high` with at least 2,000 grants, enough to estimate the 99.9th percentile; otherwise
+    /// `low`.
+    pub confidence: String,
+}
+
+/// The latest consecutive acquires of one lock, for replay with other settings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Arrivals {
+    /// Up to 4,096 acquires, oldest first. Empty if the node does not record them for this lock.
+    pub arrivals: Vec<Arrival>,
+}
+
+/// A recorded acquire and its outcome.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Arrival {
+    /// The arrival time, in ms after the first recorded acquire.
+    pub at: u64,
+    /// The outcome: `holds`, `released`, `released_otherwise` (after an extension, or by another
+    /// client), `released_late` (after the lease expired), `expired`, `refused` or `gave_up`.
+    pub end: String,
+    /// The hold time in ms, or the wait time if the lock was never granted.
+    pub lasted: u64,
+    /// The number of times that the client retried after a refusal, with the same owner or uuid.
+    /// `end` describes the last attempt.
+    #[cfg_attr(feature = "openapi", schema(value_type = u32))]
+    pub repeats: u8,
+    /// The mean time between a refusal and the next attempt, in ms.
+    #[cfg_attr(feature = "openapi", schema(value_type = u32))]
+    pub pause: u16,
+    /// True if the acquire was refused without waiting.
+    pub polled: bool,
+}
