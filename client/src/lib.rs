@@ -36,7 +36,6 @@ mod endpoint;
 mod error;
 mod hedged_call;
 mod holder;
-mod majority;
 mod node_pool;
 mod operations;
 mod queued_acquire;

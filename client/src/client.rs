@@ -3,8 +3,9 @@
 mod accounts;
 mod backup;
 mod events;
+mod lock_admin;
+mod majority;
 mod members;
-mod oversight;
 mod sessions;
 
 use std::sync::Arc;
@@ -25,7 +26,6 @@ use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
 use crate::hedged_call::HedgedCall;
 use crate::holder::new_uuid;
-use crate::majority;
 use crate::node_pool::{NodePool, RELEASE};
 use crate::queued_acquire::QueuedAcquire;
 use crate::response::Response;
@@ -35,7 +35,7 @@ use crate::transport::{Call, Reply};
 
 pub use backup::Backup;
 pub use events::{LockEvents, ReceivedEvent, Watch};
-pub use oversight::LockOf;
+pub use lock_admin::LockOf;
 
 /// A client of one cluster. Its connections stay open between calls.
 ///

@@ -35,7 +35,7 @@ enum Health {
 }
 
 /// Resolves if no node is ready during the first seconds of a call. Otherwise it never does.
-pub(crate) async fn lost(nodes: &NodePool) -> Error {
+pub(super) async fn lost(nodes: &NodePool) -> Error {
     let start = Moment::now();
     tokio::time::sleep(CHECK_AFTER).await;
     while Moment::now().since(start) < CHECK_UNTIL {
@@ -52,7 +52,7 @@ pub(crate) async fn lost(nodes: &NodePool) -> Error {
 /// # Errors
 ///
 /// [`Error::NoMajority`] if there is none for some seconds.
-pub(crate) async fn until_ready(nodes: &NodePool) -> Result<(), Error> {
+pub(super) async fn until_ready(nodes: &NodePool) -> Result<(), Error> {
     let start = Moment::now();
     match watch(nodes, start.plus(SILENT_MAX)).await {
         Err(Error::NoMajority { answered, .. }) if answered.len() * 2 > nodes.endpoints().len() => {
