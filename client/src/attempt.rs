@@ -12,11 +12,11 @@ use crate::transport::{Reply, TransportError};
 pub(crate) enum Attempt {
     /// The reply is the result of the call.
     Answered(Reply),
-    /// The cluster does not know the client that numbered this operation, or its client has settled
-    /// it. This request was not applied.
+    /// The cluster has no record of the client id, or the client has already settled this
+    /// operation. The request was not applied.
     Forgotten(Problem),
     /// No endpoint would answer differently.
-    Hopeless(Error),
+    Fatal(Error),
     /// Another endpoint, or the same one later, may answer.
     Failed(FailedAttempt),
 }
@@ -24,14 +24,14 @@ pub(crate) enum Attempt {
 /// A failure after which the call may be retried.
 pub(crate) struct FailedAttempt {
     pub(crate) error: Error,
-    /// How informative the error is. If the call is given up, the error with the highest value is
+    /// The rank of the error. If the call fails for good, the error with the highest rank is
     /// reported.
     pub(crate) weight: u8,
-    /// The delay before a retry that the server asked for.
+    /// The retry delay that the server requested.
     pub(crate) retry_after: Duration,
-    /// Whether the call may have been carried out.
+    /// True if the call may have been applied.
     pub(crate) is_uncertain: bool,
-    /// Whether the connection was cut, by a proxy's idle limit or because the node stopped.
+    /// True if the connection was closed by a proxy's idle timeout or by a node that is stopping.
     pub(crate) was_cut: bool,
     pub(crate) timed_out: bool,
 }
@@ -55,7 +55,7 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
         Err(error) => return Attempt::Failed(without_reply(&error, endpoint)),
     };
     if let 301 | 302 | 303 | 307 | 308 = reply.status {
-        return Attempt::Hopeless(Error::Redirected {
+        return Attempt::Fatal(Error::Redirected {
             endpoint: reply.endpoint,
             status: reply.status,
             location: reply.location.unwrap_or_default(),
@@ -76,14 +76,13 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
     let is_restoring = problem.code == Code::Restoring;
     let failure = FailedAttempt::refused(problem);
     Attempt::Failed(match (reply.status, is_from_node) {
-        // The limit is on the client, whichever node it asks. And every node knows how long a restored cluster grants
-        // nothing.
+        // Rate limits, and the hold-off after a restore, apply on every node.
         (status, _) if status == 429 || is_restoring => FailedAttempt {
             retry_after: reply.retry_after.unwrap_or_default(),
             ..failure
         },
-        // For example `no_leader`. The next node may have one. A node that stops ends waits like this,
-        // which are no failures.
+        // For example `no_leader`: the next node may have a leader. A node that is stopping cancels
+        // waits with a 503, which does not count as a failure.
         (408 | 503, true) => FailedAttempt {
             was_cut: is_stopping,
             ..failure
@@ -196,7 +195,7 @@ mod tests {
         for status in [301, 302, 307, 308] {
             assert!(matches!(
                 attempt(status, ""),
-                Attempt::Hopeless(Error::Redirected { .. })
+                Attempt::Fatal(Error::Redirected { .. })
             ));
         }
     }

@@ -1,10 +1,10 @@
-//! Delays between retries, and when to give up.
+//! Retry delays, and the time limit for retries.
 
 use std::time::Duration;
 
 use crate::clock::Moment;
 
-/// A call is given up after failing for this long.
+/// A call stops retrying after failing for this long.
 pub(crate) const FAILING_MAX: Duration = Duration::from_secs(30);
 const DELAY_FIRST: Duration = Duration::from_millis(50);
 const DELAY_MAX: Duration = Duration::from_secs(2);
@@ -24,8 +24,8 @@ impl Backoff {
 
     /// Returns the delay before the next retry, or `None` to give up.
     ///
-    /// `since` is when the problem began if this is the first failure. `min` is the delay that the
-    /// server asked for. `random` is uniform over `u64`.
+    /// `since` is the start of the problem, and is used only for the first failure. `min` is the
+    /// delay that the server requested. `random` is uniform over `u64`.
     pub(crate) fn next_delay(
         &mut self,
         since: Moment,

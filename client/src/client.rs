@@ -51,14 +51,13 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates a client that uses locks. `endpoints` are written `http://host:port` or
-    /// `https://host:port`. No connection
-    /// is opened before the first call.
+    /// Creates a client that authenticates with an API key. Each endpoint has the form
+    /// `http://host:port` or `https://host:port`. No connection is opened before the first call.
     ///
     /// # Errors
     ///
     /// [`Error::NoEndpoint`], [`Error::Endpoint`], or [`Error::ApiKey`] if the key cannot be sent
-    /// in a header. Whether the cluster accepts the key is not checked.
+    /// in a header. The key is not checked against the cluster.
     pub fn new<S: AsRef<str>>(
         endpoints: impl IntoIterator<Item = S>,
         api_key: &str,
@@ -74,7 +73,7 @@ impl Client {
         Self::with(endpoints, None)
     }
 
-    /// Creates a client with the operator's admin token. It can issue, show and revoke licences.
+    /// Creates a client that authenticates with an admin token, for the `/admin` routes.
     pub fn admin<S: AsRef<str>>(
         endpoints: impl IntoIterator<Item = S>,
         admin_token: &str,
@@ -103,22 +102,22 @@ impl Client {
         })
     }
 
-    /// Sets how long to wait for a response, in addition to the wait of an acquire. The default is
-    /// 12 s, which is longer than a server takes. Another node gets the same request after half of
-    /// this time, and after 1 s (a release: 0.5 s) at the latest. The first DNS look-up of a name
-    /// has its own limit, [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT).
+    /// Sets the response timeout, which excludes the wait of an acquire. The default of 12 s
+    /// exceeds the server's own timeout. A slow request is also sent to another node (hedged) after
+    /// half this time, and after at most 1 s (0.5 s for a release). The first DNS look-up of a name
+    /// has its own timeout, [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT).
     #[must_use]
     pub fn with_response_timeout(mut self, timeout: Duration) -> Self {
         self.nodes.response_timeout = timeout;
         self
     }
 
-    /// Trusts the certificate authorities in this PEM text, and no others. By default the client trusts those of its
-    /// machine.
+    /// Trusts only the CA certificates in `pem`. By default the client uses the system's trust
+    /// store.
     ///
     /// # Errors
     ///
-    /// [`Error::Authority`] if there is no certificate in the text, or one that cannot be read.
+    /// [`Error::Authority`] if `pem` contains no certificate, or an invalid certificate.
     pub fn with_ca(self, pem: &[u8]) -> Result<Self, Error> {
         Ok(self.with_tls(tls_config(Trust::Pem(pem))?))
     }
@@ -137,37 +136,38 @@ impl Client {
         self
     }
 
-    /// Prefers the nodes of this region (their `--region`), and among them the one that answers fastest. The client
-    /// asks every endpoint in the background, at its first call and then once a minute while it is used. By default it
-    /// stays at a random node until that one fails.
+    /// Prefers the nodes whose `--region` matches, and among them the node with the lowest latency.
+    /// The client probes all endpoints in the background, on its first call and then once a minute
+    /// while in use. By default it uses a random node until that node fails.
     #[must_use]
     pub fn in_region(mut self, region: &str) -> Self {
         self.nodes.nearest = Some(Nearest::new(region));
         self
     }
 
-    /// Makes a call fail within some 3 s if no node is ready when it begins, with
-    /// [`Error::NoMajority`]. By default it is retried for 30 s, which is right for a program that
-    /// nobody watches. A failover takes less than a second and does not count.
+    /// Makes a call fail with [`Error::NoMajority`] after about 3 s if no node is ready. By default
+    /// a call is retried for 30 s, which suits unattended services. A normal failover takes less
+    /// than a second and does not trigger this error.
     #[must_use]
     pub fn fail_fast(mut self) -> Self {
         self.fails_fast = true;
         self
     }
 
-    /// Returns why the call in progress has no response yet, as text for people. `None`: there was
-    /// no error so far.
+    /// Returns a description of the latest error in the current call, or `None` if there was no
+    /// error.
     pub fn last_error(&self) -> Option<String> {
         self.nodes.last_error()
     }
 
-    /// The endpoints, in the given order.
+    /// Returns the endpoints, in the order in which they were given.
     pub fn endpoints(&self) -> &[Endpoint] {
         self.nodes.endpoints()
     }
 
-    /// Acquires a lock, waiting as long as the request allows if it is held. The grant is certain
-    /// to be valid until its [deadline](Response::deadline).
+    /// Acquires a lock. If the lock is held, waits for as long as the request allows. Generates a
+    /// uuid if the request has none. The lock is guaranteed to be held until the grant's
+    /// [deadline](Response::deadline).
     ///
     /// # Errors
     ///
@@ -204,8 +204,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Those of [`Client::extend`]. A retry of the same call does not fail because the first
-    /// attempt succeeded.
+    /// Fails like [`Client::extend`]. An internal retry does not fail just because an
+    /// earlier attempt already released the lock.
     pub async fn release(&self, key: &str, uuid: &str) -> Result<Response<Released>, Error> {
         let request = ReleaseRequest {
             key: Some(key.to_owned()),
@@ -251,59 +251,60 @@ impl Client {
             .await
     }
 
-    /// Returns the cluster as one node sees it. The node is asked once, without retries.
+    /// Returns the cluster status from one node. Does not retry.
     pub async fn cluster(&self, endpoint: &Endpoint) -> Result<Response<ClusterInfo>, Error> {
-        parse(self.ask_once(endpoint, "/v1/cluster").await?)
+        parse(self.get_once(endpoint, "/v1/cluster").await?)
     }
 
-    /// Returns what waiting for the locks that start with `prefix` has cost at one node, with settings that cost less.
-    /// The node is asked once, without retries.
+    /// Returns the quota used on one node by waits for keys that start with `prefix`, and cheaper
+    /// retry settings. Does not retry.
     pub async fn retry_costs(
         &self,
         endpoint: &Endpoint,
         prefix: &str,
     ) -> Result<Response<RetryCosts>, Error> {
         let path = format!("/v1/optimize?goal=cost&prefix={}", encode(prefix));
-        parse(self.ask_once(endpoint, &path).await?)
+        parse(self.get_once(endpoint, &path).await?)
     }
 
-    /// Returns how clients use the busiest locks whose keys start with `prefix`, up to 1,000, as one node has counted it. The
-    /// node is asked once, without retries.
+    /// Returns one node's usage statistics for up to 1,000 of the busiest locks whose keys start
+    /// with `prefix`. Does not retry.
     pub async fn lock_statistics(
         &self,
         endpoint: &Endpoint,
         prefix: &str,
     ) -> Result<Response<LockStatistics>, Error> {
         let path = format!("/v1/stats/keys?limit=1000&prefix={}", encode(prefix));
-        parse(self.ask_once(endpoint, &path).await?)
+        parse(self.get_once(endpoint, &path).await?)
     }
 
-    /// Returns the newest acquires of a lock, for a replay with other settings. The node is asked once, without retries.
+    /// Returns one node's record of the latest acquires of a lock, for replay with other settings.
+    /// Does not retry.
     pub async fn arrivals(
         &self,
         endpoint: &Endpoint,
         key: &str,
     ) -> Result<Response<Arrivals>, Error> {
         let path = format!("/v1/stats/arrivals?key={}", encode(key));
-        parse(self.ask_once(endpoint, &path).await?)
+        parse(self.get_once(endpoint, &path).await?)
     }
 
-    /// Returns whether one node is ready: it has a leader and has applied what is committed. The
-    /// node is asked once, without retries.
+    /// Returns `true` if the node is ready: it has a leader and has applied all committed entries.
+    /// Does not retry.
     pub async fn is_ready(&self, endpoint: &Endpoint) -> Result<bool, Error> {
-        match self.ask_once(endpoint, "/readyz").await {
+        match self.get_once(endpoint, "/readyz").await {
             Ok(reply) => Ok(reply.status == 200),
             Err(Error::Refused(_) | Error::Unavailable { .. }) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// Returns the wall clock of one node, to the second. The node is asked once, without retries.
+    /// Returns one node's wall-clock time, with a resolution of 1 s. Does not retry.
     pub async fn clock(&self, endpoint: &Endpoint) -> Result<Option<SystemTime>, Error> {
-        Ok(self.ask_once(endpoint, "/livez").await?.date)
+        Ok(self.get_once(endpoint, "/livez").await?.date)
     }
 
-    async fn ask_once(&self, endpoint: &Endpoint, path: &str) -> Result<Reply, Error> {
+    async fn get_once(&self, endpoint: &Endpoint, path: &str) -> Result<Reply, Error> {
         let mut call = Call::get(path);
         // A load balancer that forwards connections can then choose another node for the next call.
         call.closes = true;
@@ -312,7 +313,7 @@ impl Client {
         match classify(outcome.await?, endpoint) {
             Attempt::Answered(reply) => Ok(reply),
             Attempt::Forgotten(problem) => Err(Error::Refused(Box::new(problem))),
-            Attempt::Hopeless(error) => Err(error),
+            Attempt::Fatal(error) => Err(error),
             Attempt::Failed(failure) => Err(failure.error),
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
 
-/// The allowance for the drift between the clocks of two machines: one part in 100.
+/// The divisor for the assumed clock drift between two machines: 100 means 1 %.
 pub const DRIFT_DIVISOR: u32 = 100;
 
 // A lease expires even while the machine sleeps, so the clock has to count that time. On Linux only
@@ -20,51 +20,51 @@ const CLOCK: ClockId = ClockId::CLOCK_MONOTONIC;
 pub struct Moment(Duration);
 
 impl Moment {
-    /// The current time.
+    /// Returns the current time.
     pub fn now() -> Self {
         let now = clock_gettime(CLOCK).expect("every supported kernel has this clock");
         Self(Duration::from(now))
     }
 
-    /// The time since the machine booted. Another process on the same machine can convert it back
-    /// with [`Moment::at_since_boot`].
+    /// Returns the time since boot. Another process on this machine can convert it back with
+    /// [`Moment::at_since_boot`].
     pub fn since_boot(self) -> Duration {
         self.0
     }
 
-    /// The inverse of [`Moment::since_boot`].
+    /// Creates a moment from the result of [`Moment::since_boot`].
     pub fn at_since_boot(since_boot: Duration) -> Self {
         Self(since_boot)
     }
 
-    /// The time since `earlier`, or zero if that is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The moment after this duration.
+    /// Adds `span`, saturating on overflow.
     #[must_use]
     pub fn plus(self, span: Duration) -> Self {
         Self(self.0.saturating_add(span))
     }
 
-    /// The moment before this duration, but not before the boot.
+    /// Subtracts `span`, saturating at boot time.
     #[must_use]
     pub fn minus(self, span: Duration) -> Self {
         Self(self.0.saturating_sub(span))
     }
 
-    /// The time until this moment, or zero if it has passed.
+    /// Returns the time remaining until this moment, or zero if it has passed.
     pub fn left(self) -> Duration {
         self.since(Self::now())
     }
 }
 
-/// Returns the end of the time in which a grant is certain to be valid.
+/// Returns the time until which a lock is guaranteed to be held.
 ///
-/// The cluster counts the wait (`waited`) and then the lease (`expires_in`). Both begin after the
-/// request was sent, so counting from `sent` is never too late. One percent is subtracted, because
-/// the cluster's clock may be that much faster than the local one.
+/// The cluster counts the wait (`waited`) and then the lease (`expires_in`). Both start after the
+/// request was sent, so counting from `sent` is conservative. The result is shortened by 1 %,
+/// because the cluster's clock may run that much faster than the local clock.
 ///
 /// ```
 /// use std::time::Duration;

@@ -8,7 +8,8 @@ use http::uri::{Authority, Scheme};
 
 use crate::error::Error;
 
-/// The address of a node, written `http://host:port` or `https://host:port`. The default port is 80 or 443.
+/// The address of a node, written `http://host:port` or `https://host:port`. The default port is 80
+/// or 443.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     scheme: Scheme,
@@ -16,7 +17,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Returns the name or the address, without the brackets of IPv6.
+    /// Returns the host name or IP address, without IPv6 brackets.
     pub fn host(&self) -> &str {
         self.authority.host().trim_matches(['[', ']'])
     }
@@ -28,7 +29,7 @@ impl Endpoint {
         format!("{}:{port}", self.authority.host())
     }
 
-    /// Whether connections to it use TLS.
+    /// Returns `true` if the endpoint uses TLS.
     pub fn is_https(&self) -> bool {
         self.scheme == Scheme::HTTPS
     }

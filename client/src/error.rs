@@ -7,15 +7,15 @@ use serde::de::IgnoredAny;
 
 use crate::connect_error::ConnectError;
 
-/// Why an operation failed.
+/// The error of a client operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// An endpoint is written neither `http://host:port` nor `https://host:port`.
+    /// An endpoint does not have the form `http://host:port` or `https://host:port`.
     #[error("invalid endpoint {text:?}: {why}")]
     Endpoint {
         /// The endpoint as it was given.
         text: String,
-        /// The reason.
+        /// The reason why the endpoint is invalid.
         why: String,
     },
     /// The list of endpoints is empty.
@@ -27,25 +27,24 @@ pub enum Error {
     /// The admin token is empty or cannot be sent in an HTTP header.
     #[error("the admin token is empty or has characters that are not allowed in an HTTP header")]
     AdminToken,
-    /// The certificate authorities for `https://` endpoints cannot be used.
-    #[error("the certificate authority cannot be used: {0}")]
+    /// The CA certificates for `https://` endpoints are invalid.
+    #[error("invalid CA certificate: {0}")]
     Authority(String),
-    /// The operation cannot be written as an HTTP request.
+    /// The HTTP request could not be built.
     #[error("the request cannot be sent: {0}")]
     Request(String),
-    /// No node answered within 30 s. An operation that changes something may have been carried out.
+    /// No node responded within 30 s. A write may or may not have been applied.
     #[error("no node answered: {endpoint}: {why}")]
     Unreachable {
         /// The last endpoint that was tried.
         endpoint: String,
-        /// The problem with that endpoint.
+        /// The error from that endpoint.
         why: String,
         /// The DNS or TLS failure at any of the endpoints, if there was one.
         connect_error: Option<ConnectError>,
     },
-    /// Every response within 30 s was an HTTP error without an Evermind error code, as a proxy
-    /// sends it when it cannot reach its node. An operation that changes something may have been
-    /// carried out.
+    /// All responses within 30 s were HTTP errors without an Evermind error code, typically from a
+    /// proxy that cannot reach its node. A write may or may not have been applied.
     #[error(
         "no node answered: {endpoint} returned HTTP {status} without an Evermind error, probably from a proxy that cannot reach its node"
     )]
@@ -55,14 +54,13 @@ pub enum Error {
         /// The HTTP status.
         status: u16,
     },
-    /// No node is ready, because a majority is down or cannot elect a leader. Only a client that
-    /// [fails fast](crate::Client::fail_fast) reports it. An operation that changes something may
-    /// still be carried out.
+    /// No node is ready, because a majority is down or cannot elect a leader. Returned only with
+    /// [`Client::fail_fast`](crate::Client::fail_fast). A write may still be applied later.
     #[error("{}", no_majority(answered, silent))]
     NoMajority {
-        /// The endpoints that answered, without a leader.
+        /// The endpoints that responded but have no leader.
         answered: Vec<String>,
-        /// The others, each with the reason.
+        /// The endpoints that did not respond, each with its error.
         silent: Vec<String>,
         /// The DNS or TLS failure at any of the endpoints, if there was one.
         connect_error: Option<ConnectError>,
@@ -81,11 +79,11 @@ pub enum Error {
     /// It is unknown whether an API key or a licence was created. A retry could create another one.
     #[error("{what} may or may not have been created: {endpoint}: {why}")]
     MaybeCreated {
-        /// `an API key` or `a licence`.
+        /// The object being created: `an API key` or `a licence`.
         what: &'static str,
         /// The endpoint that got the request.
         endpoint: String,
-        /// The problem with that endpoint.
+        /// The error from that endpoint.
         why: String,
     },
     /// The cluster refused the operation.
@@ -190,17 +188,18 @@ pub struct Problem {
     /// The error code as text, which identifies [`Code::Other`]. For a response that is not JSON it
     /// is `http_` followed by the status.
     pub code_text: String,
-    /// A description for people.
+    /// A human-readable explanation.
     pub message: String,
     /// The id of the request in the node's logs.
     pub request_id: Option<String>,
-    /// When to retry, if the response says so.
+    /// The delay from the `Retry-After` header, if the response has one.
     pub retry_after: Option<Duration>,
-    /// Who holds the lock, with [`Code::LockHeld`] and [`Code::Evicted`].
+    /// Set for [`Code::LockHeld`] and [`Code::Evicted`]: the current holder of the lock.
     pub holder: Option<LockHolder>,
     /// Set for [`Code::MaxHold`]: the largest extension that is still allowed, in ms.
     pub max_hold_left_ms: Option<u64>,
-    /// Set for [`Code::LockHeld`] if the holder's lease has expired: the remaining lock delay in ms.
+    /// Set for [`Code::LockHeld`] if the holder's lease has expired: the remaining lock delay in
+    /// ms.
     pub delay_ms: Option<u64>,
     /// The body as the server sent it.
     pub body: String,
@@ -210,7 +209,7 @@ pub struct Problem {
     connect_error: Option<ConnectError>,
 }
 
-/// A longer text is not shown as a message.
+/// The maximum length of a plain-text body that is shown in the error message.
 const LINE_BYTES_MAX: usize = 200;
 
 impl Problem {

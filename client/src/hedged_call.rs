@@ -20,14 +20,15 @@ use crate::transport::{Call, Reply, TransportError};
 
 /// A more informative error is reported instead of a newer one if it is at most this old.
 const RECENT: Duration = Duration::from_secs(10);
-/// A node that failed earlier may be well again. A call is given up after 30 s of failures.
-const SETBACK_MAX: Duration = Duration::from_secs(40);
+/// Older failures are not reported, because the node may have recovered. A call stops retrying
+/// after 30 s.
+const FAILURE_AGE_MAX: Duration = Duration::from_secs(40);
 
 /// A request without a reply for this long is waiting in the queue. A node without a leader would
 /// have refused it by now.
 const CERTAINLY_QUEUED: Duration = Duration::from_secs(6);
 
-/// A request that has ended.
+/// A completed request.
 struct Finished {
     number: u64,
     outcome: Result<Result<Reply, TransportError>, Error>,
@@ -46,7 +47,7 @@ impl InFlight {
         now.since(self.sent)
     }
 
-    /// The cluster knows the client that numbered the operation.
+    /// Records that the cluster has registered the client id.
     fn answered(&self, reply: &Reply) {
         if let Some(operation) = &self.operation {
             operation.answered(reply.received);
@@ -56,10 +57,10 @@ impl InFlight {
 
 /// A call in progress. Dropping it cancels every request in flight.
 ///
-/// While the latest request has no reply, the next endpoint gets the same call, and the first
-/// usable reply wins. This is safe because all copies of an operation have the same number: the cluster
-/// carries it out once and answers each copy alike. A creation has none and is sent to one endpoint
-/// only.
+/// If the latest request is slow, the call is also sent to the next endpoint (hedging), and the
+/// first usable reply wins. This is safe because all copies of an operation have the same number:
+/// the cluster applies it once and gives each copy the same response. A call that creates a key or
+/// a licence has no number, and is never hedged.
 pub(crate) struct HedgedCall<'a> {
     nodes: &'a NodePool,
     call: Call,
@@ -69,16 +70,16 @@ pub(crate) struct HedgedCall<'a> {
     requests: JoinSet<Finished>,
     in_flight: Vec<InFlight>,
     sent_count: u64,
-    /// The same under the present number.
+    /// The requests sent under the current operation number.
     tries: u64,
-    /// Whether the cluster may have applied the call, and forgotten that.
+    /// True if the cluster may have applied the call and since dropped its record of it.
     may_be_applied: bool,
-    /// When to send the next request.
+    /// The time at which to send the next request.
     next_at: Option<Moment>,
-    /// The failure to report if the call is given up, with its endpoint, and when it happened.
+    /// The failure to report if the call fails for good, with its time and endpoint.
     failure: Option<(Moment, usize, FailedAttempt)>,
     /// The last failure at each endpoint.
-    setbacks: BTreeMap<usize, (Moment, String, Option<ConnectError>)>,
+    node_failures: BTreeMap<usize, (Moment, String, Option<ConnectError>)>,
 }
 
 impl<'a> HedgedCall<'a> {
@@ -95,7 +96,7 @@ impl<'a> HedgedCall<'a> {
             may_be_applied: false,
             next_at: None,
             failure: None,
-            setbacks: BTreeMap::new(),
+            node_failures: BTreeMap::new(),
         }
     }
 
@@ -123,7 +124,7 @@ impl<'a> HedgedCall<'a> {
             };
             let request = self.in_flight.remove(at);
             match classify(outcome?, &self.nodes.endpoints()[request.endpoint]) {
-                Attempt::Hopeless(error) => return Err(error),
+                Attempt::Fatal(error) => return Err(error),
                 Attempt::Answered(reply) => {
                     self.nodes.prefer(request.endpoint, request.sent);
                     // A success is not read here: it may be a page of a thousand locks.
@@ -132,7 +133,7 @@ impl<'a> HedgedCall<'a> {
                         return Ok(reply);
                     }
                     let problem = Problem::parse(reply.status, None, &reply.body);
-                    // Other refusals come before the cluster looks at the client.
+                    // Other errors are returned before the cluster registers the client id.
                     if matches!(reply.status, 404 | 409 | 423) && problem.is_from_node() {
                         request.answered(&reply);
                     }
@@ -167,8 +168,8 @@ impl<'a> HedgedCall<'a> {
         if let Some(operation) = request.operation.as_ref().filter(|_| is_expired) {
             operation.expired();
         }
-        let present = self.call.operation.as_ref().map(Arc::as_ptr);
-        if request.operation.as_ref().map(Arc::as_ptr) != present {
+        let current = self.call.operation.as_ref().map(Arc::as_ptr);
+        if request.operation.as_ref().map(Arc::as_ptr) != current {
             // It has a new number already.
             return Ok(());
         }
@@ -187,8 +188,8 @@ impl<'a> HedgedCall<'a> {
         self.on_failure(request, FailedAttempt::refused(problem))
     }
 
-    /// The reply to the caller. If an earlier try may have released the lock, a free lock is what the
-    /// caller asked for.
+    /// Returns the reply for the caller. If an earlier attempt may have released the lock, "not
+    /// held" counts as a successful release.
     fn result(&self, mut reply: Reply, problem: &Problem) -> Reply {
         let is_gone = matches!(problem.code, Code::LockNotFound | Code::NotOwner);
         if self.may_be_applied && self.call.path == RELEASE && is_gone {
@@ -210,7 +211,7 @@ impl<'a> HedgedCall<'a> {
                 self.begin(call)?;
             }
         }
-        // Without a free endpoint the requests in flight decide.
+        // If every endpoint already has a request in flight, wait for those requests.
         let Some(endpoint) = self.next_endpoint() else {
             return Ok(());
         };
@@ -235,13 +236,13 @@ impl<'a> HedgedCall<'a> {
         Ok(())
     }
 
-    /// How long the latest request may take before the next endpoint gets the call too.
+    /// Returns the delay before the call is also sent to the next endpoint.
     fn hedge_after(&self, now: Moment) -> Option<Duration> {
         let endpoints = self.nodes.endpoints().len();
         let usual = self.nodes.hedge_after(&self.call);
         match &self.queued {
             Some(queued) if queued.may_be_silent(now) => {
-                let relief = queued.relief_after(endpoints);
+                let relief = queued.replace_after(endpoints);
                 let is_only_one = self.in_flight.len() == 1 && endpoints > 1;
                 Some(if is_only_one {
                     relief.min(usual)
@@ -254,8 +255,8 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    /// Selects the next endpoint without a request of this call in flight, beginning with the one
-    /// that answered last. A wait may have two requests at one endpoint, while one relieves the
+    /// Selects the next endpoint that has no request of this call in flight, starting with the last
+    /// one that responded. A wait may have two requests on one endpoint while one replaces the
     /// other.
     fn next_endpoint(&self) -> Option<usize> {
         let is_free = |endpoint| self.in_flight.iter().all(|r| r.endpoint != endpoint);
@@ -266,7 +267,7 @@ impl<'a> HedgedCall<'a> {
         })
     }
 
-    /// Returns the next part of a wait, if the server ended it earlier than the caller wants.
+    /// Returns a call that continues the wait, if the server's wait timed out before the caller's.
     fn next_part_of_wait(&mut self, problem: &Problem) -> Option<Call> {
         match &mut self.queued {
             Some(queued) if problem.status == 423 && problem.code == Code::LockHeld => {
@@ -287,12 +288,12 @@ impl<'a> HedgedCall<'a> {
                 why: failure.error.cause(),
             });
         }
-        // 2. A wait is silent by nature, so its silence does not count as a problem.
+        // 2. A waiting request gets no response until it is decided, so silence is not a failure.
         let mut failing_since = request.sent;
         if let Some(queued) = (self.queued.as_mut()).filter(|queued| queued.may_be_silent(now)) {
             if failure.timed_out {
-                // The request reached the length limit. Usually another one has relieved it
-                // already.
+                // The request reached its time limit. Usually another request has already replaced
+                // it.
                 if self.in_flight.is_empty() {
                     self.backoff.reset();
                     self.next_at = Some(now);
@@ -311,7 +312,7 @@ impl<'a> HedgedCall<'a> {
             }
         }
         // 3. Try the next endpoint after a delay, unless a request is already scheduled for
-        //    earlier. A delay that the server asked for applies to every endpoint.
+        //    earlier. A delay that the server requested applies to every endpoint.
         self.nodes.route.avoid(request.endpoint);
         let random = getrandom::u64().map_err(|error| Error::Request(error.to_string()))?;
         let delay = (self.backoff).next_delay(failing_since, now, failure.retry_after, random);
@@ -328,11 +329,11 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    /// Remembers the most informative recent failure: "no leader" from one node says more than
-    /// another node that is down.
+    /// Keeps the most informative recent failure: "no leader" from one node is more useful than
+    /// "connection refused" from another.
     fn remember(&mut self, now: Moment, endpoint: usize, failure: FailedAttempt) {
-        let setback = (now, failure.error.cause(), failure.error.connect_error());
-        self.setbacks.insert(endpoint, setback);
+        let node_failure = (now, failure.error.cause(), failure.error.connect_error());
+        self.node_failures.insert(endpoint, node_failure);
         let keeps_older = self.failure.as_ref().is_some_and(|(since, _, older)| {
             older.weight > failure.weight && now.since(*since) < RECENT
         });
@@ -347,10 +348,10 @@ impl<'a> HedgedCall<'a> {
         let Some((_, endpoint, failure)) = self.failure.take() else {
             return Error::Request("no request was sent".to_owned());
         };
-        self.setbacks.remove(&endpoint);
+        self.node_failures.remove(&endpoint);
         let now = Moment::now();
-        let others = self.setbacks.iter();
-        let others = others.filter(|(_, (at, ..))| now.since(*at) < SETBACK_MAX);
+        let others = self.node_failures.iter();
+        let others = others.filter(|(_, (at, ..))| now.since(*at) < FAILURE_AGE_MAX);
         let connect_error = others.clone().filter_map(|(_, (.., error))| *error).min();
         let name = |endpoint: usize| &self.nodes.endpoints()[endpoint];
         let others = others.map(|(endpoint, (_, why, _))| format!("{} ({why})", name(*endpoint)));

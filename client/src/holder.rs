@@ -1,9 +1,9 @@
-//! Names for the holders of locks.
+//! Generates holder uuids.
 
 use uuid::{NoContext, Timestamp, Uuid};
 
-/// Generates a `uuid` for an acquire: a `UUIDv7` with 74 random bits. The `uuid` is the right to
-/// release the lock, so it shares no counter with other ids of this process.
+/// Generates a `uuid` for an acquire: a `UUIDv7` with 74 random bits. It must be unguessable,
+/// because it allows releasing the lock, so it shares no counter with other ids of this process.
 pub fn new_uuid() -> String {
     Uuid::new_v7(Timestamp::now(NoContext)).to_string()
 }

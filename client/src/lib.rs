@@ -7,7 +7,8 @@
 //! # async fn run() -> Result<(), Error> {
 //! let nodes = ["http://n1:7600", "http://n2:7600", "http://n3:7600"];
 //! let client = Client::new(nodes, "evk_…")?;
-//! let grant = client.acquire(&AcquireRequest::new("nightly-report", Duration::from_secs(30))).await?;
+//! let request = AcquireRequest::new("nightly-report", Duration::from_secs(30));
+//! let grant = client.acquire(&request).await?;
 //! println!("fencing token {}", grant.value.fencing_token);
 //! client.release("nightly-report", &grant.value.config.uuid).await?;
 //! # Ok(())
@@ -24,8 +25,8 @@
 //! [deadline](Response::deadline) of the grant, and let the resource reject fencing tokens that are
 //! lower than the highest one it has seen.
 //!
-//! For nodes with TLS the endpoints are written `https://host:port`. [`Client::with_ca`] sets the certificate authority
-//! of the cluster.
+//! For TLS, use endpoints of the form `https://host:port`, and set the cluster's CA certificate
+//! with [`Client::with_ca`].
 
 mod attempt;
 mod backoff;

@@ -1,4 +1,4 @@
-//! The nodes of a cluster, and which of them the next call should try first.
+//! The state shared by all calls of a client.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,18 +17,19 @@ use crate::transport::{Call, Transport};
 
 /// A server answers within the wait of the request and 10 s. The rest is for the network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
-/// After this long without a response another node gets the same request. A healthy node takes
-/// about a hundredth of it. It is a tenth of the default lease, so that an extension gets past two
-/// frozen nodes in time.
+/// The delay before a request is hedged to another node. It is about 100 times the latency of a
+/// healthy node, and 10 % of the default lease, so that an extend gets past two frozen nodes in
+/// time.
 const HEDGE_AFTER: Duration = Duration::from_secs(1);
-/// The same for a release, which is harmless to repeat and which another client may wait for.
+/// The hedging delay for a release, which is safe to repeat and which other clients may be waiting
+/// for.
 const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(500);
 pub(crate) const RELEASE: &str = "/lock/release";
 
 /// See [`NodePool::move_on`].
 const MOVE_EVERY: Duration = Duration::from_mins(1);
 
-/// What the calls of one client share.
+/// The endpoints, connections and operation counters of a client.
 pub(crate) struct NodePool {
     endpoints: Vec<Endpoint>,
     /// Begins at the endpoint that answered last.
@@ -40,7 +41,7 @@ pub(crate) struct NodePool {
     pub(crate) counters: Counters,
     /// The time for a response beyond the wait of the request.
     pub(crate) response_timeout: Duration,
-    /// Why the latest call has no response yet.
+    /// The latest error of the current call.
     last_error: Mutex<Option<String>>,
     moved: Mutex<Option<Instant>>,
 }
@@ -54,7 +55,7 @@ impl NodePool {
         // Start anywhere, so that clients with the same list are spread over the nodes.
         let random = getrandom::u64().map_err(|error| Error::Request(error.to_string()))?;
         let first = usize::try_from(random % endpoints.len() as u64).unwrap_or(0);
-        // The authorities of this machine are read only for a client that needs them.
+        // Load the system's trust store only if it is needed.
         let trust = if endpoints.iter().any(Endpoint::is_https) {
             Trust::Machine
         } else {
@@ -80,7 +81,7 @@ impl NodePool {
         &self.endpoints
     }
 
-    /// Measures in the background which nodes are near, if that is wanted and due.
+    /// Starts a background latency probe, if the client prefers a region and a probe is due.
     pub(crate) fn measure(&self) {
         if let Some(nearest) = &self.nearest {
             nearest.measure(&self.transport, &self.endpoints, &self.route);
@@ -93,8 +94,9 @@ impl NodePool {
         self.set_last_error(None);
     }
 
-    /// Makes later calls start at the next endpoint, because the present one is busy. Only once a minute: this client
-    /// may not reach the others. A client that prefers near nodes stays.
+    /// Makes later calls start at the next endpoint, because the current node is busy. Switches at
+    /// most once a minute, as the other nodes may be unreachable. Does nothing if the client
+    /// prefers a region.
     pub(crate) fn move_on(&self) {
         let mut moved = self.moved.lock();
         if self.nearest.is_none() && moved.is_none_or(|at| at.elapsed() >= MOVE_EVERY) {
@@ -103,7 +105,7 @@ impl NodePool {
         }
     }
 
-    /// How long to wait for a node before the next one gets the same request.
+    /// Returns the delay before a request is hedged to the next node.
     pub(crate) fn hedge_after(&self, call: &Call) -> Duration {
         let usual = if call.path == RELEASE {
             HEDGE_RELEASE_AFTER

@@ -1,8 +1,8 @@
-//! Numbers operations, so that the cluster carries each out once however often it is sent.
+//! Numbers operations, so that the cluster applies each only once, however often it is sent.
 //!
-//! A counter has 128 random bits as its id, which the cluster remembers until nothing was heard of it
-//! for a minute. Every request also says which operations are settled, so that the cluster can drop
-//! their outcomes. This is the client session of Ongaro's Raft thesis, section 6.3.
+//! A counter has a random 128-bit id, which the cluster stores until it is unused for a minute.
+//! Every request also lists the settled operations, so that the cluster can drop their outcomes.
+//! This is the client session of Ongaro's Raft thesis, section 6.3.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -17,7 +17,7 @@ use crate::error::Error;
 /// Operations of one counter that may be in flight. The settled ones between them then fit into the
 /// 16 ranges that a request may have.
 const IN_FLIGHT_MAX: usize = 16;
-/// A counter that heard nothing for this long is not used again: the cluster may have forgotten it.
+/// A counter without a response for this long is not reused: the cluster may have expired it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// The counters of one client. There is more than one only while many operations are in flight.
@@ -33,10 +33,10 @@ struct Counter {
 struct State {
     next: u64,
     in_flight: BTreeSet<u64>,
-    /// The cluster knows the counter since its first answer.
+    /// True once the cluster has responded to an operation of this counter.
     is_known: bool,
     heard: Moment,
-    /// The cluster has forgotten it.
+    /// True if the cluster has expired the counter.
     has_expired: bool,
 }
 
@@ -55,9 +55,9 @@ impl Counters {
     pub(crate) fn begin(&self, now: Moment) -> Result<Operation, Error> {
         let mut counters = self.0.lock();
         counters.retain(|counter| counter.state.lock().is_usable(now));
-        let has_room =
+        let has_capacity =
             |counter: &&Arc<Counter>| counter.state.lock().in_flight.len() < IN_FLIGHT_MAX;
-        let counter = if let Some(counter) = counters.iter().find(has_room) {
+        let counter = if let Some(counter) = counters.iter().find(has_capacity) {
             Arc::clone(counter)
         } else {
             let counter = Arc::new(Counter::new(now)?);
@@ -90,7 +90,7 @@ impl Counter {
     }
 }
 
-/// A numbered operation. Dropping it settles it: the cluster no longer carries it out.
+/// A numbered operation. Dropping it settles it, after which the cluster no longer applies it.
 pub(crate) struct Operation {
     counter: Arc<Counter>,
     sequence: u64,
@@ -124,14 +124,14 @@ impl Operation {
         header
     }
 
-    /// Notes that the cluster has answered it.
+    /// Records that the cluster has responded to the operation.
     pub(crate) fn answered(&self, now: Moment) {
         let mut state = self.counter.state.lock();
         state.is_known = true;
         state.heard = now;
     }
 
-    /// Notes that the cluster has forgotten the counter.
+    /// Records that the cluster has expired the counter.
     pub(crate) fn expired(&self) {
         self.counter.state.lock().has_expired = true;
     }
@@ -165,7 +165,7 @@ mod tests {
         assert_eq!(fifth.header(), "5/1;2-3");
         drop(first);
         assert_eq!(fifth.header(), "5/4");
-        // An older one that is sent again says the same.
+        // A retry of an older operation reports the same mark.
         assert_eq!(fourth.header(), "4/4");
         drop(fifth);
         assert_eq!(fourth.header(), "4/4;5-5");

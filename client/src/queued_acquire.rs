@@ -9,32 +9,32 @@ use crate::transport::Call;
 
 /// The longest wait that a server accepts in one request.
 const SERVER_WAIT_MAX: Duration = Duration::from_mins(10);
-/// The longest wait of an acquire that the client supports: 30 min.
+/// The maximum wait of an acquire that the client supports: 30 min.
 // A server accepts 10 min, and the client renews the wait 40 s before it ends. The server remembers
 // four operations of one wait, which allows three renewals.
 pub const WAIT_MAX: Duration = Duration::from_mins(30);
-/// How long before its end a server's wait is renewed.
+/// The time before the end of the server's wait at which the client renews it.
 const RENEW_BEFORE: Duration = Duration::from_secs(40);
 /// The longest request. Proxies cut idle connections, often after 30 or 60 s.
 const REQUEST_MAX: Duration = Duration::from_secs(25);
-/// The shortest limit on a request, behind a proxy that cuts early.
+/// The lower bound for the request timeout, when a proxy closes idle connections early.
 const REQUEST_MAX_MIN: Duration = Duration::from_secs(3);
 /// A request that was cut after this long had been waiting in the queue. It did not fail.
 pub(crate) const QUEUED_MIN: Duration = Duration::from_secs(1);
-/// The silence of a server counts as a problem this long after the end of its wait.
+/// A missing response counts as a failure this long after the end of the server's wait.
 const OVERDUE: Duration = Duration::from_secs(3);
 
 /// An acquire that may wait in the queue.
 ///
-/// The server recognises all requests of one wait by uuid and operation. It attaches each
-/// to the same position in the queue, and answers each. So a request can take over from an earlier
-/// one, or wait beside it at another node. A disconnect detaches only that request. The server
-/// takes a grant back at a disconnect only if no other request is attached.
+/// The server identifies the requests of one wait by uuid and operation number. It attaches them
+/// all to the same queue position, and responds to each. A request can therefore replace an earlier
+/// one, or wait in parallel on another node. A disconnect detaches only that request, and the
+/// server takes back a grant only if no other request is attached.
 pub(crate) struct QueuedAcquire {
     acquire: AcquireRequest,
-    /// The end of the wait that the caller asked for.
+    /// The end of the caller's wait.
     until: Moment,
-    /// The end of the wait that the latest request asked the server for.
+    /// The end of the wait in the latest request to the server.
     server_until: Moment,
     request_max: Duration,
 }
@@ -49,7 +49,7 @@ impl QueuedAcquire {
             server_until: now.plus(wait),
             request_max: REQUEST_MAX,
         };
-        // The server draws the jitter for each request, so a wait with jitter cannot be split.
+        // The server generates the jitter for each request, so a wait with jitter cannot be split.
         let in_parts =
             queued.acquire.retry_jitter_ms == 0 && (SERVER_WAIT_MAX < wait && wait <= WAIT_MAX);
         let call = if in_parts {
@@ -61,12 +61,13 @@ impl QueuedAcquire {
         (queued, call)
     }
 
-    /// Whether the caller is willing to wait at all.
+    /// Returns `true` if the request waits at all.
     pub(crate) fn may_wait(&self) -> bool {
         self.acquire.wait().duration_max() > Duration::ZERO
     }
 
-    /// Whether a server without a reply at `now` may simply be waiting.
+    /// Returns `true` if the lack of a reply at `now` may just mean that the request is still
+    /// queued.
     pub(crate) fn may_be_silent(&self, now: Moment) -> bool {
         self.may_wait() && now <= self.server_until.plus(OVERDUE)
     }
@@ -101,16 +102,16 @@ impl QueuedAcquire {
         to_call(&self.acquire.clone().with_wait(Wait::lasting(wait)))
     }
 
-    /// How long a request may take. `response_timeout` is the time for the response after the wait.
+    /// Returns the timeout of one request. `response_timeout` is the allowance after the wait.
     pub(crate) fn timeout(&self, now: Moment, response_timeout: Duration) -> Duration {
         let whole = self.server_until.since(now);
         self.request_max.min(whole.saturating_add(response_timeout))
     }
 
-    /// How long after the latest request the next one relieves it. With several endpoints two
-    /// requests overlap at any moment: a node that is frozen or switched off does not respond, and
-    /// the position in the queue must not be lost meanwhile.
-    pub(crate) fn relief_after(&self, endpoints: usize) -> Duration {
+    /// Returns the delay before the next request replaces the latest one. With several endpoints,
+    /// two requests always overlap, so that the queue position is kept if one node freezes or loses
+    /// power.
+    pub(crate) fn replace_after(&self, endpoints: usize) -> Duration {
         if endpoints > 1 {
             self.request_max * 23 / 50
         } else {
@@ -197,8 +198,8 @@ mod tests {
         let now = Moment::now();
         let (mut wait, _) = queued(s(300), now);
         assert_eq!(wait.timeout(now, s(12)), s(25));
-        assert!(wait.relief_after(1) < s(25) && wait.relief_after(1) >= s(23));
-        assert!(wait.relief_after(3) * 2 < s(25));
+        assert!(wait.replace_after(1) < s(25) && wait.replace_after(1) >= s(23));
+        assert!(wait.replace_after(3) * 2 < s(25));
         wait.shorten_requests(s(10));
         assert_eq!(wait.timeout(now, s(12)), s(15) / 2);
         for _ in 0..5 {
@@ -206,7 +207,7 @@ mod tests {
         }
         assert_eq!(wait.timeout(now, s(12)), REQUEST_MAX_MIN);
         assert!(
-            wait.relief_after(1) < REQUEST_MAX_MIN && wait.relief_after(2) * 2 < REQUEST_MAX_MIN
+            wait.replace_after(1) < REQUEST_MAX_MIN && wait.replace_after(2) * 2 < REQUEST_MAX_MIN
         );
     }
 }

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// The longest wait for the first answer for a name. glibc takes 5 s for each name server
-/// that is down, and asks at most three.
+/// The timeout for the first DNS look-up of a name: 15 s. glibc takes 5 s for each name server that
+/// is down, and tries at most three.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest wait for a newer answer before the previous one is used.
 const REFRESH_WAIT: Duration = Duration::from_millis(100);
 /// An answer is used for this long without another look-up.
 const FRESH_FOR: Duration = Duration::from_secs(1);
-/// The most names that are cached.
+/// The maximum number of cached names.
 const NAMES_MAX: usize = 1_024;
 
 type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
@@ -36,7 +36,8 @@ pub struct Resolver {
 struct Name {
     /// The last answer.
     addresses: Vec<SocketAddr>,
-    /// The time of the last answer, or the error of a look-up since. `None` before the first result.
+    /// The time of the last answer, or the error of a look-up since. `None` before the first
+    /// result.
     outcome: Option<Result<Instant, String>>,
     running_since: Option<Instant>,
 }

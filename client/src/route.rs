@@ -9,42 +9,42 @@ use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::transport::Transport;
 
-/// How often the nodes are measured while the client is used. After a failover it is back at a near node within this
-/// time.
+/// The interval between latency probes while the client is in use. After a failover the client
+/// returns to a nearby node within this time.
 const MEASURE_EVERY: Duration = Duration::from_mins(1);
 /// A node that does not answer in this time is tried last.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The order of the endpoints, and where the next call begins. Clones share both.
+/// The order of the endpoints, and the position at which the next call starts. Clones share both.
 #[derive(Clone)]
 pub(crate) struct Route(Arc<Mutex<Order>>);
 
 struct Order {
     /// Indices of endpoints. After the last one comes the first one again.
     endpoints: Vec<usize>,
-    /// The place in `endpoints` that the next call tries first.
+    /// The position in `endpoints` that the next call tries first.
     first: usize,
-    /// When the endpoints were last sorted, or advanced.
+    /// The time at which the endpoints were last sorted or advanced.
     sorted: Option<Moment>,
 }
 
-/// What a client knows of a node: the nearer, the smaller.
+/// The distance to a node. Nearer nodes compare as smaller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Distance {
-    is_elsewhere: bool,
+    is_other_region: bool,
     round_trip: Duration,
 }
 
 impl Distance {
-    /// Of a node that does not answer.
+    /// The distance to a node that does not respond.
     const UNKNOWN: Self = Self {
-        is_elsewhere: true,
+        is_other_region: true,
         round_trip: Duration::MAX,
     };
 }
 
 impl Route {
-    /// The given order, from the endpoint `first` on.
+    /// Keeps the configured order, and starts at the endpoint `first`.
     pub(crate) fn new(endpoints: usize, first: usize) -> Self {
         Self(Arc::new(Mutex::new(Order {
             endpoints: (0..endpoints).collect(),
@@ -61,8 +61,8 @@ impl Route {
         round.find(|endpoint| is_free(*endpoint))
     }
 
-    /// Makes later calls begin at this endpoint, which answered a request that was sent at this time. A request from
-    /// before the endpoints were sorted says nothing about the new order.
+    /// Makes later calls start at `endpoint`, which responded to a request sent at `sent`. Requests
+    /// from before the last sort are ignored.
     pub(crate) fn prefer(&self, endpoint: usize, sent: Moment) {
         let mut order = self.0.lock();
         if order.sorted.is_some_and(|sorted| sent <= sorted) {
@@ -72,8 +72,8 @@ impl Route {
         order.first = at.unwrap_or(order.first);
     }
 
-    /// Makes later calls begin after this endpoint. If several calls see the same failure, only the first one moves
-    /// on.
+    /// Makes later calls begin after this endpoint. If several calls see the same failure, only the
+    /// first one moves on.
     pub(crate) fn avoid(&self, endpoint: usize) {
         let mut order = self.0.lock();
         if order.endpoints[order.first] == endpoint {
@@ -81,7 +81,8 @@ impl Route {
         }
     }
 
-    /// Makes later calls begin at the next endpoint, even if the present one still answers earlier calls.
+    /// Makes later calls start at the next endpoint, even if the current one still responds to
+    /// earlier calls.
     pub(crate) fn advance(&self) {
         let mut order = self.0.lock();
         order.first = (order.first + 1) % order.endpoints.len();
@@ -99,7 +100,7 @@ impl Route {
 /// Sorts the endpoints by their distance from a region, in the background.
 pub(crate) struct Nearest {
     region: Arc<str>,
-    /// When the nodes were last measured.
+    /// The time of the last probe.
     measured: Mutex<Option<Moment>>,
 }
 
@@ -154,7 +155,7 @@ async fn distance(transport: &Transport, endpoint: &Endpoint, region: &str) -> D
     };
     match tokio::time::timeout(PROBE_TIMEOUT, both).await {
         Ok(Some(probe)) => Distance {
-            is_elsewhere: probe.region != region,
+            is_other_region: probe.region != region,
             round_trip: probe.round_trip,
         },
         _ => Distance::UNKNOWN,
@@ -165,9 +166,9 @@ async fn distance(transport: &Transport, endpoint: &Endpoint, region: &str) -> D
 mod tests {
     use super::*;
 
-    fn near(is_elsewhere: bool, ms: u64) -> Distance {
+    fn near(is_other_region: bool, ms: u64) -> Distance {
         Distance {
-            is_elsewhere,
+            is_other_region,
             round_trip: Duration::from_millis(ms),
         }
     }

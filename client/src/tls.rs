@@ -10,22 +10,22 @@ use rustls::{ClientConfig, RootCertStore};
 
 use crate::error::Error;
 
-/// The certificate authorities that a client trusts.
+/// The CA certificates that a client trusts.
 #[derive(Debug, Clone, Copy)]
 pub enum Trust<'a> {
-    /// None: for a client that uses no TLS.
+    /// No CA, for a client that does not use TLS.
     NoAuthority,
-    /// Those of this machine.
+    /// The system's trust store.
     Machine,
-    /// Those in this PEM text.
+    /// The CA certificates in this PEM data.
     Pem(&'a [u8]),
 }
 
-/// Returns the settings of connections to `https://` endpoints.
+/// Returns the TLS configuration for `https://` endpoints.
 ///
 /// # Errors
 ///
-/// [`Error::Authority`] if a PEM text has no certificate, or one that cannot be read.
+/// [`Error::Authority`] if [`Trust::Pem`] contains no certificate, or an invalid certificate.
 pub fn tls_config(trust: Trust<'_>) -> Result<ClientConfig, Error> {
     let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
@@ -33,7 +33,7 @@ pub fn tls_config(trust: Trust<'_>) -> Result<ClientConfig, Error> {
     let mut roots = RootCertStore::empty();
     match trust {
         Trust::NoAuthority => {}
-        // A machine without authorities trusts no node. The error of the first connection says so.
+        // With an empty trust store no node is trusted, and the first connection reports that.
         Trust::Machine => {
             if let Ok(config) = config.clone().with_native_roots() {
                 return Ok(config.with_no_client_auth());
@@ -47,7 +47,9 @@ pub fn tls_config(trust: Trust<'_>) -> Result<ClientConfig, Error> {
                 added.map_err(|error| Error::Authority(error.to_string()))?;
             }
             if roots.is_empty() {
-                return Err(Error::Authority("it has no certificate".to_owned()));
+                return Err(Error::Authority(
+                    "the PEM data contains no certificate".to_owned(),
+                ));
             }
         }
     }

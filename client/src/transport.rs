@@ -39,15 +39,15 @@ pub(crate) struct Call {
     pub(crate) method: Method,
     pub(crate) path: String,
     pub(crate) body: Option<Bytes>,
-    /// Whether the cluster must carry it out only once, however often it is sent.
+    /// True if the call is numbered, so that the cluster applies it only once.
     pub(crate) is_operation: bool,
-    /// Its number, by which the cluster recognises a repeated call.
+    /// The operation number, by which the cluster detects retries.
     pub(crate) operation: Option<Arc<Operation>>,
-    /// What the call creates, if a repeated call would create another one.
+    /// The object that the call creates, if a retry would create a duplicate.
     pub(crate) creates: Option<&'static str>,
-    /// Instead of that of the client.
+    /// Overrides the client's `Authorization` header.
     pub(crate) authorization: Option<HeaderValue>,
-    /// Whether the connection is closed after the reply.
+    /// True if the connection is closed after the reply.
     pub(crate) closes: bool,
 }
 
@@ -75,7 +75,7 @@ impl Call {
         self
     }
 
-    /// Makes it an operation, which the cluster carries out only once.
+    /// Numbers the call, so that the cluster applies it only once.
     pub(crate) fn operation(mut self) -> Self {
         self.is_operation = true;
         self
@@ -103,14 +103,14 @@ pub(crate) struct Download {
     pub(crate) body: BoxBody<Bytes, TransportError>,
 }
 
-/// What a ready node says of itself.
+/// The result of probing a ready node.
 pub(crate) struct Probe {
-    /// Empty if it has none.
+    /// The node's region. Empty if it has none.
     pub(crate) region: String,
     pub(crate) round_trip: Duration,
 }
 
-/// Why there is no reply.
+/// The reason why a request got no reply.
 pub(crate) enum TransportError {
     /// No connection was made, so nothing was sent.
     NotConnected(String, Option<ConnectError>),
@@ -134,7 +134,7 @@ impl TransportError {
     }
 }
 
-/// A [`Resolver`] for hyper, whose own blocks a thread of the runtime for each connection.
+/// Adapts a [`Resolver`] for hyper, whose own resolver blocks a runtime thread for each connection.
 #[derive(Clone)]
 struct Names(Resolver);
 
@@ -190,7 +190,7 @@ impl Transport {
         }
     }
 
-    /// The same with other certificate authorities.
+    /// Returns a copy with a different TLS configuration.
     pub(crate) fn with_tls(&self, tls: ClientConfig) -> Self {
         Self::new(self.authorization.clone(), tls, self.resolver.clone())
     }
@@ -232,7 +232,8 @@ impl Transport {
         })
     }
 
-    /// Sends a call once. A reply with status 200 is returned before its body is read, any other one as a whole.
+    /// Sends a call once. A reply with status 200 is returned before its body is read, any other
+    /// one as a whole.
     pub(crate) async fn download(
         &self,
         endpoint: &Endpoint,
@@ -262,7 +263,7 @@ impl Transport {
         })
     }
 
-    /// Asks a node whether it is ready; `None` if it is not. The caller limits the time.
+    /// Probes a node. Returns `None` if it is not ready. The caller must apply a timeout.
     pub(crate) async fn probe(&self, endpoint: &Endpoint) -> Option<Probe> {
         let request = self.request(endpoint, &Call::get("/readyz")).ok()?;
         let sent = Moment::now();
@@ -357,7 +358,8 @@ fn location(headers: &HeaderMap) -> Option<String> {
     Some(headers.get(LOCATION)?.to_str().ok()?.to_owned())
 }
 
-/// The innermost cause, as in "Connection refused". Those around it name the layers of the HTTP library.
+/// Returns the innermost error, such as "Connection refused". The outer errors only name layers of
+/// the HTTP library.
 fn root_cause(mut error: &(dyn std::error::Error + 'static)) -> String {
     while let Some(cause) = error.source() {
         error = cause;

@@ -1,4 +1,4 @@
-//! The tokens of the operators.
+//! Admin tokens.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::secrets::hash;
 
 /// 128 bits, if each character is a hexadecimal digit.
 const CHARS_MIN: usize = 32;
-/// Different characters that a token needs: rules out `aaaa…`.
+/// The minimum number of distinct characters in a token. Rules out `aaaa…`.
 const SYMBOLS_MIN: usize = 8;
 /// The name of a token that has none.
 const UNNAMED: &str = "admin";
@@ -19,14 +19,14 @@ const NAME_CHARS_MAX: usize = 64;
 #[derive(Debug, Clone)]
 pub struct AdminTokens(Vec<(Arc<str>, KeyHash)>);
 
-/// A text has no usable admin tokens.
+/// The reason why a list of admin tokens is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InvalidTokens {
     /// A token is too short or too simple.
     Weak,
     /// A line is neither a token nor a name and a token.
     Line,
-    /// Two lines have one name or one token.
+    /// Two lines have the same name or the same token.
     Duplicate,
 }
 
@@ -41,16 +41,16 @@ impl fmt::Display for InvalidTokens {
                 f,
                 "each line is a token, or a name of up to {NAME_CHARS_MAX} characters, a space and a token"
             ),
-            Self::Duplicate => f.write_str("each line needs another name and another token"),
+            Self::Duplicate => f.write_str("names and tokens must be unique"),
         }
     }
 }
 
 impl AdminTokens {
-    /// Reads one token, or a line `name token` for each.
+    /// Parses a single token, or one `name token` line for each token.
     ///
     /// # Errors
-    /// If there is none, or one that cannot be used. The message repeats no part of the text.
+    /// If there is no token, or any token is invalid. The error never quotes the input.
     pub fn parse(text: &str) -> Result<Self, InvalidTokens> {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let mut tokens: Vec<(Arc<str>, KeyHash)> = Vec::new();
@@ -79,7 +79,8 @@ impl AdminTokens {
         Ok(Self(tokens))
     }
 
-    /// The name of a token. Compares hashes, so that the time it takes reveals nothing about the tokens.
+    /// Returns the name of a token. Compares hashes, so that timing reveals nothing about the
+    /// tokens.
     pub(crate) fn name_of(&self, text: &[u8]) -> Option<&Arc<str>> {
         let wanted = hash(text);
         let found = self.0.iter().find(|(_, token)| *token == wanted);
@@ -91,7 +92,7 @@ fn is_visible(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// Whether a token can be 128 random bits.
+/// Returns `true` if the token is long and varied enough to hold 128 random bits.
 fn is_strong(token: &str) -> bool {
     let mut symbols: Vec<u8> = token.bytes().collect();
     symbols.sort_unstable();

@@ -1,4 +1,4 @@
-//! What an acquire may ask for beyond a lock of its own with a lease.
+//! Reads and checks the options of an acquire: mode, permits, session and lock delay.
 
 use evermind_lock::command::SessionId;
 use evermind_lock::limits::PERMITS_MAX;
@@ -14,7 +14,7 @@ pub(crate) const MAX_HOLD: &str = "maxHold";
 pub(crate) const LOCK_DELAY: &str = "lockDelay";
 pub(crate) const SESSION: &str = "session";
 
-/// How a lock is held.
+/// The value of `mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     Exclusive,
@@ -45,11 +45,11 @@ pub(crate) fn session<const N: usize>(
     };
     if lease_ms.is_some() {
         return Err(Problem::invalid(
-            "a lock with a session lasts as long as that: leave out lease, or session",
+            "lease and session cannot be combined: a lock with a session is held until the session expires",
         ));
     }
     let id = parse_session(&text);
-    let id = id.ok_or_else(|| Problem::invalid("session must be the id that opened it, evs_…"))?;
+    let id = id.ok_or_else(|| Problem::invalid("session must be a session id (evs_…)"))?;
     Ok(Some(id))
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn count<const N: usize>(
     Ok(count.map(|count| u32::try_from(count).expect("at most PERMITS_MAX")))
 }
 
-/// Refuses terms that contradict each other. `limit`, `permits`: of a semaphore.
+/// Rejects options that contradict each other.
 pub(crate) fn check(
     (mode, has_several): (Option<Mode>, bool),
     (limit, permits): (Option<u32>, Option<u32>),
@@ -71,19 +71,17 @@ pub(crate) fn check(
     let is_shared = mode == Some(Mode::Shared);
     let why = match limit {
         _ if has_several && (is_shared || limit.is_some() || lock_delay_ms > 0) => {
-            "keys makes exclusive locks without lockDelay: leave out mode, limit and lockDelay"
+            "keys supports only exclusive locks without lockDelay: leave out mode, limit and lockDelay"
         }
         Some(_) if is_shared => {
-            "mode shared is for locks, and limit makes a semaphore: send one of them"
+            "mode shared cannot be combined with limit, which makes the key a semaphore"
         }
         None if permits.is_some() => {
             "permits needs limit: the number of permits that the semaphore has"
         }
-        Some(limit) if permits > Some(limit) => {
-            "permits must be at most limit: as many would never be free"
-        }
+        Some(limit) if permits > Some(limit) => "permits must be at most limit",
         limit if lock_delay_ms > 0 && (is_shared || limit.is_some()) => {
-            "lockDelay is for exclusive locks"
+            "lockDelay applies only to exclusive locks"
         }
         _ => return Ok(()),
     };

@@ -18,7 +18,7 @@ pub(crate) fn parse(text: &str) -> Option<u64> {
     u64::try_from(moment.as_millisecond()).ok()
 }
 
-/// As in `2027-01-31T00:00:00Z`; `None` beyond the year 9999.
+/// Formats a time like `2027-01-31T00:00:00Z`. Returns `None` after the year 9999.
 pub(crate) fn format(wall_ms: u64) -> Option<String> {
     let moment = Timestamp::from_millisecond(i64::try_from(wall_ms).ok()?).ok()?;
     Some(moment.to_string())

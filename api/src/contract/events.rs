@@ -122,8 +122,8 @@ fn wait_end(why: WaitEnd) -> EndReason {
     }
 }
 
-/// A position in the event stream. Its text form, which is opaque to clients, is `CLUSTER-INDEX`, or
-/// `CLUSTER-INDEX-COUNT` within the events of one log entry.
+/// A position in the event stream. Its text form, which is opaque to clients, is `CLUSTER-INDEX`,
+/// or `CLUSTER-INDEX-COUNT` within the events of one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EventCursor {
     /// The first 32 bits of the cluster's id.
@@ -186,7 +186,8 @@ pub(crate) struct EventsQuery {
 }
 
 impl EventsQuery {
-    /// Returns `true` if the client requested events of this type. Control messages are always sent.
+    /// Returns `true` if the client requested events of this type. Control messages are always
+    /// sent.
     pub(crate) fn has(&self, kind: &EventType) -> bool {
         self.types.contains(kind)
     }

@@ -1,7 +1,8 @@
 //! Strict reading of a JSON object: known fields, each at most once, each of one type.
 //!
-//! A value stays raw text until its field is read. So a number such as `1e400`, or an array nested a hundred
-//! thousand deep, is an error in one named field: it costs no stack, and does not hide a `softFail` beside it.
+//! A value stays unparsed until its field is read. A number such as `1e400`, or an array nested
+//! 100,000 deep, is therefore an error in one named field. It uses no stack, and does not hide the
+//! request's `softFail`.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -13,13 +14,13 @@ use serde_json::value::RawValue;
 
 use super::problem::Problem;
 
-/// Characters of a client's text that a message repeats.
+/// The maximum number of characters of client input that an error quotes.
 const ECHO_CHARS_MAX: usize = 40;
 
-/// The field by which a request asks for failures as HTTP 200.
+/// The field that requests errors with HTTP status 200.
 pub(crate) const SOFT_FAIL: &str = "softFail";
 
-/// Reads a body, and softens what `read` finds wrong if the body asks for that.
+/// Parses a body with `read`. Errors from `read` are softened if the body has `softFail`.
 pub(crate) fn read_body<const N: usize, T>(
     body: &[u8],
     names: &'static [&'static str; N],
@@ -69,7 +70,7 @@ impl<'a, const N: usize> Fields<'a, N> {
         Ok(fields)
     }
 
-    /// Whether to soften the failures found after this. An invalid `softFail` softens nothing.
+    /// Returns the value of `softFail`. The error for an invalid `softFail` is never softened.
     pub(crate) fn soft_fail(&self) -> Result<bool, Problem> {
         if self
             .names
@@ -102,7 +103,7 @@ impl<'a, const N: usize> Fields<'a, N> {
         }
     }
 
-    /// A required text. `allowed` describes it in messages.
+    /// Reads a required string. `allowed` describes the valid values in errors.
     pub(crate) fn required_text(
         &self,
         name: &str,
@@ -114,7 +115,7 @@ impl<'a, const N: usize> Fields<'a, N> {
         }
     }
 
-    /// A required text that no message may repeat.
+    /// Reads a required string that errors must not quote.
     pub(crate) fn required_secret(
         &self,
         name: &str,
@@ -125,7 +126,7 @@ impl<'a, const N: usize> Fields<'a, N> {
         text(name, raw, allowed).map_err(|_| wrong())
     }
 
-    /// An optional text.
+    /// Reads an optional string.
     pub(crate) fn optional_text(
         &self,
         name: &str,
@@ -185,7 +186,7 @@ impl<'a, const N: usize> Fields<'a, N> {
         }
     }
 
-    /// An optional array of words.
+    /// Reads an optional array of strings.
     pub(crate) fn optional_words(
         &self,
         name: &str,
@@ -208,7 +209,7 @@ impl<'a, const N: usize> Fields<'a, N> {
         self.values[at]
     }
 
-    /// Like [`Self::value`], but null counts as absent: many clients write unset fields so.
+    /// Like [`Self::value`], but treats null as absent: many clients send unset fields as null.
     fn given(&self, name: &str) -> Option<&'a RawValue> {
         self.value(name).filter(|raw| raw.get() != "null")
     }
@@ -259,7 +260,7 @@ fn number(name: &str, raw: &RawValue, range: &RangeInclusive<u64>) -> Result<u64
     }
 }
 
-/// Shortens a client's text for a message.
+/// Truncates client input for use in an error message.
 pub(super) fn echo(text: &str) -> Cow<'_, str> {
     match text.char_indices().nth(ECHO_CHARS_MAX) {
         None => Cow::Borrowed(text),

@@ -14,8 +14,8 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const CLIENT: HeaderName = HeaderName::from_static("evermind-client");
 const OPERATION: HeaderName = HeaderName::from_static("evermind-operation");
 
-/// Returns the name of the operation and the request's fingerprint, or `None` without these headers.
-/// `received_ms` is the cluster time at which the request arrived.
+/// Returns the name of the operation and the request's fingerprint, or `None` without these
+/// headers. `received_ms` is the cluster time at which the request arrived.
 pub(crate) fn idempotency(
     headers: &HeaderMap,
     fingerprint: impl FnOnce() -> [u8; 16],
@@ -58,8 +58,8 @@ fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a st
     Ok(Some(value.to_str().unwrap_or_default()))
 }
 
-/// A digest of the meaning of a request: with its defaults, before anything random is drawn. Each text is
-/// preceded by its length, so that different requests never have the same input.
+/// A digest of a request, with defaults filled in and before any random value is generated. Each
+/// string is prefixed with its length, so that different requests never produce the same input.
 pub(crate) struct Fingerprint(Sha256);
 
 impl Fingerprint {
@@ -84,8 +84,8 @@ impl Fingerprint {
         self
     }
 
-    /// Fields that an earlier version did not know. Without them the digest is that of the earlier version, which may
-    /// have kept it.
+    /// Adds fields that an earlier version did not have. If all are unset, the digest equals the
+    /// earlier version's digest, which may still be stored.
     pub(crate) fn texts_if_any<const N: usize>(self, texts: [Option<&str>; N]) -> Self {
         if texts.iter().all(Option::is_none) {
             return self;
@@ -101,8 +101,8 @@ impl Fingerprint {
     }
 }
 
-/// Reads 32 hexadecimal digits, and `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. `received_ms` is the
-/// cluster time at which the request arrived.
+/// Reads 32 hexadecimal digits, and `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. `received_ms` is
+/// the cluster time at which the request arrived.
 fn client_operation(
     client: &str,
     operation: &str,
@@ -151,7 +151,7 @@ fn read_client(text: &str) -> Option<ClientId> {
     Some(ClientId(number.to_be_bytes()))
 }
 
-/// A sequence. Without a sign or leading zeros, so that one number has one spelling.
+/// Parses a sequence number. Rejects signs and leading zeros, so that each number has one spelling.
 fn number(text: &str) -> Option<u64> {
     let is_plain = text.starts_with(|first: char| ('1'..='9').contains(&first))
         && text.bytes().all(|byte| byte.is_ascii_digit());

@@ -112,12 +112,12 @@ impl AcquireBody {
             (body.limit, body.permits),
             body.lock_delay_ms,
         )?;
-        // The longest window that can be drawn, so that the same request is always valid or never.
+        // Check the longest possible window, so that validity does not depend on the random jitter.
         let window_ms = retry_attempts * (body.retry_delay_ms + body.retry_jitter_ms);
         let (window_ms_max, about) = if has_several {
             (
                 SEVERAL_WINDOW_MS_MAX,
-                "1 min, as free locks are kept for a request with keys",
+                "1 min with keys, because such a request reserves free locks while it waits",
             )
         } else {
             (WINDOW_MS_MAX, "10 min")
@@ -130,7 +130,7 @@ impl AcquireBody {
         Ok(body)
     }
 
-    /// What it asks for beyond a lock of its own with a lease.
+    /// Returns the options of the acquire.
     pub(crate) fn terms(&self) -> ClaimTerms {
         let (permits, max_hold_ms) = (self.permits.unwrap_or(1), self.max_hold_ms);
         let share = match (self.mode, self.limit) {
@@ -262,7 +262,7 @@ fn key_or_keys<const N: usize>(fields: &Fields<'_, N>) -> Result<(Key, Option<Ke
     };
     if fields.optional_text(KEY, &NameError::Key)?.is_some() {
         return Err(Problem::invalid(
-            "key is for one lock, and keys for several: send one of them",
+            "key and keys cannot be combined: send one of them",
         ));
     }
     let wrong = |error: NameError| Problem::invalid(format!("keys: {error}"));

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::query::{default_limit, limit, parameter};
 
-/// What comes first.
+/// The sort order of the statistics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Sort {
     #[default]
@@ -30,7 +30,7 @@ impl Sort {
         ("busy", Self::Busy),
     ];
 
-    fn figure(self, lock: &LockSummary) -> u64 {
+    fn value(self, lock: &LockSummary) -> u64 {
         let counts = &lock.counts;
         match self {
             Self::Acquires => acquires(lock),
@@ -74,7 +74,7 @@ pub(crate) fn top_statistics(
     locks: &mut [LockSummary],
     query: &StatisticsQuery,
 ) -> LockStatistics {
-    locks.sort_by_key(|lock| (Reverse(query.sort.figure(lock)), lock.resource.key.clone()));
+    locks.sort_by_key(|lock| (Reverse(query.sort.value(lock)), lock.resource.key.clone()));
     let keys = locks.iter().take(query.limit).map(key_statistics).collect();
     LockStatistics { since_ms, keys }
 }
@@ -152,7 +152,7 @@ fn lock_advice(advice: Advice, lock: &LockSummary) -> LockAdvice {
             "lease",
             Some(ms),
             format!(
-                "{} of {} clients still worked when their lease of {lease_ms} ms ended",
+                "{} of {} clients were still working when their lease of {lease_ms} ms expired",
                 counts.too_late, counts.grants
             ),
         ),

@@ -16,8 +16,9 @@ const SENT_BYTES_MAX: usize = 8 * METADATA_BYTES_MAX;
 /// Nested objects and arrays, including the outer object. A response adds up to 5 levels, and the
 /// strictest common parser (.NET's `System.Text.Json`) stops at 64.
 const DEPTH_MAX: usize = 32;
-/// `serde_json::Value` parses the string under such a name as JSON again, with a new recursion limit.
-/// Rust clients read metadata into that type too, so the name is refused instead of passed on.
+/// `serde_json::Value` parses the string under such a name as JSON again, with a new recursion
+/// limit. Rust clients read metadata into that type too, so the name is refused instead of passed
+/// on.
 const RESERVED_PREFIX: &str = "$serde_json::private::";
 
 /// Converts the JSON text of the field `name` to compact JSON with sorted names.

@@ -1,4 +1,5 @@
-//! Failures and their one way to the client: an RFC 9457 body merged with the operation's own fields.
+//! Errors, and their conversion to responses: RFC 9457 problem details plus the operation's own
+//! fields.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -19,16 +20,17 @@ use super::lock_replies::{Config, metadata, owner};
 const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
 const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
 
-/// An extension of a response that says that the request's key or token is invalid, softened or not.
+/// A response extension that marks a rejected API key or token, even if `softFail` made the status
+/// 200.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyRefused;
 
-/// What only one kind of failure says. [`ProblemBody`] explains the rest.
+/// The fields that only some error codes have. [`ProblemBody`] documents them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Facts {
-    /// Which of several locks the holder has.
+    /// For a multi-key request, the key that is held.
     pub(crate) key: Option<Key>,
-    /// What the holder says about itself.
+    /// The holder's owner label and metadata.
     pub(crate) description: Option<Description>,
     pub(crate) expires_in: Option<u64>,
     pub(crate) max_hold_left: Option<u64>,
@@ -43,7 +45,7 @@ pub(crate) struct Facts {
 pub(crate) struct Problem {
     code: Code,
     detail: Cow<'static, str>,
-    /// In whole seconds.
+    /// The value of `Retry-After`, in seconds.
     retry_after: Option<u64>,
     holder: Option<CurrentGrant>,
     facts: Option<Box<Facts>>,
@@ -56,7 +58,7 @@ pub(crate) struct Problem {
     closes: bool,
     /// The request has `softFail`.
     is_soft: bool,
-    /// Of an acquire whose fields were all valid.
+    /// The parameters of an acquire that passed validation.
     config: Option<Box<Config>>,
 }
 
@@ -82,12 +84,12 @@ impl Problem {
         Self::new(Code::InvalidRequest, detail)
     }
 
-    /// A name that breaks the rules for names; `field` is where it was.
+    /// Creates the error for an invalid name in `field`.
     pub(crate) fn invalid_name(field: &str, error: &NameError) -> Self {
         Self::invalid(format!("{field} {error}"))
     }
 
-    /// Replaces the explanation for people.
+    /// Replaces the human-readable explanation.
     pub(crate) fn explain(mut self, detail: impl Into<Cow<'static, str>>) -> Self {
         self.detail = detail.into();
         self
@@ -125,13 +127,13 @@ impl Problem {
         self
     }
 
-    /// Closes the connection behind the response.
+    /// Closes the connection after the response.
     pub(crate) fn closing(mut self) -> Self {
         self.closes = true;
         self
     }
 
-    /// Softens the failure if the request asked for that and its code allows it.
+    /// Changes the HTTP status to 200 if the request has `softFail` and the error code allows it.
     pub(crate) fn soften(mut self, soft_fail: bool) -> Self {
         self.is_soft = soft_fail;
         self
@@ -146,17 +148,17 @@ impl Problem {
         self.code
     }
 
-    /// The explanation for people.
+    /// Returns the human-readable explanation.
     pub(crate) fn detail(&self) -> &str {
         &self.detail
     }
 
-    /// Whether the request may have taken effect.
+    /// Returns `true` if the request may have taken effect.
     pub(crate) fn is_unknown(&self) -> bool {
         self.code == Code::OutcomeUnknown
     }
 
-    /// The response to a request for `operation`.
+    /// Builds the response to a request for `operation`.
     pub(crate) fn respond(self, operation: LockOperation, request_id: &str) -> Response<Body> {
         let row = self.code.row();
         let body = json_bytes(&self.body(operation, request_id));
@@ -184,7 +186,7 @@ impl Problem {
                 (RATE_LIMIT_POLICY, rate.policy()),
                 (RATE_LIMIT, rate.limit()),
             ] {
-                // Digits and words of this crate.
+                // Always valid: the text contains only digits and constants.
                 headers.extend(HeaderValue::from_str(&text).ok().map(|value| (name, value)));
             }
         }
@@ -206,7 +208,8 @@ impl Problem {
         request_id: &'a str,
     ) -> ProblemBody<&'a str, &'a Config, &'a RawValue> {
         let row = self.code.row();
-        // If the outcome is unknown, the response claims neither a failure nor a cost: both are null.
+        // If the outcome is unknown, the response claims neither a failure nor a cost: both are
+        // null.
         let known = !self.is_unknown();
         let failed = |of| (operation == of).then_some(known.then_some(false));
         let attempts = known.then_some(self.attempts);
@@ -244,7 +247,8 @@ impl Problem {
     }
 }
 
-/// Handlers return problems with `?`. `App` turns them into responses, because it knows the request's id.
+/// Lets handlers return problems with `?`. `App` builds the response, because it has the request
+/// id.
 impl IntoResponse for Problem {
     fn into_response(self) -> Response<Body> {
         let mut response = Response::new(Body::empty());
@@ -280,7 +284,7 @@ impl LockOperation {
 pub(crate) struct RateLimited {
     pub(crate) policy: &'static str,
     pub(crate) per_second: u32,
-    /// Until the next request is allowed.
+    /// The time until the next request is allowed.
     pub(crate) wait: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! The problems that refusals and node errors become.
+//! Converts refusals and node errors to API errors.
 
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ impl From<Refusal> for Problem {
             Refusal::Forbidden(missing) => Problem::new(Code::Forbidden, forbidden(missing)),
             Refusal::LicenceInactive => Problem::new(
                 Code::LicenceInactive,
-                "the licence is expired or was revoked: ask the operator of the cluster for another",
+                "the licence is expired or was revoked: ask the cluster's operator for a new licence",
             ),
             Refusal::LicenceUnknown => {
                 Problem::new(Code::LicenceUnknown, "the licence key is unknown")
@@ -103,7 +103,7 @@ impl From<Refusal> for Problem {
             ),
             Refusal::ClientExpired => Problem::new(
                 Code::ClientExpired,
-                "the Evermind-Client is unknown: it was silent for 60 s, or its first request took too long",
+                "the Evermind-Client is unknown: it expired after 60 s without a request, or its first request took too long",
             ),
             Refusal::OperationStale => Problem::new(
                 Code::OperationStale,
@@ -112,20 +112,20 @@ impl From<Refusal> for Problem {
             Refusal::Member(refusal) => member(refusal),
             Refusal::Restoring { left_ms } => Problem::new(
                 Code::Restoring,
-                "the cluster was restored from a backup, and clients may still use locks that the backup does not know",
+                "the cluster was restored from a backup, and clients may still use locks that were granted after the backup was taken",
             )
             .retry_after(Duration::from_millis(left_ms)),
             Refusal::ForceReleased(reason) => Problem::new(
                 Code::ForceReleased,
                 format!("the lock was released by force: {reason}"),
             ),
-            Refusal::TokenMismatch(present) => Problem::new(
+            Refusal::TokenMismatch(current) => Problem::new(
                 Code::TokenMismatch,
-                format!("this grant has ended, and another client holds the lock with the fencing token {present}"),
+                format!("this grant has expired or was released; the lock is now held with fencing token {current}"),
             ),
             Refusal::WaiterNotFound => Problem::new(
                 Code::WaiterNotFound,
-                "no client waits for this lock with this ticket: the wait has ended, or was granted",
+                "no waiter for this lock has this ticket: it has left the queue, or was granted the lock",
             ),
             Refusal::KindMismatch => Problem::new(Code::KindMismatch, KIND_MISMATCH),
             Refusal::LimitMismatch { limit, attempts } => {
@@ -146,27 +146,26 @@ impl From<Refusal> for Problem {
             } => max_hold(left_ms, extendable_ms),
             Refusal::GrantEnded { attempts } => Problem::new(
                 Code::GrantEnded,
-                "this request took effect before, and its grant has ended since",
+                "this request was already applied, and its grant has since expired or been released",
             )
             .attempts(attempts),
         }
     }
 }
 
-const KIND_MISMATCH: &str =
-    "a key is a lock or a semaphore (`limit`) while it has holders or waiters: use another key";
+const KIND_MISMATCH: &str = "a key with holders or waiters cannot switch between a lock and a semaphore (`limit`): use another key";
 
 const SESSION_NOT_FOUND: &str =
-    "the session is over or never existed, and its locks are free: open another one";
+    "the session has expired, was closed, or never existed, and holds no locks: open a new session";
 
 const UUID_IN_USE: &str = "this uuid holds the lock or waits for it with another mode, limit or number of permits: use a new uuid";
 
-const WOULD_DEADLOCK: &str = "this uuid has a shared lock: release it first. Two holders that waited for an exclusive one \
-    would wait for each other";
+const WOULD_DEADLOCK: &str = "this uuid holds the lock in shared mode: release it first. Two holders that tried to upgrade \
+    would deadlock";
 
 fn other_limit(limit: u32) -> Problem {
     let detail = format!(
-        "the semaphore has {limit} permits at the moment: send this limit, and ask for no more permits"
+        "the semaphore's current limit is {limit} permits: send this limit, and request at most that many permits"
     );
     Problem::new(Code::LimitMismatch, detail).facts(Facts {
         limit: Some(limit),
@@ -176,7 +175,7 @@ fn other_limit(limit: u32) -> Problem {
 
 fn max_hold(left_ms: u64, extendable_ms: u64) -> Problem {
     let detail = format!(
-        "the lease ends in {left_ms} ms and can be extended by {extendable_ms} ms at most: maxHold is reached, or others \
+        "the lease expires in {left_ms} ms and can be extended by {extendable_ms} ms at most: maxHold is reached, or other clients \
          wait for a shared lock or a semaphore"
     );
     Problem::new(Code::MaxHold, detail).facts(Facts {
@@ -189,7 +188,7 @@ fn max_hold(left_ms: u64, extendable_ms: u64) -> Problem {
 fn lock_held(reason: HeldReason, current: Option<CurrentGrant>) -> Problem {
     let left = Duration::from_millis(current.map_or(0, |current| current.expires_in_ms));
     let problem = if reason == HeldReason::Evicted {
-        // No reason to come again.
+        // No `Retry-After`: an evicted client should not retry.
         Problem::new(Code::Evicted, held(reason))
     } else {
         Problem::new(Code::LockHeld, held(reason)).retry_after(left.min(RETRY_AFTER_MAX))
@@ -199,13 +198,13 @@ fn lock_held(reason: HeldReason, current: Option<CurrentGrant>) -> Problem {
 
 fn forbidden(missing: Missing) -> &'static str {
     match missing {
-        Missing::Acquire => "this API key may not acquire, extend or release locks",
-        Missing::Read => "this API key may not look at locks",
+        Missing::Acquire => "the API key lacks the `acquire` permission",
+        Missing::Read => "the API key lacks the `read` permission",
         Missing::Force => {
-            "this API key may not end the locks and waits of others, or change a limit: create one with the permission `force`"
+            "the API key lacks the `force` permission, which is required to force-release a lock, evict a waiter or change a limit"
         }
         Missing::Prefix => {
-            "this API key opens only locks whose keys begin with its prefix: see `evermind keys list`"
+            "the API key is restricted to locks whose keys start with its prefix: see `evermind keys list`"
         }
     }
 }
@@ -237,12 +236,14 @@ fn member(refusal: MemberRefusal) -> Problem {
             format!("the cluster has no node {node}"),
         ),
         MemberRefusal::LastVoter => {
-            conflict("no other node would vote: let another one join first".to_owned())
+            conflict("this is the last voter: add another voter first".to_owned())
         }
         MemberRefusal::TokenUsed => conflict("the join token is used up".to_owned()),
-        MemberRefusal::HasWaits => conflict("clients of the node still wait".to_owned()),
+        MemberRefusal::HasWaits => {
+            conflict("the node still has clients waiting for locks".to_owned())
+        }
         MemberRefusal::TooOld { node, level } => conflict(format!(
-            "node {node} knows levels up to {level} only: upgrade it first, or remove it"
+            "node {node} supports only cluster versions up to {level}: upgrade it first, or remove it"
         )),
     }
 }
@@ -267,7 +268,9 @@ fn held(reason: HeldReason) -> &'static str {
         HeldReason::ReleasedWhileWaiting => {
             "a release of this uuid ended the wait; the lock was not acquired"
         }
-        HeldReason::Evicted => "an operator has ended the wait: do not repeat it without asking",
+        HeldReason::Evicted => {
+            "an operator evicted this request from the queue: check with the operator before retrying"
+        }
         HeldReason::Detached => "the wait ended because its client was disconnected for too long",
     }
 }
@@ -292,7 +295,7 @@ fn limit(which: Limit) -> String {
             limits::ATTACHMENTS_PER_WAITER_MAX as u64,
         ),
         Limit::IdempotencyKeys => (
-            "Idempotency-Keys remembered in the cluster",
+            "Idempotency-Keys stored in the cluster",
             limits::IDEMPOTENCY_KEYS_MAX as u64,
         ),
         Limit::IdempotencyKeysPerWaiter => (
@@ -304,7 +307,7 @@ fn limit(which: Limit) -> String {
             limits::CLIENTS_PER_IDENTITY_MAX as u64,
         ),
         Limit::ClientOperations => (
-            "operations of one Evermind-Client that it has not settled",
+            "unsettled operations of one Evermind-Client",
             limits::CLIENT_OPERATIONS_MAX as u64,
         ),
         Limit::Sessions => (

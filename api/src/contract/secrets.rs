@@ -1,8 +1,8 @@
-//! API keys and licence keys: random texts that are shown once and stored as hashes.
+//! API keys and licence keys: random strings that are shown once and stored as hashes.
 //!
-//! A key is `evk_` or `evl_` and 58 lower-case base32 digits (RFC 4648): 256 random bits, and a CRC-32 of the
-//! prefix and these bits. The checksum finds mistyped and incomplete keys without a look-up. It is no proof that
-//! a key was ever issued.
+//! A key is `evk_` or `evl_` and 58 lower-case base32 digits (RFC 4648): 256 random bits, and a
+//! CRC-32 of the prefix and these bits. The checksum finds mistyped and incomplete keys without a
+//! look-up. It is no proof that a key was ever issued.
 
 use data_encoding::{Encoding, Specification};
 use evermind_lock::command::KeyHash;
@@ -27,9 +27,9 @@ static BASE32: LazyLock<Encoding> = LazyLock::new(|| {
 /// The kind of a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretKind {
-    /// Gives access to the locks of an identity.
+    /// An API key (`evk_…`), which gives access to the locks of an identity.
     ApiKey,
-    /// Creates and deletes API keys.
+    /// A licence key (`evl_…`), which allows creating and deleting API keys.
     LicenceKey,
 }
 
@@ -48,8 +48,8 @@ impl SecretKind {
         }
     }
 
-    /// Explains why a text cannot be a key of this kind, or returns `None` if it can. A text of another form
-    /// can: operators may choose their own API keys.
+    /// Returns the reason why `text` cannot be a key of this kind, or `None` if it can. Text in any
+    /// other format is accepted, because operators may choose their own API keys.
     pub fn fault(self, text: &str) -> Option<String> {
         let name = self.name();
         let other = match self {
@@ -84,7 +84,6 @@ impl SecretKind {
         }
     }
 
-    /// Whether the checksum is right.
     fn has_valid_checksum(self, text: &str) -> bool {
         let bytes = text
             .strip_prefix(self.prefix())
@@ -120,23 +119,23 @@ impl Secret {
         Ok(Self(format!("{}{}", kind.prefix(), BASE32.encode(&bytes))))
     }
 
-    /// The key itself, to be shown once.
+    /// Returns the key in plain text. Show it only once.
     pub fn text(&self) -> &str {
         &self.0
     }
 
-    /// The form in which it is stored and looked up.
+    /// Returns the SHA-256 hash under which the key is stored.
     pub fn hash(&self) -> KeyHash {
         hash(self.0.as_bytes())
     }
 }
 
-/// Whether a text can be a key or token at all: 1 to 256 visible ASCII characters.
+/// Returns `true` if `text` has the syntax of a key or token: 1 to 256 visible ASCII characters.
 pub(crate) fn is_secret(text: &[u8]) -> bool {
     (1..=SECRET_BYTES_MAX).contains(&text.len()) && text.iter().all(u8::is_ascii_graphic)
 }
 
-/// The form in which keys are stored and looked up.
+/// Returns the SHA-256 hash under which a key is stored.
 pub fn hash(text: &[u8]) -> KeyHash {
     KeyHash(Sha256::digest(text).into())
 }

@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::response::Response;
 
 impl Client {
-    /// Creates an API key with a licence key. Only this response contains the API key.
+    /// Creates an API key. The secret key is returned only in this response.
     ///
     /// # Errors
     ///
@@ -32,8 +32,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Code::LicenceInactive`](crate::Code::LicenceInactive) if the licence key is unknown, or the licence has expired
-    /// or was revoked.
+    /// [`Code::LicenceInactive`](crate::Code::LicenceInactive) if the licence key is unknown, or
+    /// the licence has expired or was revoked.
     pub async fn own_licence(&self, licence_key: &str) -> Result<Response<LicenceInfo>, Error> {
         let authorization = Some(bearer(licence_key).ok_or(Error::ApiKey)?);
         let call = Call {
@@ -58,7 +58,7 @@ impl Client {
         self.execute(call).await
     }
 
-    /// Issues a licence. Only this response contains the licence key.
+    /// Creates a licence. The secret licence key is returned only in this response.
     ///
     /// # Errors
     ///
@@ -100,8 +100,8 @@ impl Client {
         self.execute(Call::new(Method::DELETE, path)).await
     }
 
-    /// Changes the name, the limit or the expiry of a licence. Its keys stay valid, and a later
-    /// expiry renews an expired one. Updating it again in the same way changes nothing.
+    /// Updates the name, quota or expiry of a licence. Its keys stay valid, and a later expiry
+    /// reactivates an expired licence. The call is idempotent.
     ///
     /// # Errors
     ///

@@ -13,12 +13,12 @@ use crate::transport::{Call, Download, TransportError};
 /// A backup that is being received.
 pub struct Backup {
     download: Download,
-    /// How long to wait for the next bytes.
+    /// The timeout for each chunk.
     timeout: Duration,
 }
 
 impl Client {
-    /// Starts to download a backup of the cluster. Each endpoint is asked once, until one sends it.
+    /// Starts downloading a backup of the cluster. Tries each endpoint once, until one succeeds.
     ///
     /// # Errors
     ///
@@ -37,7 +37,7 @@ impl Client {
             last = match classify(reply, endpoint) {
                 Attempt::Answered(reply) => return Err(super::refused(&reply)),
                 Attempt::Forgotten(problem) => Error::Refused(Box::new(problem)),
-                Attempt::Hopeless(error) => return Err(error),
+                Attempt::Fatal(error) => return Err(error),
                 Attempt::Failed(failure) => failure.error,
             };
         }
@@ -46,12 +46,12 @@ impl Client {
 }
 
 impl Backup {
-    /// Returns the next bytes; `None` at the end. Whether they are complete is for the reader of the file to
-    /// verify.
+    /// Returns the next chunk, or `None` at the end. The caller must verify that the backup is
+    /// complete.
     ///
     /// # Errors
     ///
-    /// [`Error::Unreachable`] if the connection broke, or the node sends nothing any more.
+    /// [`Error::Unreachable`] if the connection broke or timed out.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             let frame = tokio::time::timeout(self.timeout, self.download.body.frame()).await;

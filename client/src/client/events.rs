@@ -15,7 +15,7 @@ use crate::error::{Error, Problem};
 use crate::reserved_names;
 use crate::transport::{Call, Download};
 
-/// A node says how far it is every 15 s. One that misses two of these is not there any more.
+/// A node sends a `progress` event every 15 s. After two missed events it is considered down.
 const SILENCE_MAX: Duration = Duration::from_secs(32);
 
 /// The longest event has less than 8 KiB.
@@ -48,22 +48,22 @@ pub struct ReceivedEvent {
     pub body: String,
 }
 
-/// What happens to locks, in the order in which it happened.
+/// An ordered stream of lock events.
 ///
-/// If its node fails, it goes on at another one behind the last event.
+/// If its node fails, the stream resumes on another node after the last event received.
 pub struct LockEvents<'a> {
     client: &'a Client,
     watch: Watch,
-    /// Where to go on.
+    /// The cursor after which to resume.
     cursor: Option<String>,
     download: Option<Download>,
     unread: BytesMut,
-    /// Locks of a snapshot were returned, and its end was not reached yet.
+    /// True if part of a snapshot has been returned, but not all of it.
     is_within_snapshot: bool,
 }
 
 impl Client {
-    /// Watches locks. Nothing is sent before [`LockEvents::next`].
+    /// Creates an event stream. It connects on the first call to [`LockEvents::next`].
     pub fn watch(&self, watch: Watch) -> LockEvents<'_> {
         LockEvents {
             client: self,
@@ -79,14 +79,14 @@ impl Client {
 impl LockEvents<'_> {
     /// Waits for the next event. Cancel-safe.
     ///
-    /// After the kind `lagged` it starts over: with the present locks if [`Watch::snapshot`] is set, and else with the next
-    /// change. `progress` comes once after each beginning: from there on no change is missed, and a lock that was not
-    /// `held` before it is free.
+    /// After a `lagged` event the stream restarts: with the current locks if [`Watch::snapshot`] is
+    /// set, otherwise with the next change. One `progress` event follows each start. After it no
+    /// change is missed, and with a snapshot, any lock that was not reported as `held` is free.
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] if the API key may not watch these locks, or no longer. The error of the last node if none
-    /// answers for 30 s.
+    /// [`Error::Refused`] if the API key is invalid or lacks access to these locks. The last node's
+    /// error if no node responds for 30 s.
     pub async fn next(&mut self) -> Result<ReceivedEvent, Error> {
         loop {
             while let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
@@ -100,7 +100,8 @@ impl LockEvents<'_> {
                 self.is_within_snapshot = event.value.kind == EventType::Held;
                 match event.value.kind {
                     EventType::Progress if had_cursor => {}
-                    // The node closes the stream. Another one may still have the events, or will refuse the API key.
+                    // The node closes the stream. Another node may still have the events, or will
+                    // reject the API key.
                     EventType::Lagged | EventType::Error => {
                         self.download = None;
                         if was_within_snapshot {
@@ -158,7 +159,7 @@ impl LockEvents<'_> {
         }
     }
 
-    /// Connects to a node. Returns an event if no node has what came after the last one.
+    /// Connects to a node. Returns a `lagged` event if no node has the events after the cursor.
     async fn connect(&mut self) -> Result<Option<ReceivedEvent>, Error> {
         let nodes = &self.client.nodes;
         let since = Moment::now();
@@ -193,7 +194,7 @@ impl LockEvents<'_> {
                     None
                 }
                 Attempt::Forgotten(problem) => return Err(Error::Refused(Box::new(problem))),
-                Attempt::Hopeless(error) => return Err(error),
+                Attempt::Fatal(error) => return Err(error),
                 Attempt::Failed(failure) => Some(failure),
             };
             if is_gone && tried.len() == nodes.endpoints().len() {

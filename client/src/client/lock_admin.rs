@@ -1,4 +1,4 @@
-//! Seeing and ending the locks and waits of others.
+//! Lock administration: inspecting and force-releasing the locks of other clients.
 
 use evermind_protocol::{ForceReleased, LimitRequest, LockInfo, SemaphoreLimit, WaitersPage};
 use http::Method;
@@ -7,14 +7,15 @@ use super::{Call, Client, encode, parse};
 use crate::error::Error;
 use crate::response::Response;
 
-/// A lock, for those who look after the locks of others.
+/// Identifies a lock in administrative calls.
 ///
-/// An API key sees the locks of its own identity. [`Client::admin`] sees those of every identity, which it has to name.
+/// An API key can access only the locks of its own identity. An [admin client](Client::admin) can
+/// access all identities, and must specify one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LockOf<'a> {
-    /// The identity whose lock it is. `None` with an API key.
+    /// The identity that the lock belongs to. `None` when using an API key.
     pub identity: Option<&'a str>,
-    /// The name of the lock.
+    /// The lock key.
     pub key: &'a str,
 }
 
@@ -22,7 +23,7 @@ impl LockOf<'_> {
     fn path(&self) -> String {
         let mut key = encode(self.key).to_string();
         if matches!(self.key, "." | "..") {
-            // Proxies resolve these.
+            // Proxies would resolve these as relative path segments.
             key = key.replace('.', "%2E");
         }
         match self.identity {
@@ -42,8 +43,8 @@ impl Client {
         self.read(lock.path()).await
     }
 
-    /// Lists the clients that wait for a lock, one page at a time. `cursor` comes from the previous page. `limit` is 1 to
-    /// 1000, and 100 by default.
+    /// Lists the clients that wait for a lock, one page at a time. `cursor` comes from the previous
+    /// page. `limit` is 1 to 1000, and 100 by default.
     pub async fn waiters(
         &self,
         lock: LockOf<'_>,
@@ -58,16 +59,17 @@ impl Client {
         self.read(path).await
     }
 
-    /// Ends the grant with this fencing token, and no later one. The next waiter gets the lock at once.
+    /// Force-releases the lock if it is still held with this fencing token. The next waiter is
+    /// granted the lock immediately.
     ///
-    /// The former holder learns of it, with the reason, when it extends or releases the lock. Until then it may go on
-    /// using the resource: only fencing tokens stop it. Repeating the call is safe.
+    /// The former holder gets an error with `reason` on its next extend or release. Until then it
+    /// may keep using the resource, and only fencing tokens can stop it. The call is idempotent.
     ///
     /// # Errors
     ///
-    /// [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the permission `force`,
-    /// [`Code::TokenMismatch`](crate::Code::TokenMismatch) if the lock was granted again since, and
-    /// [`Code::LockNotFound`](crate::Code::LockNotFound) if it is free.
+    /// [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the permission
+    /// `force`, [`Code::TokenMismatch`](crate::Code::TokenMismatch) if the lock was granted again
+    /// since, and [`Code::LockNotFound`](crate::Code::LockNotFound) if it is free.
     pub async fn force_release(
         &self,
         lock: LockOf<'_>,
@@ -79,16 +81,19 @@ impl Client {
         parse(self.send(Call::new(Method::DELETE, path), None).await?)
     }
 
-    /// Sets the limit of a semaphore: 1 to 1,000,000 permits. A higher limit grants waiting requests at once. With a lower
-    /// one, holders keep their permits, and requests that wait for more permits than the limit end with
+    /// Sets the limit of a semaphore to between 1 and 1,000,000 permits. Raising the limit grants
+    /// waiting requests immediately. If it is lowered, holders keep their permits, and waiters that
+    /// need more permits than the new limit fail with
     /// [`Code::LimitMismatch`](crate::Code::LimitMismatch).
     ///
-    /// The new limit overrides the one that requests send, until 24 h after the last use.
+    /// The new limit overrides the `limit` in acquire requests until the semaphore is unused for 24
+    /// h.
     ///
     /// # Errors
     ///
-    /// [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the permission `force`, and
-    /// [`Code::KindMismatch`](crate::Code::KindMismatch) if the key is in use as a lock.
+    /// [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the permission
+    /// `force`, and [`Code::KindMismatch`](crate::Code::KindMismatch) if the key is in use as a
+    /// lock.
     pub async fn set_limit(
         &self,
         semaphore: LockOf<'_>,
@@ -102,11 +107,13 @@ impl Client {
         parse(self.send(call, None).await?)
     }
 
-    /// Ends the wait with this ticket. Its client gets [`Code::Evicted`](crate::Code::Evicted).
+    /// Removes the waiter with this ticket from the queue. Its acquire fails with
+    /// [`Code::Evicted`](crate::Code::Evicted).
     ///
     /// # Errors
     ///
-    /// [`Code::WaiterNotFound`](crate::Code::WaiterNotFound) if the wait has ended, also by an earlier try of this call.
+    /// [`Code::WaiterNotFound`](crate::Code::WaiterNotFound) if the waiter has left the queue,
+    /// including when an earlier attempt of this call evicted it.
     pub async fn evict_waiter(&self, lock: LockOf<'_>, ticket: u64) -> Result<(), Error> {
         let path = format!("{}/waiters/{ticket}", lock.path());
         self.execute(Call::new(Method::DELETE, path)).await

@@ -1,5 +1,5 @@
-//! Detects early that a cluster cannot answer: a node holds a request for seconds while it hopes for
-//! a leader, and that looks like a wait for a lock.
+//! Detects a lost quorum early. A node holds a request for seconds while it waits for a leader,
+//! which looks like waiting for a lock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,18 +19,18 @@ const CHECK_AFTER: Duration = Duration::from_millis(800);
 /// A call without a reply after this long is waiting for a lock, or is retried as usual.
 const CHECK_UNTIL: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long no node may be ready if a majority of them does not even answer. Together with
+/// The timeout for finding a ready node if a majority does not respond at all. Together with
 /// [`CHECK_AFTER`] it is less than 3 s.
 const SILENT_MAX: Duration = Duration::from_millis(1_600);
-/// The same if a majority answers: these nodes may be electing a leader, or starting.
+/// The timeout if a majority responds: those nodes may be starting, or electing a leader.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 
-/// What an endpoint says about itself.
+/// The result of a readiness check.
 enum Health {
-    /// It is ready, or its answer does not tell, as with a proxy that hides `/readyz`.
+    /// The node is ready, or its state is unknown, for example because a proxy hides `/readyz`.
     Usable,
     Unready,
-    /// The reason why there is no answer.
+    /// The node did not respond.
     Silent(Error),
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn until_ready(nodes: &NodePool) -> Result<(), Error> {
     }
 }
 
-/// Asks every endpoint again and again, until one is ready or until `end`.
+/// Polls all endpoints until one is ready or `end` is reached.
 async fn watch(nodes: &NodePool, end: Moment) -> Result<(), Error> {
     let mut watches = JoinSet::new();
     for endpoint in nodes.endpoints() {
@@ -84,7 +84,7 @@ async fn watch(nodes: &NodePool, end: Moment) -> Result<(), Error> {
             Health::Silent(error) => {
                 connect_error = connect_error.into_iter().chain(error.connect_error()).min();
                 let why = error.cause();
-                // The number in "Connection refused (os error 111)" says nothing new.
+                // Drop the error number from "Connection refused (os error 111)".
                 let why = why.split(" (os error").next().unwrap_or_default();
                 silent.push(format!("{endpoint} ({why})"));
             }

@@ -11,20 +11,21 @@ use crate::error::Error;
 use crate::response::Response;
 
 impl Client {
-    /// Returns the cluster as one node sees it, with the admin token. The node is asked once, without
-    /// retries.
+    /// Returns the cluster status from one node, using the admin token. Does not retry.
     pub async fn cluster_as_operator(
         &self,
         endpoint: &Endpoint,
     ) -> Result<Response<ClusterInfo>, Error> {
-        parse(self.ask_once(endpoint, "/admin/cluster").await?)
+        parse(self.get_once(endpoint, "/admin/cluster").await?)
     }
 
-    /// Returns up to `limit` events of the audit log after the one with the id `after`, or else the newest.
+    /// Returns up to `limit` audit events after the event with the id `after`, or the newest events
+    /// if `after` is `None`.
     ///
     /// # Errors
     ///
-    /// [`Code::AuditDropped`](crate::Code::AuditDropped) if events after `after` are no longer there.
+    /// [`Code::AuditDropped`](crate::Code::AuditDropped) if the audit log has dropped events after
+    /// `after`.
     pub async fn audit_events(
         &self,
         after: Option<u64>,
@@ -57,7 +58,8 @@ impl Client {
         self.execute(call.json(request)).await
     }
 
-    /// Transfers the leadership to a node, or to the one with the longest log. Returns when it leads.
+    /// Transfers leadership to `node`, or to the node with the longest log. Returns when the
+    /// transfer is complete.
     pub async fn transfer_leadership(&self, node: Option<u64>) -> Result<(), Error> {
         let request = LeaderRequest {
             node,
@@ -67,8 +69,8 @@ impl Client {
         self.execute(call).await
     }
 
-    /// Raises the level of the cluster as far as every node knows it. After that, older versions cannot be
-    /// started again.
+    /// Raises the cluster version to the highest that all nodes support. Binaries that do not
+    /// support the new version can no longer be started.
     pub async fn raise_level(&self) -> Result<(), Error> {
         let call = Call::new(Method::POST, "/admin/cluster/level");
         self.execute(call).await

@@ -1,4 +1,4 @@
-//! Sessions: locks that last as long as their client gives signs of life.
+//! Sessions: locks that are held for as long as their client sends keep-alives.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::error::Error;
 use crate::response::Response;
 
 impl Client {
-    /// Opens a session, which ends `ttl` (1 s to 24 h) after the last sign of life. `owner` is what others see of its
-    /// locks.
+    /// Opens a session that expires `ttl` (1 s to 24 h) after the last keep-alive. `owner` is the
+    /// default owner label of its locks.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -45,7 +45,8 @@ impl Client {
         };
         let open = || self.operation("/v1/sessions", &request);
         match open().await {
-            // A response was lost, and its session has ended or is unknown. Nobody has its id, so another does as well.
+            // A response was lost, and its session has expired or is unknown. No client has that
+            // session's id, so it is safe to open another.
             Err(error)
                 if matches!(
                     error.code(),
@@ -58,11 +59,12 @@ impl Client {
         }
     }
 
-    /// Gives a sign of life: from now on the session lasts for its whole time again.
+    /// Sends a keep-alive, which resets the session's time to live.
     ///
     /// # Errors
     ///
-    /// [`Code::SessionNotFound`] if it is over, and all its locks with it.
+    /// [`Code::SessionNotFound`] if the session has expired or was closed. Its locks are then
+    /// released.
     pub async fn keep_session(&self, id: &str) -> Result<Response<Session>, Error> {
         let call = session_call("/v1/sessions/keepalive", id);
         let kept: Response<Session> = parse(self.send(call, None).await?)?;
@@ -72,7 +74,8 @@ impl Client {
         Ok(kept)
     }
 
-    /// Ends a session. Its locks are free from then on. Returns `false` if it was over already, or never existed.
+    /// Closes a session and releases its locks. Returns `false` if the session had already expired,
+    /// was already closed, or never existed.
     pub async fn close_session(&self, id: &str) -> Result<bool, Error> {
         let call = session_call("/v1/sessions/close", id);
         match self.execute(call).await {
