@@ -97,6 +97,7 @@ const MAYBE_CREATED: &str = "if it was created, its secret is lost: check with `
 /// A former leader may already have appended the operation to its log.
 const NO_MAJORITY: &str = "start the other nodes, or check the network between them; the requested change may still take effect once a majority is up";
 
+#[allow(clippy::too_many_lines, reason = "a table with one row for each code")]
 fn of_code(code: Code) -> (u8, &'static str) {
     match code {
         Code::LockHeld => (NOT_ACQUIRED, "wait longer, for example with --wait 30s"),
