@@ -19,6 +19,5 @@ mod metadata;
 pub(crate) mod problem;
 pub(crate) mod query;
 pub(crate) mod refusals;
-pub(crate) mod retry_advice;
 pub(crate) mod secrets;
 pub(crate) mod session;

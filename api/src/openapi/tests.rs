@@ -13,9 +13,8 @@ use serde_json::Value;
 use super::document;
 use crate::contract::decode;
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
-use crate::contract::lock_statistics::{ArrivalsQuery, StatisticsQuery};
+use crate::contract::lock_statistics::{ArrivalsQuery, OptimizeQuery, StatisticsQuery};
 use crate::contract::query::{AuditQuery, LicencesQuery, LockQuery, LocksQuery};
-use crate::contract::retry_advice::OptimizeQuery;
 
 fn text() -> String {
     let mut text = document().to_pretty_json().unwrap();

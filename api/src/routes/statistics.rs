@@ -16,10 +16,10 @@ use super::state::AppState;
 use crate::backend::Backend;
 use crate::contract::encode::{json_bytes, ok};
 use crate::contract::lock_statistics::{
-    ArrivalsQuery, StatisticsQuery, advised_statistics, arrivals_reply, top_statistics,
+    ArrivalsQuery, OptimizeQuery, StatisticsQuery, advised_statistics, arrivals_reply,
+    retry_costs_reply, top_statistics,
 };
 use crate::contract::problem::Problem;
-use crate::contract::retry_advice::{OptimizeQuery, retry_costs_reply};
 
 /// A summary takes some microseconds. This many are one step of a time share.
 const SUMMARIES_AT_ONCE: usize = 32;
