@@ -21,6 +21,7 @@ mod log_throttle;
 mod metrics;
 #[cfg(test)]
 mod openapi;
+mod request;
 mod routes;
 mod server;
 

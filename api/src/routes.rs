@@ -1,28 +1,21 @@
 //! The routes. A handler turns one request into a response or a problem.
 
 pub(crate) mod audit;
-pub(crate) mod auth;
 pub(crate) mod backup;
-pub(crate) mod body;
-pub(crate) mod connection;
 pub(crate) mod console;
 pub(crate) mod delivery;
 pub(crate) mod events;
-pub(crate) mod extract;
 mod holder;
 pub(crate) mod keys;
 pub(crate) mod licences;
+pub(crate) mod lock_admin;
 pub(crate) mod locks;
 pub(crate) mod members;
 pub(crate) mod metrics;
-pub(crate) mod oversee;
 pub(crate) mod pages;
 pub(crate) mod read;
-pub(crate) mod respond;
 pub(crate) mod sessions;
-pub(crate) mod state;
 pub(crate) mod statistics;
-pub(crate) mod timeout;
 pub(crate) mod window;
 
 use std::sync::Arc;
@@ -30,8 +23,8 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{MethodRouter, delete, get, post, put};
 
-use self::state::AppState;
 use crate::backend::Backend;
+use crate::request::state::AppState;
 
 /// A router and its paths. Axum does not list the paths of a router.
 pub(crate) struct Routes<S> {
@@ -60,13 +53,13 @@ pub(crate) fn routes<B: Backend>() -> Routes<Arc<AppState<B>>> {
         .at(
             "/v1/locks/{key}",
             get(read::lock::<B>)
-                .patch(oversee::set_limit::<B>)
-                .delete(oversee::release::<B>),
+                .patch(lock_admin::set_limit::<B>)
+                .delete(lock_admin::release::<B>),
         )
-        .at("/v1/locks/{key}/waiters", get(oversee::waiters::<B>))
+        .at("/v1/locks/{key}/waiters", get(lock_admin::waiters::<B>))
         .at(
             "/v1/locks/{key}/waiters/{ticket}",
-            delete(oversee::evict::<B>),
+            delete(lock_admin::evict::<B>),
         )
         .at("/v1/sessions", post(sessions::open::<B>))
         .at("/v1/sessions/keepalive", post(sessions::keep_alive::<B>))
@@ -102,20 +95,20 @@ pub(crate) fn routes<B: Backend>() -> Routes<Arc<AppState<B>>> {
             delete(licences::delete_key::<B>),
         )
         .at("/admin/licences/{id}/usage", get(licences::usage::<B>))
-        .at("/admin/locks/{identity}", get(oversee::locks::<B>))
+        .at("/admin/locks/{identity}", get(lock_admin::locks::<B>))
         .at(
             "/admin/locks/{identity}/{key}",
-            get(oversee::lock::<B>)
-                .patch(oversee::set_limit::<B>)
-                .delete(oversee::release::<B>),
+            get(lock_admin::lock::<B>)
+                .patch(lock_admin::set_limit::<B>)
+                .delete(lock_admin::release::<B>),
         )
         .at(
             "/admin/locks/{identity}/{key}/waiters",
-            get(oversee::waiters::<B>),
+            get(lock_admin::waiters::<B>),
         )
         .at(
             "/admin/locks/{identity}/{key}/waiters/{ticket}",
-            delete(oversee::evict::<B>),
+            delete(lock_admin::evict::<B>),
         )
         .at("/admin/events", get(events::watch_all::<B>))
         .at("/admin/audit", get(audit::list::<B>))

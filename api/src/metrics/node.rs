@@ -11,7 +11,7 @@ use super::table::{
     TERM, VOTERS, WAITERS,
 };
 use crate::backend::Backend;
-use crate::routes::state::AppState;
+use crate::request::state::AppState;
 
 pub(crate) fn page<B: Backend>(state: &AppState<B>) -> Page {
     let mut page = Page::default();

@@ -21,10 +21,6 @@ use http::{HeaderValue, Response};
 use serde_json::json;
 use tokio::sync::oneshot;
 
-use super::extract::{Operator, Query, connection};
-use super::respond;
-use super::state::AppState;
-use super::timeout::poll_or_timeout;
 use crate::backend::Backend;
 use crate::contract::accounts::permission_words;
 use crate::contract::cluster::{audit_event, wanted_role};
@@ -33,6 +29,10 @@ use crate::contract::encode::json as json_reply;
 use crate::contract::ids::{key_id, licence_id};
 use crate::contract::problem::Problem;
 use crate::contract::query::AuditQuery;
+use crate::request::extract::{Operator, Query, connection};
+use crate::request::respond;
+use crate::request::state::AppState;
+use crate::request::timeout::poll_or_timeout;
 
 /// A value in the details of an event is never shortened below this many bytes.
 const VALUE_BYTES_MIN: usize = 96;

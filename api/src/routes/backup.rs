@@ -11,11 +11,11 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
 
 use super::audit::{Actor, Record, Sender};
-use super::extract::Operator;
-use super::respond;
-use super::state::AppState;
 use crate::backend::Backend;
 use crate::contract::problem::Problem;
+use crate::request::extract::Operator;
+use crate::request::respond;
+use crate::request::state::AppState;
 
 /// Sends a backup at a pace that does not delay requests.
 pub(crate) async fn download<B: Backend>(

@@ -10,16 +10,16 @@ use http::header::{AUTHORIZATION, ORIGIN, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use serde::Serialize;
 
-use super::auth::{authenticate, authenticate_operator, bearer};
-use super::body;
-use super::connection::ClientConnection;
-use super::state::AppState;
 use crate::admission::Purpose;
 use crate::admission::browsers::FROM_CONSOLE;
 use crate::backend::Backend;
 use crate::contract::encode::json;
 use crate::contract::fields::{Fields, read_body};
 use crate::contract::problem::Problem;
+use crate::request::auth::{authenticate, authenticate_operator, bearer};
+use crate::request::body;
+use crate::request::connection::ClientConnection;
+use crate::request::state::AppState;
 
 /// Who has logged in.
 #[derive(Serialize)]
@@ -107,7 +107,7 @@ pub(crate) async fn log_out<B: Backend>(
     headers: HeaderMap,
 ) -> Response<Body> {
     with_cookie(
-        super::respond::no_content(),
+        crate::request::respond::no_content(),
         &state.browsers.log_out(&headers),
     )
 }

@@ -24,11 +24,7 @@ use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use tokio::time::{Instant, sleep_until};
 
-use super::auth::check_key;
-use super::extract::{Operator, Overseer, Query, Reader};
 use super::read::check_terms;
-use super::respond;
-use super::state::AppState;
 use crate::admission::browsers::Browser;
 use crate::admission::pages::Page;
 use crate::backend::Backend;
@@ -36,6 +32,10 @@ use crate::contract::decode;
 use crate::contract::encode::{json, json_bytes};
 use crate::contract::events::{self, EventCursor, EventReply, EventsQuery, OPTIONAL_TYPES, kind};
 use crate::contract::problem::{Facts, Problem};
+use crate::request::auth::check_key;
+use crate::request::extract::{Operator, Principal, Query, Reader};
+use crate::request::respond;
+use crate::request::state::AppState;
 
 /// How often a quiet stream says how far it is. Proxies close connections that are quiet for longer than a minute.
 const MARK_EVERY: Duration = Duration::from_secs(15);
@@ -128,7 +128,7 @@ impl Snapshot {
 /// Events on their way to one client.
 struct Feed<B> {
     state: Arc<AppState<B>>,
-    who: Overseer,
+    who: Principal,
     /// Whose log-in must last.
     browser: Option<Browser>,
     query: EventsQuery,
@@ -159,7 +159,7 @@ pub(crate) async fn watch<B: Backend>(
     let parse = move || decode::query::<EventsQuery>(query.as_deref());
     let query = state.time_shares.begin(identity, parse).await?;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
-    let who = (Overseer::Key(Box::new(admitted)), browser);
+    let who = (Principal::Key(Box::new(admitted)), browser);
     answer(state, who, query, &headers).await
 }
 
@@ -174,12 +174,12 @@ pub(crate) async fn watch_all<B: Backend>(
         let detail = "snapshot needs an API key: it lists the locks of one identity";
         return Err(Problem::invalid(detail));
     }
-    answer(state, (Overseer::Operator(name), browser), query, &headers).await
+    answer(state, (Principal::Operator(name), browser), query, &headers).await
 }
 
 async fn answer<B: Backend>(
     state: Arc<AppState<B>>,
-    (who, browser): (Overseer, Option<Extension<Browser>>),
+    (who, browser): (Principal, Option<Extension<Browser>>),
     mut query: EventsQuery,
     headers: &HeaderMap,
 ) -> Result<Response<Body>, Problem> {
@@ -195,8 +195,8 @@ async fn answer<B: Backend>(
         return Err(Problem::new(Code::CursorGone, detail));
     }
     let identity = match &who {
-        Overseer::Key(admitted) => Some(admitted.caller.identity.clone()),
-        Overseer::Operator(_) => None,
+        Principal::Key(admitted) => Some(admitted.caller.identity.clone()),
+        Principal::Operator(_) => None,
     };
     respond::check_ready(&state)?;
     let format = Format::of(headers);
@@ -288,7 +288,7 @@ impl<B: Backend> Feed<B> {
             event,
             self.cursor(at),
             self.state.events.log.held_ms(event),
-            matches!(self.who, Overseer::Operator(_)),
+            matches!(self.who, Principal::Operator(_)),
         )
     }
 
@@ -301,7 +301,7 @@ impl<B: Backend> Feed<B> {
                 "this browser has logged out",
             ));
         }
-        if let Overseer::Key(admitted) = &self.who {
+        if let Principal::Key(admitted) = &self.who {
             check_key(&self.state, admitted.caller.id)?;
         }
         Ok(())

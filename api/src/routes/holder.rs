@@ -4,10 +4,10 @@ use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_lock::view::Standing;
 
-use super::state::AppState;
 use crate::backend::Backend;
 use crate::contract::lock_replies::Config;
 use crate::contract::problem::{Facts, Problem};
+use crate::request::state::AppState;
 
 /// Adds which of several keys the holder has, what it says about itself, and its lock delay. The log entry of the refusal
 /// does not have these, so they are missing if the grant has ended just now.

@@ -13,9 +13,7 @@ use evermind_protocol::{ApiKeyRequest, Code, DeleteApiKeyRequest, NewApiKey};
 use http::{HeaderMap, Request, Response};
 
 use super::audit::{Actor, Record, Sender};
-use super::connection::ClientConnection;
-use super::state::AppState;
-use super::{auth, body, licences, respond};
+use super::licences;
 use crate::backend::Backend;
 use crate::contract::accounts::{check_secret, key_terms, licence_info};
 use crate::contract::decode;
@@ -23,6 +21,9 @@ use crate::contract::encode::json;
 use crate::contract::ids::key_id;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{Secret, SecretKind, hash};
+use crate::request::connection::ClientConnection;
+use crate::request::state::AppState;
+use crate::request::{auth, body, respond};
 
 pub(crate) async fn create<B: Backend>(
     State(state): State<Arc<AppState<B>>>,

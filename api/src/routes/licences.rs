@@ -15,9 +15,6 @@ use evermind_raft::api::Consistency::Linearizable;
 use http::{Request, Response, StatusCode};
 
 use super::audit::{Actor, Record, Sender, change, quoted};
-use super::extract::{ApiKeyPath, LicencePath, Operator, Query};
-use super::state::AppState;
-use super::{body, respond};
 use crate::backend::Backend;
 use crate::contract::accounts::{licence_info, licence_update, new_licence, usage_info};
 use crate::contract::dates;
@@ -27,6 +24,9 @@ use crate::contract::ids::licence_id;
 use crate::contract::problem::Problem;
 use crate::contract::query::LicencesQuery;
 use crate::contract::secrets::{Secret, SecretKind};
+use crate::request::extract::{ApiKeyPath, LicencePath, Operator, Query};
+use crate::request::state::AppState;
+use crate::request::{body, respond};
 
 pub(crate) async fn create<B: Backend>(
     operator: Operator,

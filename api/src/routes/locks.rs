@@ -25,13 +25,9 @@ use evermind_protocol::{Code, Extended, Grant, Released};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use uuid::{NoContext, Timestamp, Uuid};
 
-use super::auth::{Admitted, Authentication, authenticate};
-use super::connection::ClientConnection;
 use super::delivery::{DeliveryBody, WaitedGrant};
 use super::holder::describe_holder;
-use super::respond::{self, decided, refused};
-use super::state::AppState;
-use super::{body, window};
+use super::window;
 use crate::admission::Purpose;
 use crate::backend::{Backend, PendingAcquire};
 use crate::contract::encode::{json, json_bytes, ok};
@@ -40,6 +36,11 @@ use crate::contract::idempotency::idempotency;
 use crate::contract::lock_replies::{Config, share_fields};
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
 use crate::contract::problem::{LockOperation, Problem};
+use crate::request::auth::{Admitted, Authentication, authenticate};
+use crate::request::body;
+use crate::request::connection::ClientConnection;
+use crate::request::respond::{self, decided, refused};
+use crate::request::state::AppState;
 
 const ADVICE: HeaderName = HeaderName::from_static("evermind-advice");
 

@@ -15,10 +15,8 @@ use evermind_raft::peer::Replaces;
 use futures_util::future::join_all;
 use http::{Request, Response};
 
+use super::audit;
 use super::audit::{Actor, Record, Sender};
-use super::extract::{MemberPath, Operator};
-use super::state::AppState;
-use super::{audit, body, respond};
 use crate::backend::Backend;
 use crate::contract::cluster::{
     check_node, cluster_info, join_token_terms, member_role, wanted_role,
@@ -27,6 +25,9 @@ use crate::contract::dates;
 use crate::contract::decode;
 use crate::contract::encode::json;
 use crate::contract::problem::Problem;
+use crate::request::extract::{MemberPath, Operator};
+use crate::request::state::AppState;
+use crate::request::{body, respond};
 
 pub(crate) async fn show<B: Backend>(
     _: Operator,

@@ -11,13 +11,13 @@ use http::header::{CONTENT_TYPE, HOST};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response};
 
-use super::auth::bearer;
-use super::connection::ClientConnection;
-use super::state::AppState;
 use crate::access::MetricsAccess;
 use crate::backend::Backend;
 use crate::contract::problem::Problem;
 use crate::metrics::node::page;
+use crate::request::auth::bearer;
+use crate::request::connection::ClientConnection;
+use crate::request::state::AppState;
 
 const OPEN_METRICS: HeaderValue =
     HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");

@@ -8,9 +8,9 @@ use http::header::{
 };
 use http::{HeaderValue, Request, Response, StatusCode};
 
-use super::respond::not_found;
 use crate::contract::encode::ok;
 use crate::contract::problem::Problem;
+use crate::request::respond::not_found;
 
 /// Generated from the sources. A test checks that it is up to date.
 const DOCUMENT: &str = include_str!("../../openapi.json");

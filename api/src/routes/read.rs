@@ -15,16 +15,16 @@ use evermind_protocol::{Code, Liveness, Readiness};
 use evermind_raft::api::Consistency;
 use http::Response;
 
-use super::auth::check_key;
-use super::extract::{LockPath, Query, Reader};
-use super::respond;
-use super::state::AppState;
 use crate::backend::Backend;
 use crate::contract::cluster::cluster_info;
 use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::lock_replies::{lock_info, locks_page};
 use crate::contract::problem::Problem;
 use crate::contract::query::{LockQuery, LocksQuery, cursor};
+use crate::request::auth::check_key;
+use crate::request::extract::{LockPath, Query, Reader};
+use crate::request::respond;
+use crate::request::state::AppState;
 
 /// A lock with at most this many holders is as cheap to encode as any other response.
 const FEW_HOLDERS: usize = 8;

@@ -9,15 +9,15 @@ use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_protocol::{Session, SessionIdRequest, SessionRequest};
 use http::{HeaderMap, Request, Response};
 
-use super::extract::{Keeper, SessionPath};
-use super::state::AppState;
-use super::{body, respond};
 use crate::backend::Backend;
 use crate::contract::encode::json;
 use crate::contract::idempotency::idempotency;
 use crate::contract::ids::{parse_session, session_text};
 use crate::contract::problem::Problem;
 use crate::contract::{decode, session};
+use crate::request::extract::{Keeper, SessionPath};
+use crate::request::state::AppState;
+use crate::request::{body, respond};
 
 pub(crate) async fn open<B: Backend>(
     keeper: Keeper,

@@ -10,9 +10,7 @@ use evermind_lock::key_terms::Permission;
 use evermind_lock::names::{IdentityId, Resource};
 use http::Response;
 
-use super::extract::{Query, Reader};
 use super::read::check_terms;
-use super::state::AppState;
 use crate::backend::Backend;
 use crate::contract::encode::{json_bytes, ok};
 use crate::contract::lock_statistics::{
@@ -20,6 +18,8 @@ use crate::contract::lock_statistics::{
     retry_costs_reply, top_statistics,
 };
 use crate::contract::problem::Problem;
+use crate::request::extract::{Query, Reader};
+use crate::request::state::AppState;
 
 /// A summary takes some microseconds. This many are one step of a time share.
 const SUMMARIES_AT_ONCE: usize = 32;

@@ -19,11 +19,11 @@ use crate::backend::Backend;
 use crate::contract::problem::{LockOperation, Problem};
 use crate::limits::{Limits, REQUEST_ID_BYTES_MAX};
 use crate::metrics::http::HttpMetrics;
+use crate::request::connection::{ClientConnection, full};
+use crate::request::respond::{method_not_allowed, not_found};
+use crate::request::state::AppState;
 use crate::routes::audit::RequestId;
-use crate::routes::connection::{ClientConnection, full};
 use crate::routes::locks::LockRoutes;
-use crate::routes::respond::{method_not_allowed, not_found};
-use crate::routes::state::AppState;
 use crate::routes::{Routes, routes};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");

@@ -33,7 +33,7 @@ use crate::admission::slots::{Slot, Slots};
 use crate::contract::problem::KeyRefused;
 use crate::limits::{HEAD_BYTES_MAX, HEADERS_MAX, Limits, READ_BUFFER_BYTES_MAX};
 use crate::log_throttle::LogThrottle;
-use crate::routes::connection::ClientConnection;
+use crate::request::connection::ClientConnection;
 use crate::routes::delivery::WaitedGrant;
 
 /// The pause after the first failure to accept, doubled after each further one up to [`ACCEPT_PAUSE_MAX`]. Without it,

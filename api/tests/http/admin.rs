@@ -5,10 +5,10 @@ use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_raft::api::NodeError;
 use serde_json::json;
 
-use crate::fake::Answer;
-use crate::fixtures::ACME;
-use crate::script::API_KEY;
-use crate::server::{ADMIN_TOKEN, Reply, Server};
+use crate::support::fake::Answer;
+use crate::support::fixtures::ACME;
+use crate::support::script::API_KEY;
+use crate::support::server::{ADMIN_TOKEN, Reply, Server};
 
 async fn admin(server: &Server, method: &str, path: &str, body: Option<&str>) -> Reply {
     server.call(method, path, ADMIN_TOKEN, body).await

@@ -15,10 +15,10 @@ use tokio::io::AsyncWriteExt as _;
 use tracing::Dispatch;
 use tracing::subscriber::DefaultGuard;
 
-use crate::fake::Answer;
-use crate::fixtures::TESTS;
-use crate::script::LICENCE_KEY;
-use crate::server::{ADMIN_TOKEN, BODY, Server, read_to_close, within};
+use crate::support::fake::Answer;
+use crate::support::fixtures::TESTS;
+use crate::support::script::LICENCE_KEY;
+use crate::support::server::{ADMIN_TOKEN, BODY, Server, read_to_close, within};
 
 /// The log of this thread, which runs the server too.
 #[derive(Clone, Default)]

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::fake::Answer;
-use crate::script::API_KEY;
-use crate::server::{ADMIN_TOKEN, Server};
+use crate::support::fake::Answer;
+use crate::support::script::API_KEY;
+use crate::support::server::{ADMIN_TOKEN, Server};
 
 /// The page sends it, and no other site can.
 const FROM: &str = "x-evermind-console: 1\r\n";

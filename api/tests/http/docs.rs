@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use crate::documented::DOCUMENT;
-use crate::fake::Answer;
-use crate::server::Server;
+use crate::support::fake::Answer;
+use crate::support::server::Server;
 
 /// Sends a request without a key.
 async fn get(server: &Server, path: &str) -> (u16, Vec<(String, String)>, Vec<u8>) {

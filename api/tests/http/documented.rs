@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 use evermind_api::{Access, App, Limits};
 use serde_json::{Value, json};
 
-use crate::fake::{Answer, Fake};
-use crate::script::API_KEY;
-use crate::server::{ADMIN_TOKEN, Reply, Server};
+use crate::support::fake::{Answer, Fake};
+use crate::support::script::API_KEY;
+use crate::support::server::{ADMIN_TOKEN, Reply, Server};
 
 pub(crate) const DOCUMENT: &str = include_str!("../../openapi.json");
 

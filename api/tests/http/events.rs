@@ -12,10 +12,10 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::fake::{Answer, Fake};
-use crate::fixtures::TESTS;
-use crate::script::API_KEY;
-use crate::server::{ADMIN_TOKEN, Server, read_to_close, short, within};
+use crate::support::fake::{Answer, Fake};
+use crate::support::fixtures::TESTS;
+use crate::support::script::API_KEY;
+use crate::support::server::{ADMIN_TOKEN, Server, read_to_close, short, within};
 
 /// Appends an event of `tests`, the identity of [`API_KEY`].
 fn happens(fake: &Fake, log_index: u64, key: &str, change: LockChange) {

@@ -6,9 +6,9 @@ use evermind_api::{Limits, SecretKind};
 use evermind_lock::outcome::{Limit, Outcome, Refusal};
 use serde_json::json;
 
-use crate::fake::{Answer, Fake};
-use crate::script::LICENCE_KEY;
-use crate::server::{Reply, Server};
+use crate::support::fake::{Answer, Fake};
+use crate::support::script::LICENCE_KEY;
+use crate::support::server::{Reply, Server};
 
 const RIGHT: &str = r#"{"licenceKey":"evl_right"}"#;
 const DELETE: &str = r#"{"licenceKey":"evl_right","apiKey":"evk_any"}"#;

@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use evermind_api::{Access, AdminTokens, Gauges, Limits, MetricsAccess};
 
-use crate::fake::Answer;
-use crate::script::API_KEY;
-use crate::server::{ADMIN_TOKEN, Reply, Server};
+use crate::support::fake::Answer;
+use crate::support::script::API_KEY;
+use crate::support::server::{ADMIN_TOKEN, Reply, Server};
 
 const TOKEN: &str = "fedcba9876543210fedcba9876543210";
 

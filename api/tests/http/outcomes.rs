@@ -9,8 +9,8 @@ use evermind_lock::outcome::{
 use evermind_raft::api::NodeError;
 use serde_json::{Value, json};
 
-use crate::fake::{Answer, WALL_MS};
-use crate::server::{Reply, Server, right_headers};
+use crate::support::fake::{Answer, WALL_MS};
+use crate::support::server::{Reply, Server, right_headers};
 
 const ACQUIRE: (&str, &str) = (
     "/lock/acquire",

@@ -9,10 +9,10 @@ use evermind_raft::api::NodeError;
 use http::Request;
 use serde_json::json;
 
-use crate::fake::{Answer, Fake};
-use crate::fixtures::TESTS;
-use crate::script::API_KEY;
-use crate::server::{ADMIN_TOKEN, Reply, Server};
+use crate::support::fake::{Answer, Fake};
+use crate::support::fixtures::TESTS;
+use crate::support::script::API_KEY;
+use crate::support::server::{ADMIN_TOKEN, Reply, Server};
 
 #[tokio::test]
 async fn one_lock() {

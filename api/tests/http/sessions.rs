@@ -2,9 +2,9 @@
 
 use evermind_lock::outcome::{Outcome, Refusal};
 
-use crate::fake::Answer;
-use crate::script::API_KEY;
-use crate::server::Server;
+use crate::support::fake::Answer;
+use crate::support::script::API_KEY;
+use crate::support::server::Server;
 
 const OPEN: &str = r#"{"ttl":5000,"owner":"ann"}"#;
 

@@ -3,8 +3,8 @@
 use evermind_lock::outcome::{Outcome, Refusal};
 use serde_json::json;
 
-use crate::fake::Answer;
-use crate::server::Server;
+use crate::support::fake::Answer;
+use crate::support::server::Server;
 
 #[tokio::test]
 async fn a_request_says_how_it_shares() {

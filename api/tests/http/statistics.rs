@@ -5,8 +5,8 @@ use evermind_lock::lock_event::{Asked, LockChange, LockEvent};
 use evermind_lock::names::{IdentityId, Key, Resource};
 use serde_json::{Value, json};
 
-use crate::fake::{Answer, Fake};
-use crate::server::Server;
+use crate::support::fake::{Answer, Fake};
+use crate::support::server::Server;
 
 /// `count` clients hold the lock for 20 ms each, with the default settings.
 fn used(fake: &Fake, identity: &str, key: &str, count: u64) {

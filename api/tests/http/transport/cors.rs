@@ -2,9 +2,9 @@
 
 use evermind_api::Limits;
 
-use crate::fake::Answer;
-use crate::script::API_KEY;
-use crate::server::{ADMIN_TOKEN, BODY, Reply, Server};
+use crate::support::fake::Answer;
+use crate::support::script::API_KEY;
+use crate::support::server::{ADMIN_TOKEN, BODY, Reply, Server};
 
 const APP: &str = "https://app.example";
 

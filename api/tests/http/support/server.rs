@@ -12,9 +12,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::fake::{Answer, Fake};
+use super::script::API_KEY;
 use crate::documented;
-use crate::fake::{Answer, Fake};
-use crate::script::API_KEY;
 
 /// The smallest acquire, 11 bytes.
 pub(crate) const BODY: &str = r#"{"key":"k"}"#;

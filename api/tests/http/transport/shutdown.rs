@@ -6,8 +6,8 @@ use evermind_api::Limits;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use crate::fake::Answer;
-use crate::server::{Server, post, read_one, read_to_close, right_headers};
+use crate::support::fake::Answer;
+use crate::support::server::{Server, post, read_one, read_to_close, right_headers};
 
 #[tokio::test]
 async fn open_requests_finish_and_idle_connections_close() {

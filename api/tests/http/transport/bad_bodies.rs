@@ -1,7 +1,7 @@
 //! Every way in which a body can be invalid, with the message for it.
 
-use crate::fake::{Answer, Fake};
-use crate::server::Server;
+use crate::support::fake::{Answer, Fake};
+use crate::support::server::Server;
 
 const ACQUIRE: &str = "/lock/acquire";
 const EXTEND: &str = "/lock/extend";
@@ -306,7 +306,7 @@ async fn metadata_is_bounded_before_it_is_parsed() {
 
 #[test]
 fn the_fuzzer_generates_the_input_that_overflowed_the_stack() {
-    let seed = include_bytes!("../../../fuzz/corpus/nested_bodies/reparsed-acquire");
+    let seed = include_bytes!("../../../../fuzz/corpus/nested_bodies/reparsed-acquire");
     let generated = crate::nested_json::generate(seed[1], seed[2], &seed[3..]);
     let marker = "$serde_json::private::RawValue";
     let rounds = generated.matches(marker).count();

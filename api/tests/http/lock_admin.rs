@@ -3,10 +3,10 @@
 use evermind_lock::outcome::{CurrentGrant, HeldReason, Outcome, Refusal};
 use serde_json::json;
 
-use crate::fake::Answer;
-use crate::fixtures::ACME;
-use crate::script::API_KEY;
-use crate::server::{ADMIN_TOKEN, Server};
+use crate::support::fake::Answer;
+use crate::support::fixtures::ACME;
+use crate::support::script::API_KEY;
+use crate::support::server::{ADMIN_TOKEN, Server};
 
 #[tokio::test]
 async fn a_refused_client_learns_who_holds_the_lock() {

@@ -17,9 +17,11 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use crate::fake::{Answer, Ends, Fake};
-use crate::script::API_KEY;
-use crate::server::{BODY, Server, head, post, read_one, read_to_close, right_headers, within};
+use crate::support::fake::{Answer, Ends, Fake};
+use crate::support::script::API_KEY;
+use crate::support::server::{
+    BODY, Server, head, post, read_one, read_to_close, right_headers, within,
+};
 
 const NEARBY: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 

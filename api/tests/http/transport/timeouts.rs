@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use evermind_api::Limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::fake::Answer;
-use crate::script::API_KEY;
-use crate::server::{
+use crate::support::fake::Answer;
+use crate::support::script::API_KEY;
+use crate::support::server::{
     BODY, Reply, Server, head, post, read_one, read_to_close, right_headers, short, within,
 };
 

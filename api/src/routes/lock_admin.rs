@@ -18,18 +18,18 @@ use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 
 use super::audit::{Actor, Record, Sender};
-use super::extract::{IdentityPath, Operator, Overseen, Overseer, Query, TicketPath};
 use super::read::check_terms;
-use super::state::AppState;
-use super::{body, respond};
 use crate::backend::Backend;
 use crate::contract::decode;
 use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::lock_replies::{lock_info, locks_page, waiters_page};
 use crate::contract::problem::Problem;
 use crate::contract::query::{ForceQuery, LocksQuery, WaitersQuery, cursor};
+use crate::request::extract::{IdentityPath, Operator, Principal, Query, TargetLock, TicketPath};
+use crate::request::state::AppState;
+use crate::request::{body, respond};
 
-impl Overseer {
+impl Principal {
     /// The API key, if it is one.
     fn key(&self) -> Option<KeyId> {
         match self {
@@ -58,7 +58,7 @@ impl Overseer {
 
 /// A lock, for the operator.
 pub(crate) async fn lock<B: Backend>(
-    Overseen(_, resource): Overseen,
+    TargetLock(_, resource): TargetLock,
     State(state): State<Arc<AppState<B>>>,
 ) -> Result<Response<Body>, Problem> {
     match respond::read_table(&state, Linearizable, |table| table.lock(&resource)).await? {
@@ -94,11 +94,11 @@ pub(crate) async fn locks<B: Backend>(
 }
 
 pub(crate) async fn waiters<B: Backend>(
-    Overseen(who, resource): Overseen,
+    TargetLock(who, resource): TargetLock,
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<WaitersQuery>,
 ) -> Result<Response<Body>, Problem> {
-    if let Overseer::Key(admitted) = &who {
+    if let Principal::Key(admitted) = &who {
         check_terms(&admitted.caller, Permission::Read, resource.key.as_str())?;
     }
     let room = state.pages.reserve(&resource.identity)?;
@@ -119,7 +119,7 @@ pub(crate) async fn waiters<B: Backend>(
 }
 
 pub(crate) async fn release<B: Backend>(
-    Overseen(who, resource): Overseen,
+    TargetLock(who, resource): TargetLock,
     State(state): State<Arc<AppState<B>>>,
     sender: Sender,
     Query(query): Query<ForceQuery>,
@@ -151,7 +151,7 @@ pub(crate) async fn release<B: Backend>(
 }
 
 pub(crate) async fn set_limit<B: Backend>(
-    Overseen(who, resource): Overseen,
+    TargetLock(who, resource): TargetLock,
     State(state): State<Arc<AppState<B>>>,
     sender: Sender,
     request: Request<Body>,
@@ -181,7 +181,7 @@ pub(crate) async fn set_limit<B: Backend>(
 }
 
 pub(crate) async fn evict<B: Backend>(
-    Overseen(who, resource): Overseen,
+    TargetLock(who, resource): TargetLock,
     State(state): State<Arc<AppState<B>>>,
     sender: Sender,
     TicketPath(ticket): TicketPath,

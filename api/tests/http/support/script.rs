@@ -5,8 +5,8 @@ use evermind_lock::command::{
     Acquire, Action, CreateLicence, Extend, LicenceId, Release, UpdateLicence,
 };
 
-use crate::fake::{Answer, Ends, Fake, WALL_MS};
-use crate::fixtures::TESTS;
+use super::fake::{Answer, Ends, Fake, WALL_MS};
+use super::fixtures::TESTS;
 
 /// The secret of the API key [`TESTS`].
 pub(crate) const API_KEY: &str = "evk_right";

@@ -163,7 +163,7 @@ pub(crate) fn authenticate_operator<B>(
 }
 
 /// Returns the secret in the header `Authorization`.
-pub(super) fn bearer<'a>(headers: &'a HeaderMap, what: &str) -> Result<&'a [u8], Problem> {
+pub(crate) fn bearer<'a>(headers: &'a HeaderMap, what: &str) -> Result<&'a [u8], Problem> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let (value, more) = (values.next(), values.next());
     let value = value.ok_or_else(|| {

@@ -2,8 +2,8 @@
 
 use tokio::io::AsyncWriteExt;
 
-use crate::fake::Answer;
-use crate::server::{
+use crate::support::fake::Answer;
+use crate::support::server::{
     BODY, Reply, Server, head, post, read_one, read_to_close, right_headers, short, within,
 };
 

@@ -3,9 +3,9 @@
 use evermind_lock::command::{ClientId, RequestName};
 use evermind_lock::names::IdempotencyKey;
 
-use crate::fake::Answer;
-use crate::script::API_KEY;
-use crate::server::{Server, right_headers};
+use crate::support::fake::Answer;
+use crate::support::script::API_KEY;
+use crate::support::server::{Server, right_headers};
 
 const BODY: &str = r#"{"key":"k","softFail":true}"#;
 

@@ -20,7 +20,7 @@ use crate::contract::ids::{parse_key_id, parse_licence_id, parse_session};
 use crate::contract::problem::Problem;
 use crate::contract::query::key_in_path;
 
-pub(super) fn connection(head: &Parts) -> &ClientConnection {
+pub(crate) fn connection(head: &Parts) -> &ClientConnection {
     let connection = head.extensions.get();
     connection.expect("App puts it on every request for the router")
 }
@@ -105,7 +105,7 @@ fn key_at(head: &Parts, segment: usize) -> Result<Key, Problem> {
 }
 
 /// Who looks at a lock of others, or ends its grants and waits.
-pub(crate) enum Overseer {
+pub(crate) enum Principal {
     /// An API key, within its own identity.
     Key(Box<Admitted>),
     /// The name of an admin token.
@@ -114,9 +114,9 @@ pub(crate) enum Overseer {
 
 /// A lock, and who wants something of it: `/v1/locks/{key}…` with an API key, `/admin/locks/{identity}/{key}…` with an
 /// admin token.
-pub(crate) struct Overseen(pub(crate) Overseer, pub(crate) Resource);
+pub(crate) struct TargetLock(pub(crate) Principal, pub(crate) Resource);
 
-impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Overseen {
+impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
     type Rejection = Problem;
 
     async fn from_request_parts(
@@ -129,14 +129,14 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Overseen {
                 identity: admitted.caller.identity.clone(),
                 key: key_at(head, 3)?,
             };
-            return Ok(Self(Overseer::Key(Box::new(admitted)), resource));
+            return Ok(Self(Principal::Key(Box::new(admitted)), resource));
         }
         let Operator(name) = Operator::from_request_parts(head, state).await?;
         let resource = Resource {
             identity: identity_at(head, 3)?,
             key: key_at(head, 4)?,
         };
-        Ok(Self(Overseer::Operator(name), resource))
+        Ok(Self(Principal::Operator(name), resource))
     }
 }
 

@@ -6,9 +6,9 @@ use evermind_api::Limits;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::fake::Answer;
-use crate::script::{API_KEY, LICENCE_KEY};
-use crate::server::{
+use crate::support::fake::Answer;
+use crate::support::script::{API_KEY, LICENCE_KEY};
+use crate::support::server::{
     BODY, Reply, Server, head, post, read_one, read_to_close, right_headers, within,
 };
 

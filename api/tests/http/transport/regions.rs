@@ -4,9 +4,9 @@ use axum::body::Body;
 use evermind_api::{Access, App, Limits};
 use http::{Request, Response};
 
-use crate::fake::{Answer, Fake};
-use crate::script::API_KEY;
-use crate::server::BODY;
+use crate::support::fake::{Answer, Fake};
+use crate::support::script::API_KEY;
+use crate::support::server::BODY;
 
 /// Sends an acquire that prefers another region to a node with this label.
 async fn acquire(label: &str, preference: &str) -> Response<Body> {
