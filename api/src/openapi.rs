@@ -1,114 +1,102 @@
-//! The API as an `OpenAPI` 3.1 document.
+//! Generates the `OpenAPI` 3.1 document. Only compiled for tests.
 //!
-//! Schemas are derived from the types in `contract`; the operations are described here. The server serves
-//! `api/openapi.json`, which a test here compares with this, so that a change of the contract shows in a diff. The tests
-//! over HTTP compare it with what the server does.
+//! Each handler describes its operation with `#[utoipa::path]`, and [`conventions`] adds the parts
+//! that operations share. The server serves the checked-in `api/openapi.json`. A test compares that
+//! file with the generated document, so that every change to the contract shows in a diff.
 
-mod events;
-mod keys;
-mod licences;
-mod locks;
-mod members;
-mod operation;
-mod oversee;
-mod parameters;
-mod read;
+mod conventions;
 mod schemas;
-mod sessions;
 mod tests;
 
-use utoipa::openapi::path::{PathItem, Paths, PathsBuilder};
-use utoipa::openapi::schema::{Components, ComponentsBuilder};
+use utoipa::IntoParams as _;
+use utoipa::openapi::path::{HttpMethod, Operation, Paths};
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
-use utoipa::openapi::tag::{Tag, TagBuilder};
-use utoipa::openapi::{InfoBuilder, LicenseBuilder, OpenApi, OpenApiBuilder};
+use utoipa::openapi::tag::TagBuilder;
+use utoipa::openapi::{Components, InfoBuilder, LicenseBuilder, OpenApi, RefOr};
 
-const ABOUT: &str = "A distributed lock server with leases, queues and fencing tokens. Any node of the cluster accepts \
-    any request. Times are whole milliseconds. Whole numbers are written in digits only: `1.0` is refused.\n\nRequests are read strictly: an unknown or duplicate field, a wrong \
-    type, or a value out of range is 400 `invalid_request`, and the message names it. A body is at most 64 KiB of JSON. \
-    Failures are `application/problem+json` with a `code` for programs; with `softFail: true` in the request most are \
-    HTTP 200 with the same body. Responses may get new fields, and never lose one.\n\nIn addition to the responses listed \
-    here, any request can get 400 (no `Host`), 404, 405, 431, or 503 `not_ready` (too many connections).";
+use crate::request::parameters::Identity;
+use crate::routes::operations;
+
+const ABOUT: &str = "A distributed lock server with leases, queues and fencing tokens. Every node \
+    of the cluster accepts every request. Durations are in milliseconds. Integers must be written \
+    as digits only: `1.0` is rejected.\n\n\
+    Requests are validated strictly. An unknown or duplicate field, a wrong type, or a value out \
+    of range returns 400 `invalid_request`, with a message that names the field. A body is at most \
+    64 KiB of JSON. Errors are `application/problem+json` with a machine-readable `code`. If the \
+    request has `softFail: true`, most errors are returned as HTTP 200 with the same body. Fields \
+    may be added to responses, but are never removed.\n\n\
+    In addition to the responses listed here, any request can return 400 (no `Host` header), 404, \
+    405, 431, or 503 `not_ready` (too many connections).";
+
+#[rustfmt::skip]
+const TAGS: [(&str, &str); 6] = [
+    ("locks", "Acquire, extend and release locks."),
+    ("reads", "Read the state of locks and of the cluster."),
+    ("oversight", "Lock administration: list or evict waiters, force a release, change a limit."),
+    ("keys", "Create and delete the API keys of a licence, using its licence key."),
+    ("admin", "Manage licences and the cluster. Disabled on nodes without an admin token."),
+    ("health", "Health checks for process managers."),
+];
+
+const SECURITY_SCHEMES: [(&str, &str); 3] = [
+    ("apiKey", "An API key (`evk_…`)."),
+    ("licenceKey", "A licence key (`evl_…`)."),
+    ("adminToken", "A token from `--admin-token-file`."),
+];
 
 fn document() -> OpenApi {
+    let mut document = operations();
     let licence = LicenseBuilder::new()
         .name("Apache-2.0 OR MIT")
         .identifier(Some("Apache-2.0 OR MIT"));
-    let info = InfoBuilder::new()
+    document.info = InfoBuilder::new()
         .title("Evermind")
         .version(env!("CARGO_PKG_VERSION"))
         .description(Some(ABOUT))
-        .license(Some(licence.build()));
-    OpenApiBuilder::new()
-        .info(info)
-        .tags(Some(tags()))
-        .paths(paths())
-        .components(Some(components()))
-        .build()
-}
+        .license(Some(licence.build()))
+        .build();
+    let tag = |(name, about)| TagBuilder::new().name(name).description(Some(about));
+    document.tags = Some(TAGS.map(|entry| tag(entry).build()).into());
 
-fn tags() -> Vec<Tag> {
-    let tag = |name: &str, about| {
-        TagBuilder::new()
-            .name(name)
-            .description(Some(about))
-            .build()
-    };
-    vec![
-        tag("locks", "Acquire, extend and release locks."),
-        tag("reads", "Read the state of locks and of the cluster."),
-        tag(
-            "oversight",
-            "See who waits for a lock, and end the locks and waits of others.",
-        ),
-        tag(
-            "keys",
-            "Create and delete the API keys of a team, with its licence key.",
-        ),
-        tag(
-            "admin",
-            "Manage licences and the cluster. Off on nodes without an admin token.",
-        ),
-        tag("health", "Health checks for process managers."),
-    ]
-}
-
-fn paths() -> Paths {
-    let mut paths = PathsBuilder::new();
-    let all = [
-        locks::endpoints(),
-        read::endpoints(),
-        keys::endpoints(),
-        licences::endpoints(),
-        members::endpoints(),
-        oversee::endpoints(),
-        sessions::endpoints(),
-        events::endpoints(),
-    ];
-    for endpoint in all.into_iter().flatten() {
-        let (path, method) = (endpoint.path, endpoint.method.clone());
-        paths = paths.path(path, PathItem::new(method, endpoint.operation()));
-    }
-    paths.build()
-}
-
-fn components() -> Components {
-    let bearer = |about: &str| {
+    let mut shared = Components::new();
+    shared.schemas.extend(schemas::schemas());
+    for (name, about) in SECURITY_SCHEMES {
         let scheme = HttpBuilder::new().scheme(HttpAuthScheme::Bearer);
-        SecurityScheme::Http(scheme.description(Some(about)).build())
-    };
-    let mut components = ComponentsBuilder::new()
-        .security_scheme("apiKey", bearer("An API key, as in `evk_…`."))
-        .security_scheme("licenceKey", bearer("A licence key, as in `evl_…`."))
-        .security_scheme("adminToken", bearer("The token of `--admin-token-file`."));
-    for (name, schema) in schemas::schemas() {
-        components = components.schema(name, schema);
+        let scheme = SecurityScheme::Http(scheme.description(Some(about)).build());
+        shared.add_security_scheme(name, scheme);
     }
-    for (name, parameter) in parameters::headers() {
-        components = components.parameter(name, parameter);
+    conventions::add_response_headers(&mut shared);
+
+    let mut paths = Paths::new();
+    for (path, item) in document.paths.paths {
+        for (method, operation) in [
+            (HttpMethod::Get, item.get),
+            (HttpMethod::Put, item.put),
+            (HttpMethod::Post, item.post),
+            (HttpMethod::Delete, item.delete),
+            (HttpMethod::Patch, item.patch),
+        ] {
+            let Some(operation) = operation else { continue };
+            let twin = for_operator(&path, &operation);
+            for (path, mut operation) in [(path.clone(), operation)].into_iter().chain(twin) {
+                conventions::complete(&path, &mut operation, &mut shared);
+                paths.add_path_operation(path, vec![method.clone()], operation);
+            }
+        }
     }
-    for (name, header) in operation::headers() {
-        components = components.header(name, header);
+    document.paths = paths;
+    document.components = Some(shared);
+    document
+}
+
+/// Returns the `/admin` variant of a lock administration operation. One handler serves both paths.
+fn for_operator(path: &str, operation: &Operation) -> Option<(String, Operation)> {
+    if operation.tags.as_deref()? != ["oversight"] {
+        return None;
     }
-    components.build()
+    let mut twin = operation.clone();
+    twin.operation_id.as_mut()?.push_str("AsOperator");
+    let identity = Identity::into_params(|| None).remove(0);
+    twin.parameters.as_mut()?.insert(0, RefOr::T(identity));
+    Some((path.replace("/v1/locks", "/admin/locks/{identity}"), twin))
 }

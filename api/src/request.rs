@@ -4,6 +4,8 @@ pub(crate) mod auth;
 pub(crate) mod body;
 pub(crate) mod connection;
 pub(crate) mod extract;
+#[cfg(test)]
+pub(crate) mod parameters;
 pub(crate) mod respond;
 pub(crate) mod state;
 pub(crate) mod timeout;

@@ -21,7 +21,7 @@ pub(crate) mod window;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{MethodRouter, delete, get, post, put};
+use axum::routing::{MethodRouter, get};
 
 use crate::backend::Backend;
 use crate::request::state::AppState;
@@ -41,86 +41,76 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
     }
 }
 
-pub(crate) fn routes<B: Backend>() -> Routes<Arc<AppState<B>>> {
-    let none = Routes {
-        router: Router::new(),
-        paths: Vec::new(),
+/// Declares the routes that the `OpenAPI` document describes, for the router and for the document.
+macro_rules! documented_routes {
+    ($($path:literal => $($method:ident($module:ident::$handler:ident)),+;)*) => {
+        fn documented<B: Backend>() -> Routes<Arc<AppState<B>>> {
+            let none = Routes { router: Router::new(), paths: Vec::new() };
+            none$(.at($path, MethodRouter::new()$(.$method($module::$handler::<B>))+))*
+        }
+
+        /// Collects the `#[utoipa::path]` attributes of the handlers.
+        #[cfg(test)]
+        pub(crate) fn operations() -> utoipa::openapi::OpenApi {
+            use utoipa::OpenApi;
+            #[derive(OpenApi)]
+            #[openapi(paths(read::livez))]
+            struct Livez;
+            // One type per route, because a handler may serve two routes.
+            Livez::openapi()$(.merge_from({
+                #[derive(OpenApi)]
+                #[openapi(paths($($module::$handler),+))]
+                struct Route;
+                Route::openapi()
+            }))*
+        }
     };
-    none.at("/lock/acquire", post(locks::acquire::<B>))
-        .at("/lock/extend", post(locks::extend::<B>))
-        .at("/lock/release", post(locks::release::<B>))
-        .at("/v1/locks", get(read::locks::<B>))
-        .at(
-            "/v1/locks/{key}",
-            get(read::lock::<B>)
-                .patch(lock_admin::set_limit::<B>)
-                .delete(lock_admin::release::<B>),
-        )
-        .at("/v1/locks/{key}/waiters", get(lock_admin::waiters::<B>))
-        .at(
-            "/v1/locks/{key}/waiters/{ticket}",
-            delete(lock_admin::evict::<B>),
-        )
-        .at("/v1/sessions", post(sessions::open::<B>))
-        .at("/v1/sessions/keepalive", post(sessions::keep_alive::<B>))
-        .at("/v1/sessions/close", post(sessions::close::<B>))
-        .at("/v1/sessions/{id}", delete(sessions::close_by_path::<B>))
-        .at(
-            "/v1/sessions/{id}/keepalive",
-            post(sessions::keep_alive_by_path::<B>),
-        )
-        .at("/v1/events", get(events::watch::<B>))
-        .at("/v1/cluster", get(read::cluster::<B>))
-        .at("/v1/optimize", get(statistics::optimize::<B>))
-        .at("/v1/stats/keys", get(statistics::keys::<B>))
-        .at("/v1/stats/arrivals", get(statistics::arrivals::<B>))
-        .at(
-            "/api-key",
-            get(keys::list::<B>)
-                .post(keys::create::<B>)
-                .delete(keys::delete::<B>),
-        )
-        .at(
-            "/admin/licences",
-            get(licences::list::<B>).post(licences::create::<B>),
-        )
-        .at(
-            "/admin/licences/{id}",
-            get(licences::show::<B>)
-                .patch(licences::update::<B>)
-                .delete(licences::revoke::<B>),
-        )
-        .at(
-            "/admin/licences/{id}/keys/{key}",
-            delete(licences::delete_key::<B>),
-        )
-        .at("/admin/licences/{id}/usage", get(licences::usage::<B>))
-        .at("/admin/locks/{identity}", get(lock_admin::locks::<B>))
-        .at(
-            "/admin/locks/{identity}/{key}",
-            get(lock_admin::lock::<B>)
-                .patch(lock_admin::set_limit::<B>)
-                .delete(lock_admin::release::<B>),
-        )
-        .at(
-            "/admin/locks/{identity}/{key}/waiters",
-            get(lock_admin::waiters::<B>),
-        )
-        .at(
-            "/admin/locks/{identity}/{key}/waiters/{ticket}",
-            delete(lock_admin::evict::<B>),
-        )
-        .at("/admin/events", get(events::watch_all::<B>))
-        .at("/admin/audit", get(audit::list::<B>))
-        .at("/admin/backup", get(backup::download::<B>))
-        .at("/admin/cluster", get(members::show::<B>))
-        .at("/admin/cluster/tokens", post(members::token::<B>))
-        .at("/admin/cluster/members/{id}", put(members::change::<B>))
-        .at("/admin/cluster/leader", post(members::lead::<B>))
-        .at("/admin/cluster/level", post(members::raise_level::<B>))
+}
+
+documented_routes! {
+    "/lock/acquire" => post(locks::acquire);
+    "/lock/extend" => post(locks::extend);
+    "/lock/release" => post(locks::release);
+    "/v1/locks" => get(read::locks);
+    "/v1/locks/{key}" => get(read::lock), patch(lock_admin::set_limit), delete(lock_admin::release);
+    "/v1/locks/{key}/waiters" => get(lock_admin::waiters);
+    "/v1/locks/{key}/waiters/{ticket}" => delete(lock_admin::evict);
+    "/v1/sessions" => post(sessions::open);
+    "/v1/sessions/keepalive" => post(sessions::keep_alive);
+    "/v1/sessions/close" => post(sessions::close);
+    "/v1/sessions/{id}" => delete(sessions::close_by_path);
+    "/v1/sessions/{id}/keepalive" => post(sessions::keep_alive_by_path);
+    "/v1/events" => get(events::watch);
+    "/v1/cluster" => get(read::cluster);
+    "/v1/optimize" => get(statistics::optimize);
+    "/v1/stats/keys" => get(statistics::keys);
+    "/v1/stats/arrivals" => get(statistics::arrivals);
+    "/api-key" => get(keys::list), post(keys::create), delete(keys::delete);
+    "/admin/licences" => get(licences::list), post(licences::create);
+    "/admin/licences/{id}" =>
+        get(licences::show), patch(licences::update), delete(licences::revoke);
+    "/admin/licences/{id}/keys/{key}" => delete(licences::delete_key);
+    "/admin/licences/{id}/usage" => get(licences::usage);
+    "/admin/locks/{identity}" => get(lock_admin::locks);
+    "/admin/locks/{identity}/{key}" =>
+        get(lock_admin::lock), patch(lock_admin::set_limit), delete(lock_admin::release);
+    "/admin/locks/{identity}/{key}/waiters" => get(lock_admin::waiters);
+    "/admin/locks/{identity}/{key}/waiters/{ticket}" => delete(lock_admin::evict);
+    "/admin/events" => get(events::watch_all);
+    "/admin/audit" => get(audit::list);
+    "/admin/backup" => get(backup::download);
+    "/admin/cluster" => get(members::show);
+    "/admin/cluster/tokens" => post(members::token);
+    "/admin/cluster/members/{id}" => put(members::change);
+    "/admin/cluster/leader" => post(members::lead);
+    "/admin/cluster/level" => post(members::raise_level);
+    "/readyz" => get(read::readyz);
+}
+
+pub(crate) fn routes<B: Backend>() -> Routes<Arc<AppState<B>>> {
+    documented::<B>()
         .at("/metrics", get(metrics::show::<B>))
         .at("/livez", get(read::livez))
-        .at("/readyz", get(read::readyz::<B>))
         .at("/openapi.json", get(pages::document))
         .at("/console", get(pages::redirect))
         .at("/console/", get(pages::page))

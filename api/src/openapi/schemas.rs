@@ -7,8 +7,7 @@ use utoipa::openapi::schema::{KnownFormat, Object, OneOfBuilder, Schema, SchemaF
 use utoipa::openapi::{Ref, RefOr};
 use utoipa::{PartialSchema, ToSchema};
 
-use super::operation::BINARY;
-use super::parameters::text;
+use crate::request::parameters::text;
 
 fn of<T: ToSchema>() -> (String, RefOr<Schema>) {
     (T::name().into_owned(), flat(T::schema()))
@@ -90,7 +89,7 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::LeaderRequest>(),
         of::<protocol::ProblemBody>(),
         ("ProblemCode".to_owned(), codes()),
-        (BINARY.to_owned(), file()),
+        ("File".to_owned(), file()),
         of::<protocol::LockHolder>(),
     ]
 }
@@ -104,7 +103,7 @@ fn locks_page_or_lock() -> RefOr<Schema> {
 }
 
 fn file() -> RefOr<Schema> {
-    let mut file = text("The bytes of a file.");
+    let mut file = text("The bytes of a file.").build();
     file.format = Some(SchemaFormat::KnownFormat(KnownFormat::Binary));
     file.into()
 }

@@ -30,6 +30,8 @@ use crate::contract::ids::{key_id, licence_id};
 use crate::contract::problem::Problem;
 use crate::contract::query::AuditQuery;
 use crate::request::extract::{Operator, Query, connection};
+#[cfg(test)]
+use crate::request::parameters as param;
 use crate::request::respond;
 use crate::request::state::AppState;
 use crate::request::timeout::poll_or_timeout;
@@ -348,6 +350,18 @@ pub(crate) async fn change<B: Backend>(
     record.decide(state, action, respond::done).await
 }
 
+/// Read the audit log
+///
+/// The log has one event for each administrative change made at cluster version 2 or later, and
+/// keeps the newest 65,536 events. To follow the log, repeat the request with the last event id as
+/// `after`.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/audit", operation_id = "listAuditEvents",
+    params(param::AuditAfter, param::Limit),
+    responses((status = 200, description = "The events, oldest first",
+        body = ref("#/components/schemas/AuditPage"))),
+    extensions(("x-errors" = json!("InvalidRequest AuditDropped"))),
+))]
 pub(crate) async fn list<B: Backend>(
     _: Operator,
     State(state): State<Arc<AppState<B>>>,

@@ -17,7 +17,16 @@ use crate::request::extract::Operator;
 use crate::request::respond;
 use crate::request::state::AppState;
 
-/// Sends a backup at a pace that does not delay requests.
+/// Download a backup
+///
+/// Returns a file for `evermind restore`. It contains the whole replicated state at the time of the
+/// request, including the hashes of all keys. `evermind backup verify` uses the file's digest to
+/// check that it is complete. A node sends one backup at a time, throttled so that it does not
+/// delay other requests.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/backup", operation_id = "downloadBackup",
+    responses((status = 200, description = "The backup", body = ref("#/components/schemas/File"))),
+))]
 pub(crate) async fn download<B: Backend>(
     operator: Operator,
     sender: Sender,

@@ -34,6 +34,8 @@ use crate::contract::events::{self, EventCursor, EventReply, EventsQuery, OPTION
 use crate::contract::problem::{Facts, Problem};
 use crate::request::auth::check_key;
 use crate::request::extract::{Operator, Principal, Query, Reader};
+#[cfg(test)]
+use crate::request::parameters as param;
 use crate::request::respond;
 use crate::request::state::AppState;
 
@@ -148,6 +150,20 @@ struct Feed<B> {
     has_ended: bool,
 }
 
+/// Watch locks
+///
+/// Streams the lock events of this identity in order: one JSON object per line, or server-sent
+/// events with `Accept: text/event-stream`. An idle stream sends a `progress` event every 15 s.
+/// After a disconnect, resume on any node by passing the last `cursor` as `after` or as
+/// `Last-Event-ID`. A node keeps the newest 65,536 events (at most 32 MiB), and serves up to 1,024
+/// subscribers.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/events", operation_id = "watchLocks", tag = "reads",
+    params(param::KeyFilter, param::Prefix, param::Watch),
+    responses((status = 200, description = "An endless stream of events, or one batch if `wait` is set",
+        body = ref("#/components/schemas/LockEvents"))),
+    extensions(("x-errors" = json!("InvalidRequest CursorGone NotReady"))),
+))]
 pub(crate) async fn watch<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,
@@ -163,6 +179,17 @@ pub(crate) async fn watch<B: Backend>(
     answer(state, who, query, &headers).await
 }
 
+/// Watch the locks of every identity
+///
+/// Works like `/v1/events`, but requires the admin token. Each event includes its identity.
+/// `snapshot` is not allowed.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/events", operation_id = "watchLocksAsOperator",
+    params(param::KeyFilter, param::Prefix, param::Watch),
+    responses((status = 200, description = "An endless stream of events, or one batch if `wait` is set",
+        body = ref("#/components/schemas/LockEvents"))),
+    extensions(("x-errors" = json!("InvalidRequest CursorGone LimitReached NotReady"))),
+))]
 pub(crate) async fn watch_all<B: Backend>(
     Operator(name): Operator,
     State(state): State<Arc<AppState<B>>>,

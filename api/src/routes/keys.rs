@@ -25,6 +25,18 @@ use crate::request::connection::ClientConnection;
 use crate::request::state::AppState;
 use crate::request::{auth, body, respond};
 
+/// Create an API key
+///
+/// Requires the licence key in the body. Optional fields restrict the key's permissions, key prefix
+/// and lifetime. Each request creates a new key, which is shown only in this response.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/api-key", operation_id = "createApiKey", tag = "keys",
+    request_body(content = ref("#/components/schemas/ApiKeyRequest")),
+    responses((status = 200, description = "The new API key",
+        body = ref("#/components/schemas/ApiKeyResponse"))),
+    extensions(("x-errors" = json!("LicenceUnknown LicenceInactive RateLimited NoLeader Stopping
+        LimitReached Internal OutcomeUnknown"))),
+))]
 pub(crate) async fn create<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,
@@ -62,7 +74,17 @@ pub(crate) async fn create<B: Backend>(
         .map_err(|problem: Problem| problem.soften(wanted.soft_fail))
 }
 
-/// Shows a licence to the team that has its key.
+/// Show a licence and its API keys
+///
+/// Requires the licence key as the bearer token. The secrets of the API keys are not returned.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/api-key", operation_id = "listApiKeys", tag = "keys",
+    security(("licenceKey" = [])),
+    responses((status = 200, description = "The licence",
+        body = ref("#/components/schemas/Licence"))),
+    extensions(("x-errors" = json!("LicenceUnknown LicenceInactive RateLimited NoLeader Stopping
+        Unauthorized"))),
+))]
 pub(crate) async fn list<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,
@@ -75,6 +97,17 @@ pub(crate) async fn list<B: Backend>(
     Ok(json(&licence_info(&view, Some(&keys))))
 }
 
+/// Delete an API key
+///
+/// A licence can delete only its own API keys. Waiting acquires that use the key fail. Its locks
+/// stay held until their leases expire, and any other API key of the identity can release them.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/api-key", operation_id = "deleteApiKey", tag = "keys",
+    request_body(content = ref("#/components/schemas/DeleteApiKeyRequest")),
+    responses((status = 204, description = "The API key is deleted")),
+    extensions(("x-errors" = json!("LicenceUnknown LicenceInactive RateLimited NoLeader Stopping
+        ApiKeyNotFound OutcomeUnknown"))),
+))]
 pub(crate) async fn delete<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,

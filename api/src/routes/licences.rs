@@ -25,9 +25,21 @@ use crate::contract::problem::Problem;
 use crate::contract::query::LicencesQuery;
 use crate::contract::secrets::{Secret, SecretKind};
 use crate::request::extract::{ApiKeyPath, LicencePath, Operator, Query};
+#[cfg(test)]
+use crate::request::parameters as param;
 use crate::request::state::AppState;
 use crate::request::{body, respond};
 
+/// Create a licence
+///
+/// Each request creates a new licence. The licence key is shown only in this response.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/admin/licences", operation_id = "createLicence",
+    request_body(content = ref("#/components/schemas/CreateLicenceRequest")),
+    responses((status = 201, description = "The new licence",
+        body = ref("#/components/schemas/CreateLicenceResponse"))),
+    extensions(("x-errors" = json!("LimitReached Internal OutcomeUnknown"))),
+))]
 pub(crate) async fn create<B: Backend>(
     operator: Operator,
     sender: Sender,
@@ -65,6 +77,15 @@ async fn create_licence<B: Backend>(
     record.decide(state, action, reply).await
 }
 
+/// List the licences
+///
+/// Returns the licences in creation order, including revoked licences.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/licences", operation_id = "listLicences", params(param::Page),
+    responses((status = 200, description = "A page of licences",
+        body = ref("#/components/schemas/LicencesPage"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
+))]
 pub(crate) async fn list<B: Backend>(
     _: Operator,
     State(state): State<Arc<AppState<B>>>,
@@ -84,6 +105,15 @@ pub(crate) async fn list<B: Backend>(
     }))
 }
 
+/// Read a licence and its API keys
+///
+/// Returns the ids of the API keys, never their secrets.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/licences/{id}", operation_id = "getLicence", params(param::LicenceId),
+    responses((status = 200, description = "The licence",
+        body = ref("#/components/schemas/Licence"))),
+    extensions(("x-errors" = json!("LicenceNotFound"))),
+))]
 pub(crate) async fn show<B: Backend>(
     _: Operator,
     State(state): State<Arc<AppState<B>>>,
@@ -93,6 +123,15 @@ pub(crate) async fn show<B: Backend>(
     Ok(json(&licence_info(&view, Some(&keys))))
 }
 
+/// Read the usage of a licence
+///
+/// The count is exact: no acquire attempt is lost or counted twice.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/licences/{id}/usage", operation_id = "getLicenceUsage",
+    params(param::LicenceId),
+    responses((status = 200, description = "The usage", body = ref("#/components/schemas/Usage"))),
+    extensions(("x-errors" = json!("LicenceNotFound"))),
+))]
 pub(crate) async fn usage<B: Backend>(
     _: Operator,
     State(state): State<Arc<AppState<B>>>,
@@ -112,6 +151,17 @@ pub(super) async fn find<B: Backend>(
     Ok(found.ok_or(Refusal::LicenceNotFound)?)
 }
 
+/// Update a licence
+///
+/// Changes only the fields in the body. The keys, the identity and the usage are unchanged. A new
+/// limit applies to the current period. A later expiry date reactivates an expired licence, but not
+/// the acquires that failed when it expired. A revoked licence cannot be updated.
+#[cfg_attr(test, utoipa::path(
+    patch, path = "/admin/licences/{id}", operation_id = "updateLicence", params(param::LicenceId),
+    request_body(content = ref("#/components/schemas/UpdateLicenceRequest")),
+    responses((status = 204, description = "The licence is updated")),
+    extensions(("x-errors" = json!("LicenceNotFound LicenceInactive OutcomeUnknown"))),
+))]
 pub(crate) async fn update<B: Backend>(
     operator: Operator,
     sender: Sender,
@@ -154,6 +204,15 @@ fn before(view: &LicenceView) -> String {
     )
 }
 
+/// Revoke a licence
+///
+/// Revocation is permanent. Every node rejects the licence's API keys immediately, and their
+/// waiting acquires fail. The usage history is kept.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/admin/licences/{id}", operation_id = "revokeLicence", params(param::LicenceId),
+    responses((status = 204, description = "The licence is revoked")),
+    extensions(("x-errors" = json!("LicenceNotFound OutcomeUnknown"))),
+))]
 pub(crate) async fn revoke<B: Backend>(
     operator: Operator,
     sender: Sender,
@@ -163,6 +222,17 @@ pub(crate) async fn revoke<B: Backend>(
     change(&state, (operator, sender), Action::RevokeLicence(id)).await
 }
 
+/// Delete an API key of a licence
+///
+/// Deletes the key by its id, so the operator does not need the secret. Every node rejects the key
+/// immediately, and its waiting acquires fail. A deleted key of a built-in licence stays deleted
+/// even if it is still in a node's configuration.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/admin/licences/{id}/keys/{key}", operation_id = "deleteLicenceApiKey",
+    params(param::LicenceId, param::ApiKeyId),
+    responses((status = 204, description = "The API key is deleted")),
+    extensions(("x-errors" = json!("LicenceNotFound ApiKeyNotFound OutcomeUnknown"))),
+))]
 pub(crate) async fn delete_key<B: Backend>(
     operator: Operator,
     sender: Sender,

@@ -26,6 +26,8 @@ use crate::contract::lock_replies::{lock_info, locks_page, waiters_page};
 use crate::contract::problem::Problem;
 use crate::contract::query::{ForceQuery, LocksQuery, WaitersQuery, cursor};
 use crate::request::extract::{IdentityPath, Operator, Principal, Query, TargetLock, TicketPath};
+#[cfg(test)]
+use crate::request::parameters as param;
 use crate::request::state::AppState;
 use crate::request::{body, respond};
 
@@ -56,7 +58,16 @@ impl Principal {
     }
 }
 
-/// A lock, for the operator.
+/// Read a lock of any identity
+///
+/// Returns the same response as `/v1/locks/{key}`, but requires the admin token.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/locks/{identity}/{key}", operation_id = "getLockAsOperator",
+    params(param::Identity, param::KeyPath),
+    responses((status = 200, description = "The lock is held",
+        body = ref("#/components/schemas/LockView"))),
+    extensions(("x-errors" = json!("InvalidRequest LockNotFound"))),
+))]
 pub(crate) async fn lock<B: Backend>(
     TargetLock(_, resource): TargetLock,
     State(state): State<Arc<AppState<B>>>,
@@ -67,7 +78,16 @@ pub(crate) async fn lock<B: Backend>(
     }
 }
 
-/// The locks of an identity, for the operator.
+/// List the held locks of any identity
+///
+/// Returns the same response as `/v1/locks`, but requires the admin token.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/locks/{identity}", operation_id = "listLocksAsOperator",
+    params(param::Identity, param::Prefix, param::Page, param::Consistency),
+    responses((status = 200, description = "A page of locks",
+        body = ref("#/components/schemas/LocksPage"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
+))]
 pub(crate) async fn locks<B: Backend>(
     _: Operator,
     IdentityPath(identity): IdentityPath,
@@ -93,6 +113,16 @@ pub(crate) async fn locks<B: Backend>(
     Ok(ok(Body::from(room.hold(bytes))))
 }
 
+/// List the waiters of a lock
+///
+/// Returns the waiters in queue order, without their uuids.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/locks/{key}/waiters", operation_id = "listWaiters", tag = "oversight",
+    params(param::KeyPath, param::Page, param::Consistency),
+    responses((status = 200, description = "A page of waiters",
+        body = ref("#/components/schemas/WaitersPage"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
+))]
 pub(crate) async fn waiters<B: Backend>(
     TargetLock(who, resource): TargetLock,
     State(state): State<Arc<AppState<B>>>,
@@ -118,6 +148,21 @@ pub(crate) async fn waiters<B: Backend>(
     Ok(ok(Body::from(room.hold(bytes))))
 }
 
+/// Force the release of a lock
+///
+/// Releases the grant with this fencing token, never a later grant, so the request is safe to
+/// repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
+/// extend or release, which returns 409 `force_released` with the reason. The protected resource
+/// should therefore check fencing tokens. Requires an API key with the `force` permission, or the
+/// admin token.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/v1/locks/{key}", operation_id = "forceReleaseLock", tag = "oversight",
+    params(param::KeyPath, param::ForceRelease),
+    responses((status = 200, description = "The lock is released",
+        body = ref("#/components/schemas/ForceReleaseResponse"))),
+    extensions(("x-errors" = json!("InvalidRequest LockNotFound TokenMismatch ClusterConflict
+        NotReady OutcomeUnknown"))),
+))]
 pub(crate) async fn release<B: Backend>(
     TargetLock(who, resource): TargetLock,
     State(state): State<Arc<AppState<B>>>,
@@ -150,6 +195,20 @@ pub(crate) async fn release<B: Backend>(
     record.decide(&state, action, reply).await
 }
 
+/// Change the limit of a semaphore
+///
+/// Raising the limit grants waiting requests immediately. After lowering it, holders keep their
+/// permits, nothing is granted until enough permits are released, and waiters that need more
+/// permits than the limit fail with 409 `limit_mismatch`. The new limit overrides the `limit` field
+/// of acquires until the semaphore has been unused for 24 h. The request is safe to repeat.
+/// Requires an API key with the `force` permission, or the admin token.
+#[cfg_attr(test, utoipa::path(
+    patch, path = "/v1/locks/{key}", operation_id = "setLimit", tag = "oversight",
+    params(param::KeyPath), request_body(content = ref("#/components/schemas/LimitRequest")),
+    responses((status = 200, description = "The limit is changed",
+        body = ref("#/components/schemas/LimitResponse"))),
+    extensions(("x-errors" = json!("KindMismatch ClusterConflict NotReady OutcomeUnknown"))),
+))]
 pub(crate) async fn set_limit<B: Backend>(
     TargetLock(who, resource): TargetLock,
     State(state): State<Arc<AppState<B>>>,
@@ -180,6 +239,17 @@ pub(crate) async fn set_limit<B: Backend>(
     changed.map_err(|problem| problem.soften(soft_fail))
 }
 
+/// Remove a waiter from the queue
+///
+/// The waiter's acquire returns 423 `evicted`. Requires an API key with the `force` permission, or
+/// the admin token.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/v1/locks/{key}/waiters/{ticket}", operation_id = "evictWaiter",
+    tag = "oversight", params(param::KeyPath, param::Ticket),
+    responses((status = 204, description = "The waiter is removed")),
+    extensions(("x-errors" = json!("InvalidRequest WaiterNotFound ClusterConflict NotReady
+        OutcomeUnknown"))),
+))]
 pub(crate) async fn evict<B: Backend>(
     TargetLock(who, resource): TargetLock,
     State(state): State<Arc<AppState<B>>>,

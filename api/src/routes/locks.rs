@@ -39,6 +39,8 @@ use crate::contract::problem::{LockOperation, Problem};
 use crate::request::auth::{Admitted, Authentication, authenticate};
 use crate::request::body;
 use crate::request::connection::ClientConnection;
+#[cfg(test)]
+use crate::request::parameters as param;
 use crate::request::respond::{self, decided, refused};
 use crate::request::state::AppState;
 
@@ -96,6 +98,27 @@ impl<B: Backend> LockRoutes for AppState<B> {
     }
 }
 
+/// Acquire a lock, or wait for it
+///
+/// If the lock is held, the request waits in the lock's queue. The maximum wait (the waiting
+/// window) is `retryAttempts` times `retryDelay` plus a random 0 to `retryJitter` per attempt, and
+/// at most 10 minutes. The server does not poll: a release grants the lock to the next waiter in
+/// the same step. Repeating the request with the holder's uuid returns the existing grant. A client
+/// that loses its connection keeps its queue position if it repeats the request with the same uuid
+/// within 3 s.
+///
+/// The client may rely on the lock for `waited` + `expiresIn` ms, counted from just before it sent
+/// the request, minus 1% for clock drift.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/lock/acquire", operation_id = "acquireLock", tag = "locks",
+    params(param::Deduplication),
+    request_body(content = ref("#/components/schemas/AcquireRequest")),
+    responses((status = 200, description = "The lock is granted",
+        body = ref("#/components/schemas/AcquireResponse"))),
+    extensions(("x-errors" = json!("LockHeld Evicted GrantEnded KindMismatch LimitMismatch UuidInUse
+        SessionNotFound WouldDeadlock QuotaExceeded Restoring IdempotencyMismatch
+        OutcomeUnknown"))),
+))]
 pub(crate) async fn acquire<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,
@@ -306,6 +329,18 @@ fn note_wait<B: Backend>(
     state.retry_costs.note(&wait, std::time::Instant::now());
 }
 
+/// Extend a lease
+///
+/// Adds `extendBy` to the current expiry of the lease, not to the time of the request. The
+/// remaining lease may not exceed 24 h.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/lock/extend", operation_id = "extendLock", tag = "locks",
+    params(param::Deduplication), request_body(content = ref("#/components/schemas/ExtendRequest")),
+    responses((status = 200, description = "The lease is extended",
+        body = ref("#/components/schemas/ExtendResponse"))),
+    extensions(("x-errors" = json!("NotOwner LockNotFound GrantEnded ForceReleased MaxHold
+        SessionLock IdempotencyMismatch OutcomeUnknown"))),
+))]
 pub(crate) async fn extend<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,
@@ -360,6 +395,19 @@ pub(crate) async fn extend<B: Backend>(
         .map_err(|problem: Problem| problem.soften(wanted.soft_fail))
 }
 
+/// Release a lock
+///
+/// If the uuid is still waiting for the lock, it is removed from the queue, and its acquire returns
+/// 423.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/lock/release", operation_id = "releaseLock", tag = "locks",
+    params(param::Deduplication),
+    request_body(content = ref("#/components/schemas/ReleaseRequest")),
+    responses((status = 200, description = "The lock is released",
+        body = ref("#/components/schemas/ReleaseResponse"))),
+    extensions(("x-errors" = json!("NotOwner LockNotFound ForceReleased IdempotencyMismatch
+        OutcomeUnknown"))),
+))]
 pub(crate) async fn release<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,

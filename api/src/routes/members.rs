@@ -26,9 +26,19 @@ use crate::contract::decode;
 use crate::contract::encode::json;
 use crate::contract::problem::Problem;
 use crate::request::extract::{MemberPath, Operator};
+#[cfg(test)]
+use crate::request::parameters as param;
 use crate::request::state::AppState;
 use crate::request::{body, respond};
 
+/// Read the cluster status
+///
+/// Returns the same response as `/v1/cluster`, but requires the admin token.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/cluster", operation_id = "getClusterAsOperator",
+    responses((status = 200, description = "The cluster status",
+        body = ref("#/components/schemas/ClusterStatus"))),
+))]
 pub(crate) async fn show<B: Backend>(
     _: Operator,
     State(state): State<Arc<AppState<B>>>,
@@ -37,6 +47,17 @@ pub(crate) async fn show<B: Backend>(
     json(&cluster_info(&status, state.events.cluster_id))
 }
 
+/// Create a join token
+///
+/// A new node needs a join token to join the cluster. The cluster does not store the token. A
+/// single-use token also reserves the next node id.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/admin/cluster/tokens", operation_id = "createJoinToken",
+    request_body(content = ref("#/components/schemas/JoinTokenRequest")),
+    responses((status = 200, description = "The token",
+        body = ref("#/components/schemas/JoinTokenResponse"))),
+    extensions(("x-errors" = json!("MemberNotFound ClusterConflict"))),
+))]
 pub(crate) async fn token<B: Backend>(
     operator: Operator,
     sender: Sender,
@@ -76,6 +97,18 @@ pub(crate) async fn token<B: Backend>(
     }))
 }
 
+/// Change the role of a member
+///
+/// The response only confirms that the requested role is recorded. The leader changes the voters
+/// later, once new voters have caught up and a quorum is available. To track this, compare `wanted`
+/// and `voter` in `/v1/cluster`. Without `force`, a voter is not removed or demoted if the
+/// remaining voters would have no reachable quorum.
+#[cfg_attr(test, utoipa::path(
+    put, path = "/admin/cluster/members/{id}", operation_id = "changeMember", params(param::NodeId),
+    request_body(content = ref("#/components/schemas/MemberRequest")),
+    responses((status = 204, description = "The requested role is recorded")),
+    extensions(("x-errors" = json!("MemberNotFound ClusterConflict OutcomeUnknown"))),
+))]
 pub(crate) async fn change<B: Backend>(
     operator: Operator,
     sender: Sender,
@@ -149,6 +182,15 @@ async fn check_majority_without<B: Backend>(
     Err(Problem::new(Code::ClusterConflict, detail))
 }
 
+/// Transfer leadership
+///
+/// The cluster keeps serving requests during the transfer.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/admin/cluster/leader", operation_id = "transferLeadership",
+    request_body(content = ref("#/components/schemas/LeaderRequest")),
+    responses((status = 204, description = "Leadership has moved to the requested node, or to any other node")),
+    extensions(("x-errors" = json!("ClusterConflict"))),
+))]
 pub(crate) async fn lead<B: Backend>(
     operator: Operator,
     sender: Sender,
@@ -171,7 +213,15 @@ pub(crate) async fn lead<B: Backend>(
     Ok(respond::no_content())
 }
 
-/// Raises the level as far as every member knows it.
+/// Finish an upgrade
+///
+/// Raises the cluster version (`level`) to the highest version that every member supports. After
+/// that, nodes cannot be downgraded to a release that does not support it.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/admin/cluster/level", operation_id = "raiseLevel",
+    responses((status = 204, description = "The cluster version is raised, or was already current")),
+    extensions(("x-errors" = json!("ClusterConflict OutcomeUnknown"))),
+))]
 pub(crate) async fn raise_level<B: Backend>(
     operator: Operator,
     sender: Sender,

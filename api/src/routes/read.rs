@@ -23,12 +23,24 @@ use crate::contract::problem::Problem;
 use crate::contract::query::{LockQuery, LocksQuery, cursor};
 use crate::request::auth::check_key;
 use crate::request::extract::{LockPath, Query, Reader};
+#[cfg(test)]
+use crate::request::parameters as param;
 use crate::request::respond;
 use crate::request::state::AppState;
 
 /// A lock with at most this many holders is as cheap to encode as any other response.
 const FEW_HOLDERS: usize = 8;
 
+/// Read one lock
+///
+/// The response never contains the holder's uuid, because the uuid authorises a release.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/locks/{key}", operation_id = "getLock", tag = "reads",
+    params(param::KeyPath, param::Consistency),
+    responses((status = 200, description = "The lock is held",
+        body = ref("#/components/schemas/LockView"))),
+    extensions(("x-errors" = json!("InvalidRequest LockNotFound"))),
+))]
 pub(crate) async fn lock<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,
@@ -74,6 +86,19 @@ pub(super) fn check_terms(
     }?)
 }
 
+/// List the held locks, or read one lock
+///
+/// Without `key`, returns a page of locks, ordered by key. With `key`, returns the same response as
+/// `/v1/locks/{key}`, and `prefix`, `cursor` and `limit` are not allowed. The `key` parameter also
+/// works for the keys `.` and `..`, and for keys with slashes if a proxy decodes `%2F`. The
+/// response never contains the holder's uuid, because the uuid authorises a release.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/locks", operation_id = "listLocks", tag = "reads",
+    params(param::KeyFilter, param::Prefix, param::Page, param::Consistency),
+    responses((status = 200, description = "A page of locks, or one lock if `key` is set",
+        body = ref("#/components/schemas/LocksPageOrLock"))),
+    extensions(("x-errors" = json!("InvalidRequest LockNotFound"))),
+))]
 pub(crate) async fn locks<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,
@@ -102,6 +127,14 @@ pub(crate) async fn locks<B: Backend>(
     Ok(ok(Body::from(room.hold(bytes))))
 }
 
+/// Read the cluster status
+///
+/// Returns this node's view of the cluster, without contacting other nodes.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/cluster", operation_id = "getCluster", tag = "reads",
+    responses((status = 200, description = "The cluster status",
+        body = ref("#/components/schemas/ClusterStatus"))),
+))]
 pub(crate) async fn cluster<B: Backend>(
     _: Reader,
     State(state): State<Arc<AppState<B>>>,
@@ -110,11 +143,28 @@ pub(crate) async fn cluster<B: Backend>(
     json(&cluster_info(&status, state.events.cluster_id))
 }
 
-/// Says nothing about the cluster: restarting a node does not bring back a majority.
+/// Check that the process is alive
+///
+/// Does not check the cluster, because restarting a node does not restore a lost quorum.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/livez", operation_id = "livez", tag = "health",
+    responses((status = 200, description = "The process is alive",
+        body = ref("#/components/schemas/Liveness"))),
+))]
 pub(crate) async fn livez() -> Response<Body> {
     json(&Liveness { alive: true })
 }
 
+/// Check that this node can serve requests
+///
+/// A node is ready if it has a leader, has applied every log entry that was committed when it
+/// started, and its disk is not stalled.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/readyz", operation_id = "readyz", tag = "health",
+    responses((status = 200, description = "The node is ready",
+        body = ref("#/components/schemas/Readiness"))),
+    extensions(("x-errors" = json!("NotReady"))),
+))]
 pub(crate) async fn readyz<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
 ) -> Result<Response<Body>, Problem> {

@@ -16,9 +16,25 @@ use crate::contract::ids::{parse_session, session_text};
 use crate::contract::problem::Problem;
 use crate::contract::{decode, session};
 use crate::request::extract::{Keeper, SessionPath};
+#[cfg(test)]
+use crate::request::parameters as param;
 use crate::request::state::AppState;
 use crate::request::{body, respond};
 
+/// Open a session
+///
+/// A lock that is acquired with a `session` has no lease of its own: it is held until the session
+/// closes or expires. One keep-alive renews all locks of the session. Opening a session does not
+/// count against the quota.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/sessions", operation_id = "openSession", tag = "sessions",
+    params(param::Deduplication),
+    request_body(content = ref("#/components/schemas/SessionRequest")),
+    responses((status = 200, description = "The session is open",
+        body = ref("#/components/schemas/SessionResponse"))),
+    extensions(("x-errors" = json!("IdempotencyMismatch SessionNotFound ClusterConflict NotReady
+        OutcomeUnknown"))),
+))]
 pub(crate) async fn open<B: Backend>(
     keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,
@@ -41,6 +57,16 @@ pub(crate) async fn open<B: Backend>(
     opened.map_err(|problem| problem.soften(soft_fail))
 }
 
+/// Keep a session alive
+///
+/// Resets the remaining lifetime of the session to its `ttl`. Send a keep-alive every `ttl` / 3.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/sessions/keepalive", operation_id = "keepSession", tag = "sessions",
+    request_body(content = ref("#/components/schemas/SessionIdRequest")),
+    responses((status = 200, description = "The session is open",
+        body = ref("#/components/schemas/SessionResponse"))),
+    extensions(("x-errors" = json!("SessionNotFound ClusterConflict NotReady OutcomeUnknown"))),
+))]
 pub(crate) async fn keep_alive<B: Backend>(
     keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,
@@ -49,6 +75,15 @@ pub(crate) async fn keep_alive<B: Backend>(
     by_body(&state, &keeper, request, SessionStep::KeepAlive).await
 }
 
+/// Close a session
+///
+/// Releases all locks of the session. Its waiting acquires return 404 `session_not_found`.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/sessions/close", operation_id = "closeSession", tag = "sessions",
+    request_body(content = ref("#/components/schemas/SessionIdRequest")),
+    responses((status = 204, description = "The session is closed")),
+    extensions(("x-errors" = json!("SessionNotFound ClusterConflict NotReady OutcomeUnknown"))),
+))]
 pub(crate) async fn close<B: Backend>(
     keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,
@@ -72,6 +107,16 @@ async fn by_body<B: Backend>(
     decided.map_err(|problem| problem.soften(soft_fail))
 }
 
+/// Keep a session alive (discouraged)
+///
+/// Use `POST /v1/sessions/keepalive` instead: the id is a secret, and proxies log paths.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/sessions/{id}/keepalive", operation_id = "keepSessionByPath",
+    tag = "sessions", params(param::SessionId),
+    responses((status = 200, description = "The session is open",
+        body = ref("#/components/schemas/SessionResponse"))),
+    extensions(("x-errors" = json!("SessionNotFound ClusterConflict NotReady OutcomeUnknown"))),
+))]
 pub(crate) async fn keep_alive_by_path<B: Backend>(
     keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,
@@ -80,6 +125,15 @@ pub(crate) async fn keep_alive_by_path<B: Backend>(
     decide(&state, &keeper, id, SessionStep::KeepAlive).await
 }
 
+/// Close a session (discouraged)
+///
+/// Use `POST /v1/sessions/close` instead: the id is a secret, and proxies log paths.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/v1/sessions/{id}", operation_id = "closeSessionByPath", tag = "sessions",
+    params(param::SessionId),
+    responses((status = 204, description = "The session is closed")),
+    extensions(("x-errors" = json!("SessionNotFound ClusterConflict NotReady OutcomeUnknown"))),
+))]
 pub(crate) async fn close_by_path<B: Backend>(
     keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,

@@ -19,11 +19,24 @@ use crate::contract::lock_statistics::{
 };
 use crate::contract::problem::Problem;
 use crate::request::extract::{Query, Reader};
+#[cfg(test)]
+use crate::request::parameters as param;
 use crate::request::state::AppState;
 
 /// A summary takes some microseconds. This many are one step of a time share.
 const SUMMARIES_AT_ONCE: usize = 32;
 
+/// Read usage statistics of the busiest locks
+///
+/// Covers the whole cluster for up to the last 30 minutes, and includes advice on each lock's
+/// settings. Only the 1,024 most used locks of the cluster are tracked.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/stats/keys", operation_id = "getLockStatistics", tag = "reads",
+    params(param::Prefix, param::SortOrder, param::Limit),
+    responses((status = 200, description = "The statistics of each lock",
+        body = ref("#/components/schemas/LockStatistics"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
+))]
 pub(crate) async fn keys<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,
@@ -38,6 +51,19 @@ pub(crate) async fn keys<B: Backend>(
     Ok(ok(Body::from(room.hold(bytes))))
 }
 
+/// Get advice on lock settings
+///
+/// `settings` covers the waits that this node has served, and suggests retry settings that wait
+/// equally long but are charged fewer attempts. `evermind optimize` sums these over all nodes.
+/// `locks` covers the whole cluster, and lists the locks whose lease, waiting window or key should
+/// change.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/optimize", operation_id = "getRetryCosts", tag = "reads",
+    params(param::Prefix, param::AdviceGoal),
+    responses((status = 200, description = "The costs and the advice",
+        body = ref("#/components/schemas/RetryCosts"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
+))]
 pub(crate) async fn optimize<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,
@@ -82,6 +108,17 @@ async fn summaries<B: Backend>(
     (since_ms, locks)
 }
 
+/// Read the most recent acquires of a lock
+///
+/// Returns a trace that can be replayed with different settings. Traces are kept for the 64 most
+/// contended locks.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/stats/arrivals", operation_id = "getArrivals", tag = "reads",
+    params(param::KeyQuery),
+    responses((status = 200, description = "The acquires",
+        body = ref("#/components/schemas/Arrivals"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
+))]
 pub(crate) async fn arrivals<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,

@@ -46,6 +46,13 @@ fn operation(method: &str, path: &str) -> Option<&'static Value> {
     item.get(method.to_lowercase())
 }
 
+/// Follows a `$ref`, if `value` is one.
+fn resolved(value: &'static Value) -> &'static Value {
+    value["$ref"].as_str().map_or(value, |reference| {
+        VALUE.pointer(reference.trim_start_matches('#')).unwrap()
+    })
+}
+
 /// Panics if a response is not as documented.
 pub(crate) fn check(method: &str, path: &str, reply: &Reply) {
     let Some(operation) = operation(method, path) else {
@@ -60,7 +67,7 @@ pub(crate) fn check(method: &str, path: &str, reply: &Reply) {
             return fits("Problem", &reply.json(), &shown);
         }
         Value::Null => panic!("an undocumented status: {shown}"),
-        written => written,
+        written => resolved(written),
     };
     for (name, _) in &reply.headers {
         let common = [

@@ -1,0 +1,161 @@
+//! Describes path, query and header parameters for the `OpenAPI` document.
+
+use evermind_advice::advice::Goal;
+use evermind_lock::limits::{IDENTITY_BYTES_MAX, KEY_BYTES_MAX, REASON_BYTES_MAX};
+use evermind_protocol::EventType;
+use serde_json::Value;
+use utoipa::IntoParams;
+use utoipa::openapi::Required;
+use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
+use utoipa::openapi::schema::{KnownFormat, Object, ObjectBuilder, SchemaFormat, Type};
+
+use crate::contract::events::WAIT_MAX;
+use crate::contract::lock_statistics::Sort;
+use crate::contract::query::{PAGE_DEFAULT, PAGE_MAX};
+use crate::limits::REQUEST_ID_BYTES_MAX;
+
+/// Two numbers and 16 ranges of up to 16 digits each, plus `;open` and `;close`.
+const OPERATION_BYTES_MAX: usize = 588;
+const PRINTABLE: &str = r"^[^\u0000-\u001f\u007f-\u009f]+$";
+const VISIBLE: &str = "^[!-~]+$";
+
+/// Defines a type for each group of parameters, for use in `params(..)` of `#[utoipa::path]`.
+macro_rules! parameters {
+    ($($name:ident = $($parameter:expr),+;)*) => {$(
+        pub(crate) struct $name;
+
+        impl IntoParams for $name {
+            fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+                vec![$($parameter),+]
+            }
+        }
+    )*};
+}
+
+parameters! {
+    KeyPath = path("key", key());
+    KeyQuery = required(query("key", key()));
+    KeyFilter = query("key", key());
+    Prefix = query("prefix", text("Only include locks whose key starts with this prefix."));
+    Identity = path("identity", name(
+        "The identity that the locks belong to.", IDENTITY_BYTES_MAX, "^[A-Za-z0-9_-]+$"));
+    Ticket = path("ticket", count("The waiter's queue ticket."));
+    SessionId = path("id", text("The session id."));
+    LicenceId = path("id", text("The licence id, for example `lic_7`."));
+    ApiKeyId = path("key", text("The API key id, for example `key_12`."));
+    NodeId = path("id", count("The node id."));
+    Page = query("cursor", text("The `cursor` of the previous page.").min_length(Some(1))), limit();
+    Limit = limit();
+    AuditAfter = query("after", count(
+        "Only return events with a higher id. By default, the newest events are returned."));
+    Consistency = query("consistency", text(
+        "`linearizable` reflects every operation that completed before the request. `stale` reads \
+        this node's local state, which may lag behind the leader.")
+        .enum_values(Some(["linearizable", "stale"]))
+        .default(Some("linearizable".into())));
+    SortOrder = query("sort", text("The statistic to sort the locks by, highest first.")
+        .enum_values(Some(Sort::ALL.map(|(name, _)| name)))
+        .default(Some(Sort::ALL[0].0.into())));
+    AdviceGoal = query("goal", text("Only return advice with this goal.")
+        .enum_values(Some(Goal::ALL.map(Goal::name))));
+    ForceRelease =
+        required(query("fencingToken", count("The fencing token of the grant to release.")
+            .minimum(Some(1_u64)))),
+        query("reason", name(
+            "The reason shown to the former holder, up to 256 bytes. It can also be sent as the \
+            field `reason` of a JSON body.", REASON_BYTES_MAX, PRINTABLE));
+    Watch =
+        query("types", text(&format!(
+            "A comma-separated list of the event types to send: {}. By default, all types except \
+            extended and session_ended.", EventType::NAMES.join(", ")))),
+        query("after", text(
+            "Resume after this `cursor`, which may come from any node. By default, only new events \
+            are sent.")),
+        query("snapshot", text(
+            "Start with a `held` event for each current holder. No change is missed or duplicated \
+            between the snapshot and the events that follow.")
+            .schema_type(Type::Boolean)
+            .default(Some(Value::Bool(false)))),
+        query("wait", count(
+            "Use long polling instead of a stream: respond as soon as there are events, or after \
+            this many ms. For clients and proxies that buffer whole responses.")
+            .maximum(u64::try_from(WAIT_MAX.as_millis()).ok()));
+    Deduplication =
+        header("Idempotency-Key", name(
+            "Makes the operation take effect at most once. A request that is repeated within 60 s \
+            of its outcome changes nothing, and reports the current state. The key is scoped to \
+            the identity and the path. Reusing it with a different body returns 422 \
+            `idempotency_mismatch`. 1 to 128 visible ASCII characters.",
+            REQUEST_ID_BYTES_MAX, VISIBLE)),
+        header("Evermind-Client", name(
+            "A client id: 128 random bits, as 32 hexadecimal digits. Together with \
+            `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. \
+            See docs/clients.md.", 32, "^[0-9A-Fa-f]{32}$")),
+        header("Evermind-Operation", name(
+            "The sequence number of this operation, and the operations that the client will not \
+            retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/clients.md.",
+            OPERATION_BYTES_MAX, VISIBLE));
+    // Any value is accepted, so the schema has no constraints.
+    RequestId = header("X-Request-Id", text(
+        "An id that is echoed in the response and written to the server's log. 1 to 128 visible \
+        ASCII characters; the server replaces any other value."));
+}
+
+pub(crate) fn text(about: &str) -> ObjectBuilder {
+    (ObjectBuilder::new().schema_type(Type::String)).description(Some(about))
+}
+
+/// A non-negative integer.
+pub(crate) fn count(about: &str) -> ObjectBuilder {
+    text(about)
+        .schema_type(Type::Integer)
+        .format(Some(SchemaFormat::KnownFormat(KnownFormat::Int64)))
+        .minimum(Some(0_u64))
+}
+
+/// A string of 1 to `max` characters that matches `pattern`.
+fn name(about: &str, max: usize, pattern: &str) -> ObjectBuilder {
+    let schema = text(about).min_length(Some(1)).max_length(Some(max));
+    schema.pattern(Some(pattern))
+}
+
+fn key() -> ObjectBuilder {
+    let about = "The lock key: 1 to 512 bytes of UTF-8 without control characters.";
+    name(about, KEY_BYTES_MAX, PRINTABLE)
+}
+
+fn limit() -> Parameter {
+    let schema = count("The maximum number of entries to return.")
+        .minimum(Some(1_u64))
+        .maximum(Some(PAGE_MAX))
+        .default(Some(PAGE_DEFAULT.into()));
+    query("limit", schema)
+}
+
+fn parameter(name: &str, location: ParameterIn, schema: ObjectBuilder) -> Parameter {
+    let mut schema: Object = schema.build();
+    ParameterBuilder::new()
+        .name(name)
+        .parameter_in(location)
+        .required(Required::False)
+        .description(schema.description.take())
+        .schema(Some(schema))
+        .build()
+}
+
+fn path(name: &str, schema: ObjectBuilder) -> Parameter {
+    required(parameter(name, ParameterIn::Path, schema))
+}
+
+fn query(name: &str, schema: ObjectBuilder) -> Parameter {
+    parameter(name, ParameterIn::Query, schema)
+}
+
+fn header(name: &str, schema: ObjectBuilder) -> Parameter {
+    parameter(name, ParameterIn::Header, schema)
+}
+
+fn required(mut parameter: Parameter) -> Parameter {
+    parameter.required = Required::True;
+    parameter
+}
