@@ -1,4 +1,4 @@
-//! Access to the HTTP API, and what its responses disclose.
+//! Access control and other options of the HTTP API.
 
 use std::sync::Arc;
 
@@ -7,31 +7,32 @@ use crate::contract::admin_tokens::AdminTokens;
 use crate::metrics::gauges::Gauges;
 use crate::server::cors::Origin;
 
-/// Access beyond that of API keys and licence keys.
+/// Options of the HTTP API: admin and metrics access, CORS, and the audit file.
 #[derive(Default)]
 pub struct Access {
-    /// Give access to the admin routes. `None` turns them off.
+    /// The tokens that are accepted on the admin routes. `None` disables those routes.
     pub admin: Option<AdminTokens>,
-    /// Gets a line for the beginning and the end of each administrative change.
+    /// The file that receives one line before and one line after each administrative change.
     pub audit_file: Option<Arc<dyn AuditFile>>,
-    /// Who can read `/metrics`.
+    /// The access policy for `/metrics`.
     pub metrics: MetricsAccess,
-    /// What `/metrics` says of the surroundings of this node.
+    /// Host-level values for `/metrics`, such as free disk space.
     pub gauges: Arc<Gauges>,
-    /// The origins whose pages may call from browsers. The admin routes are never open to pages.
+    /// The origins that may make cross-origin (CORS) requests. The admin routes never allow CORS.
     pub origins: Vec<Origin>,
-    /// Whether the response to an acquire names a better lease, in the header `Evermind-Advice`.
+    /// True if responses to acquires recommend a lease in the `Evermind-Advice` header.
     pub advises: bool,
 }
 
-/// Who can read the metrics. They name no client, lock or licence.
+/// The access policy for `/metrics`. Metrics never identify a client, lock or licence.
 #[derive(Debug, Clone, Default)]
 pub enum MetricsAccess {
-    /// They are not served.
+    /// Metrics are not served.
     #[default]
     Off,
-    /// Programs that send their request directly to `localhost` or a loopback address.
+    /// No token is needed, but the request must be sent directly to `localhost` or a loopback
+    /// address.
     Open,
-    /// Everybody who has one of these tokens, which open nothing else.
+    /// One of these bearer tokens is required. They give access to no other route.
     Tokens(AdminTokens),
 }

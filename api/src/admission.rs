@@ -1,4 +1,4 @@
-//! Limits on what one client may use at the same time: connections, requests, pages of locks, and CPU time.
+//! Admission control: limits on each client's connections, requests, listings and CPU time.
 
 pub(crate) mod browsers;
 pub(crate) mod pages;
@@ -12,7 +12,7 @@ pub(crate) mod unknown_keys;
 /// The purpose of a request. A licence has separate limits for each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Takes a lock, and may wait for it.
+    /// Acquires a lock, and may wait for it.
     Acquire,
     /// Extends or releases a lock that is held.
     Keep,

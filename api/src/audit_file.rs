@@ -1,11 +1,11 @@
-//! Where the lines of the audit log go on this node.
+//! The node-local audit file.
 
 use std::io;
 
 use futures_util::future::BoxFuture;
 
-/// A file that gets a line of JSON before each administrative change and after it.
+/// A file that receives one line of JSON before and one after each administrative change.
 pub trait AuditFile: Send + Sync + 'static {
-    /// Adds a line. It is on disk when this returns.
+    /// Appends a line, and returns once it is synced to disk.
     fn append(&self, line: String) -> BoxFuture<'_, io::Result<()>>;
 }

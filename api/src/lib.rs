@@ -1,13 +1,13 @@
-//! The HTTP edge of one node.
+//! The HTTP API of one node.
 //!
-//! [`App`] turns one request into one response. [`serve()`] puts it behind a listener, and limits everything that a
-//! client can hold: connections, time, and memory. Each module uses only those before it: [`Limits`], `contract`,
-//! `admission`, `backend`, `routes`, `server`.
+//! [`App`] turns one request into one response. [`serve()`] runs it on a listener, and limits the
+//! connections, time and memory that a client can use. The modules are layered, lowest first:
+//! [`Limits`], `contract`, `admission`, `backend`, `request`, `routes`, `server`.
 //!
-//! A request with several faults gets the response for the first of these: its head (400, 431), `Host` (400), path
-//! (404), method (405), API key (401), content type and encoding of the body (415), its size (413), its time (408), its
-//! syntax (400), and an invalid `softFail` (400). `softFail` applies to all that follow: the other fields,
-//! `Idempotency-Key`, and the outcome.
+//! If a request has several errors, the first one in this order is reported: its head (400, 431),
+//! `Host` (400), path (404), method (405), API key (401), the body's content type and encoding
+//! (415), size (413), timeout (408) and syntax (400), and an invalid `softFail` (400). `softFail`
+//! applies to all later errors: the other fields, `Idempotency-Key`, and the outcome.
 //!
 //! This crate uses neither sled nor openraft.
 

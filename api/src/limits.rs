@@ -1,63 +1,74 @@
-//! Limits on what a client can hold, and for how long.
+//! Size limits and timeouts for connections and requests.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-/// Bytes in a request body.
+/// The maximum size of a request body.
 pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
-/// Bytes of a body that is too large which are read and discarded, so that its client receives the response and not a
-/// reset. Beyond this the connection is closed behind the response.
+/// The server reads and discards up to this much of an oversized body, so that the client receives
+/// the error response instead of a TCP reset. With a larger body, the connection is closed after
+/// the response.
 pub(crate) const DISCARD_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Bytes in a request's head: request line and headers.
+/// The maximum size of a request head (request line and headers).
 pub(crate) const HEAD_BYTES_MAX: usize = 32 * 1024;
-/// Bytes read at once: the largest head, and the start of its body.
+/// The size of the read buffer: the largest head, plus the start of the body.
 pub(crate) const READ_BUFFER_BYTES_MAX: usize = HEAD_BYTES_MAX + 1024;
-/// Header lines in a request.
+/// The maximum number of header lines in a request.
 pub(crate) const HEADERS_MAX: usize = 100;
-/// Bytes in an API key, a licence key or an admin token.
+/// The maximum length of an API key, a licence key or an admin token.
 pub(crate) const SECRET_BYTES_MAX: usize = 256;
-/// Bytes in an `X-Request-Id`.
+/// The maximum length of an `X-Request-Id`.
 pub(crate) const REQUEST_ID_BYTES_MAX: usize = 128;
-/// Bytes that a client can send behind a request that is being served. At this number it has [`AHEAD_PATIENCE`] for
-/// its response.
+/// The maximum number of pipelined bytes that are buffered while a request is being served. Once
+/// the buffer is full, the request must finish within [`AHEAD_TIMEOUT`].
 pub(crate) const AHEAD_BYTES_MAX: usize = 16 * 1024;
-/// See [`AHEAD_BYTES_MAX`]. A disconnect behind unread bytes cannot be seen.
-pub(crate) const AHEAD_PATIENCE: Duration = Duration::from_millis(500);
-/// The slowest rate at which a client can read a response, after [`Limits::write_timeout`].
+/// The time left for a request once [`AHEAD_BYTES_MAX`] is reached. The server stops reading then,
+/// so it could no longer detect a disconnect.
+pub(crate) const AHEAD_TIMEOUT: Duration = Duration::from_millis(500);
+/// The minimum average rate at which a client must read a response, after
+/// [`Limits::write_timeout`].
 pub(crate) const READ_BYTES_PER_SECOND_MIN: u32 = 16 * 1024;
 
-/// The limits on connections and requests. [`Limits::default`] is for production; tests shorten the times.
+/// The limits on connections and requests. [`Limits::default`] is for production; tests shorten the
+/// times.
 #[derive(Debug, Clone)]
 pub struct Limits {
-    /// Open connections, not counting [`crate::HEALTH_CONNECTIONS_MAX`] for the health paths. A new connection beyond
-    /// this evicts an idle one. If none is idle, it gets 503 and is closed: a client that is refused at once can use
-    /// another node, one that waits in the backlog cannot.
+    /// The maximum number of open connections, excluding the [`crate::HEALTH_CONNECTIONS_MAX`]
+    /// reserved for health checks. At the limit, a new connection evicts an idle connection. If
+    /// none is idle, the new connection gets 503 and is closed, so that its client can try another
+    /// node instead of waiting in the listen backlog.
     pub connections_max: usize,
-    /// From a request's first byte, or from the start of the connection, to the end of its headers.
+    /// The timeout for reading a request's headers, counted from its first byte or from the start
+    /// of the connection.
     pub head_timeout: Duration,
-    /// From the end of the headers to the end of the body.
+    /// The timeout for reading a request body, counted from the end of the headers.
     pub body_timeout: Duration,
-    /// From a response to the first byte of the next request.
+    /// The keep-alive timeout: the maximum time from a response to the first byte of the next
+    /// request.
     pub idle_timeout: Duration,
-    /// The same for a connection that has not shown a valid key.
+    /// The keep-alive timeout of a connection that has not presented a valid key.
     pub unauthenticated_idle_timeout: Duration,
-    /// The time for which a client can stop reading a response. After it the average rate must be 16 KiB a second.
+    /// The maximum time for which a client may stop reading a response. After this time, it must
+    /// have read at least 16 KiB per second on average.
     pub write_timeout: Duration,
-    /// The time for which a new request continues after its client closed its side of the connection. A client that
-    /// half-closes looks like one that has disconnected: the first still gets a fast response, and the second must not
-    /// keep waiting for a lock. An older request ends at once.
+    /// The grace period of a request whose client has half-closed the connection. A half-close is
+    /// indistinguishable from a disconnect, so a fast request may still finish, but a request older
+    /// than this is cancelled immediately and stops waiting for its lock.
     pub half_close_grace: Duration,
-    /// Added to a request's waiting window. After that the response is 504, or 503 for a read. One second longer than
-    /// the node's own bound, so that the node responds first.
+    /// The timeout for the node's decision, in addition to the request's waiting window. On timeout
+    /// the response is 504, or 503 for a read. The default is 1 s longer than the node's own
+    /// timeout, so that the node normally responds first.
     pub answer_margin: Duration,
-    /// Requests per second of one licence, and as many at once. Extend and release have a limit of their own, ten times
-    /// as high. `None`: unlimited.
+    /// The rate limit and burst size of each licence, in requests per second. Extends and releases
+    /// have a separate limit, 10 times as high. `None` disables both limits.
     pub licence_requests_per_second: Option<NonZeroU32>,
-    /// Requests per second of one address with a licence key or a wrong admin token.
+    /// The rate limit of each client address, in requests per second. It applies to requests with a
+    /// licence key or an invalid admin token.
     pub address_requests_per_second: NonZeroU32,
-    /// After the start of a shutdown, the time in which an idle connection can send one more request.
+    /// During shutdown, the time in which an idle connection may send one more request.
     pub last_request_timeout: Duration,
-    /// After the start of a shutdown, the time for open requests to finish before their connections are closed.
+    /// During shutdown, the time that open requests have to finish before their connections are
+    /// closed.
     pub drain_timeout: Duration,
 }
 

@@ -23,7 +23,8 @@ impl LogThrottle {
         }))
     }
 
-    /// Counts an occurrence. If the warning is due, returns the number of occurrences since the last one.
+    /// Counts an occurrence. If the warning is due, returns the number of occurrences since the
+    /// last one.
     pub(crate) fn due(&self) -> Option<u64> {
         self.due_at(Instant::now())
     }

@@ -1,4 +1,4 @@
-//! What Prometheus reads at `/metrics`.
+//! The Prometheus metrics served at `/metrics`.
 
 pub(crate) mod gauges;
 pub(crate) mod http;

@@ -26,10 +26,10 @@ use axum::routing::{MethodRouter, get};
 use crate::backend::Backend;
 use crate::request::state::AppState;
 
-/// A router and its paths. Axum does not list the paths of a router.
+/// A router and its paths, which axum cannot list.
 pub(crate) struct Routes<S> {
     pub(crate) router: Router<S>,
-    /// With parameters as in `/v1/locks/{key}`.
+    /// Path templates, such as `/v1/locks/{key}`.
     pub(crate) paths: Vec<&'static str>,
 }
 

@@ -1,7 +1,7 @@
 //! Browsers that are logged in to the console of this node.
 //!
-//! A browser has a cookie with a random id, and this node knows which key or token it stands for. So the page never has the
-//! secret after the log-in, and no script can read it.
+//! The browser holds a cookie with a random id, which this node maps to the API key or admin token.
+//! After the login the page never has the secret, so no script can read it.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -14,24 +14,27 @@ use parking_lot::Mutex;
 
 use crate::contract::secrets::hash;
 
-/// Browsers send cookies on their own, and no other site can make them send this.
+/// CSRF protection: browsers send cookies automatically, but another site cannot make them send
+/// this header.
 pub(crate) const FROM_CONSOLE: HeaderName = HeaderName::from_static("x-evermind-console");
 
-/// How long a log-in lasts.
-pub(crate) const LOG_IN_MAX: Duration = Duration::from_hours(8);
-/// Of one team, or of all operators. Their oldest log-in ends for a new one.
+/// The lifetime of a login.
+pub(crate) const LOGIN_LIFETIME: Duration = Duration::from_hours(8);
+/// The maximum number of logins of one team, or of all operators together. A new login evicts the
+/// oldest.
 const OWN_BROWSERS_MAX: usize = 64;
-/// Of all teams. No team can log an operator out.
+/// The maximum number of logins of all teams together. A team's login never evicts an operator's.
 const BROWSERS_MAX: usize = 1_024;
-/// Browsers accept a cookie with this prefix only from this host over https://: RFC 6265bis, section 4.1.3.2. So another
-/// site of the same domain cannot replace it.
+/// Browsers accept a cookie with this prefix only from this host over https://: RFC 6265bis,
+/// section 4.1.3.2. So another site of the same domain cannot replace it.
 const HOST_ONLY: &str = "__Host-";
 
-/// See the module's text.
+/// The console logins of this node.
 pub(crate) struct Browsers {
-    /// Browsers share cookies between the ports of a host, and so between the nodes of `evermind dev`.
+    /// The cookie name. It is unique per node, because browsers share cookies between the ports of
+    /// a host, and so between the nodes of `evermind dev`.
     cookie: String,
-    /// By the hash of the id.
+    /// The logins, keyed by the hash of the cookie's id.
     known: Mutex<HashMap<KeyHash, LogIn>>,
 }
 
@@ -42,14 +45,14 @@ struct LogIn {
     since: Instant,
 }
 
-/// A browser that is logged in. An extension of its requests.
+/// Identifies a login. Attached to the browser's requests as an extension.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Browser(KeyHash);
 
 impl Browsers {
     pub(crate) fn new() -> Self {
         let mut own = [0; 4];
-        // Without random bits, nobody can log in: see `log_in`.
+        // Ignoring a failure is safe: without randomness, `log_in` fails too.
         let _ = getrandom::fill(&mut own);
         Self {
             cookie: format!("evermind-console-{}", HEXLOWER.encode(&own)),
@@ -57,7 +60,8 @@ impl Browsers {
         }
     }
 
-    /// Logs a browser in, and ends its log-in before. Returns its cookie. `is_secure`: whether it uses https://.
+    /// Logs a browser in, replacing its previous login, and returns the `Set-Cookie` value.
+    /// `is_secure` is true if the browser uses HTTPS.
     ///
     /// # Errors
     /// If the kernel provides no random bits.
@@ -73,10 +77,10 @@ impl Browsers {
         let since = Instant::now();
         self.log_out(before);
         let mut known = self.known.lock();
-        known.retain(|_, log_in| since.duration_since(log_in.since) < LOG_IN_MAX);
-        make_room(&mut known, OWN_BROWSERS_MAX, |log_in| log_in.team == team);
+        known.retain(|_, log_in| since.duration_since(log_in.since) < LOGIN_LIFETIME);
+        evict_one(&mut known, OWN_BROWSERS_MAX, |log_in| log_in.team == team);
         if team.is_some() {
-            make_room(&mut known, BROWSERS_MAX, |log_in| log_in.team.is_some());
+            evict_one(&mut known, BROWSERS_MAX, |log_in| log_in.team.is_some());
         }
         let log_in = LogIn {
             authorization,
@@ -84,10 +88,10 @@ impl Browsers {
             since,
         };
         known.insert(hash(id.as_bytes()), log_in);
-        Ok(self.set_cookie(&id, LOG_IN_MAX, is_secure))
+        Ok(self.set_cookie(&id, LOGIN_LIFETIME, is_secure))
     }
 
-    /// Logs a browser out. Returns the cookie that replaces its own.
+    /// Logs a browser out, and returns the `Set-Cookie` value that deletes its cookie.
     pub(crate) fn log_out(&self, headers: &HeaderMap) -> String {
         let id = self.id(headers);
         if let Some((id, _)) = id {
@@ -110,7 +114,8 @@ impl Browsers {
         format!("{prefix}{name}={id}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}")
     }
 
-    /// The id in a browser's cookie, and whether the cookie is for https:// only. That one counts first.
+    /// Returns the id in the browser's cookie, and whether the cookie is HTTPS-only. An HTTPS-only
+    /// cookie takes precedence.
     fn id<'a>(&self, headers: &'a HeaderMap) -> Option<(&'a str, bool)> {
         let cookies = headers.get_all(COOKIE).iter();
         let cookies = cookies.filter_map(|value| value.to_str().ok());
@@ -123,7 +128,7 @@ impl Browsers {
         ids.max_by_key(|(_, is_secure)| *is_secure)
     }
 
-    /// Gives a request of the console the key or the token with which its browser has logged in.
+    /// Adds the login's `Authorization` header to a request from the console.
     pub(crate) fn authorize(&self, headers: &mut HeaderMap) -> Option<Browser> {
         if !headers.contains_key(&FROM_CONSOLE) || headers.contains_key(AUTHORIZATION) {
             return None;
@@ -135,7 +140,6 @@ impl Browsers {
         Some(browser)
     }
 
-    /// Whether a browser is still logged in.
     pub(crate) fn is_logged_in(&self, browser: Browser) -> bool {
         let known = self.known.lock();
         known.get(&browser.0).is_some_and(LogIn::is_live)
@@ -144,12 +148,12 @@ impl Browsers {
 
 impl LogIn {
     fn is_live(&self) -> bool {
-        self.since.elapsed() < LOG_IN_MAX
+        self.since.elapsed() < LOGIN_LIFETIME
     }
 }
 
-/// Ends the oldest of these log-ins if there are `max`.
-fn make_room(known: &mut HashMap<KeyHash, LogIn>, max: usize, is_one: impl Fn(&LogIn) -> bool) {
+/// Evicts the oldest matching login if there are already `max` of them.
+fn evict_one(known: &mut HashMap<KeyHash, LogIn>, max: usize, is_one: impl Fn(&LogIn) -> bool) {
     let these = || known.iter().filter(|(_, log_in)| is_one(log_in));
     if these().count() >= max
         && let Some((oldest, _)) = these().min_by_key(|(_, log_in)| log_in.since)
@@ -198,11 +202,11 @@ mod tests {
         );
         assert!(!cookie.contains("Bearer"));
         let mut headers = request(&cookie, true);
-        // One that another site of the domain has planted.
+        // A cookie that was planted by another site of the same domain.
         let planted = cookie.replace("__Host-", "").replace('=', "=0");
         headers.append(COOKIE, planted.parse().unwrap());
         assert_eq!(authorization(&browsers, headers), Some(key.clone()));
-        // Another site can make a browser send the cookie, and not the header.
+        // Another site can make a browser send the cookie, but not the header.
         assert_eq!(authorization(&browsers, request(&cookie, false)), None);
         assert_eq!(
             authorization(&Browsers::new(), request(&cookie, true)),

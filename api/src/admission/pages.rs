@@ -1,4 +1,4 @@
-//! Pages of locks that a node keeps in memory for clients that read them slowly.
+//! Limits the listing responses that a node buffers for slow clients.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use parking_lot::Mutex;
 
 use crate::contract::problem::Problem;
 
-/// Pages of one identity that are being requested, made or written. A page has about 1 MiB of
-/// names and descriptions at most, and the snapshot of an event stream 4 MiB, each before its last lock.
+/// The maximum number of pages per identity that are being built or written. A page holds about 1
+/// MiB, and the snapshot of an event stream about 4 MiB.
 const PER_IDENTITY_MAX: usize = 16;
-/// Pages of all identities.
+/// The maximum number of pages of all identities together.
 const ALL_MAX: usize = 128;
 
 /// Counts the pages in memory.
@@ -26,26 +26,26 @@ struct Count {
     by_identity: HashMap<IdentityId, usize>,
 }
 
-/// Room for one page, until this is dropped.
+/// A reservation for one page. Dropping it frees the reservation.
 pub(crate) struct Page {
     pages: Arc<Pages>,
     identity: IdentityId,
 }
 
-/// The bytes of a page, which keep its room until they are written.
+/// The bytes of a page, which hold its reservation until they are written.
 struct PageBytes {
     bytes: Bytes,
     _page: Page,
 }
 
 impl Pages {
-    /// Reserves room for another page, or refuses it with 429.
+    /// Reserves capacity for one page, or fails with 429.
     pub(crate) fn reserve(self: &Arc<Self>, identity: &IdentityId) -> Result<Page, Problem> {
         let mut count = self.0.lock();
         let own = count.by_identity.get(identity).copied().unwrap_or_default();
         if own >= PER_IDENTITY_MAX || count.all >= ALL_MAX {
             let detail = format!(
-                "limit reached: this node prepares at most {PER_IDENTITY_MAX} listings for one identity, and {ALL_MAX} in all; read their responses first"
+                "limit reached: this node prepares at most {PER_IDENTITY_MAX} listings per identity, and {ALL_MAX} in total; read the pending responses first"
             );
             return Err(Problem::new(Code::RateLimited, detail));
         }
@@ -60,7 +60,7 @@ impl Pages {
 }
 
 impl Page {
-    /// Returns the same bytes, which keep the room until the socket has taken them.
+    /// Ties the reservation to `bytes`, so that it lasts until they are written to the socket.
     pub(crate) fn hold(self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(PageBytes { bytes, _page: self })
     }

@@ -1,4 +1,4 @@
-//! Requests per second of one licence or address, counted by this node alone (GCRA, a form of token bucket).
+//! Per-node rate limits for licences and client addresses (GCRA, a form of token bucket).
 
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
@@ -16,13 +16,14 @@ use parking_lot::Mutex;
 use super::Purpose;
 use crate::contract::problem::{Problem, RateLimited};
 
-/// Addresses with a bucket of their own; all others share one. Full buckets are dropped first.
+/// The maximum number of per-address buckets. Beyond it, addresses share one bucket. Full buckets
+/// are dropped first.
 const ADDRESSES_MAX: usize = 10_000;
 
-/// The shortest time between two searches for full buckets.
+/// The minimum interval between two sweeps for full buckets.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
-/// A limit for each of many keys.
+/// A keyed rate limiter.
 struct Rate<K: Hash + Eq + Clone> {
     per_second: NonZeroU32,
     policy: &'static str,
@@ -32,7 +33,7 @@ struct Rate<K: Hash + Eq + Clone> {
 }
 
 impl<K: Hash + Eq + Clone> Rate<K> {
-    /// Allows `per_second` in the long run, and as many at once.
+    /// Allows `per_second` requests per second, with a burst of the same size.
     fn new(per_second: NonZeroU32, policy: &'static str, buckets_max: usize) -> Self {
         Self {
             per_second,
@@ -43,7 +44,8 @@ impl<K: Hash + Eq + Clone> Rate<K> {
         }
     }
 
-    /// Whether there is no room for another bucket, after full ones are dropped.
+    /// Drops full buckets if necessary, and returns `true` if there is still no capacity for
+    /// another bucket.
     fn is_crowded(&self) -> bool {
         if self.buckets.len() < self.buckets_max {
             return false;
@@ -64,12 +66,12 @@ impl<K: Hash + Eq + Clone> Rate<K> {
             Err(exceeded) => exceeded,
         };
         let subject = match self.policy {
-            "licence" => "per licence, extend and release not counted",
-            "licence-holding" => "to extend and release, per licence",
+            "licence" => "per licence, excluding extend and release",
+            "licence-holding" => "per licence for extend and release",
             _ => "per address",
         };
         let detail = format!(
-            "rate limit exceeded: {} requests a second {subject}",
+            "rate limit exceeded: {} requests per second {subject}",
             self.per_second
         );
         Err(
@@ -82,14 +84,14 @@ impl<K: Hash + Eq + Clone> Rate<K> {
     }
 }
 
-/// How many times more often a licence may extend and release than acquire. A client that acquires one lock a
-/// second must be able to keep it: three extensions for each lease while it is held, and a release.
+/// The ratio of the extend and release limit to the acquire limit. Each acquired lock needs three
+/// extends per lease period, and a release.
 const KEEP_FACTOR: NonZeroU32 = NonZeroU32::new(10).expect("10 is not 0");
-/// Even under a low limit, a few locks with short leases can be kept.
+/// The minimum extend and release limit, so that a few short leases can always be renewed.
 const KEEP_PER_SECOND_MIN: NonZeroU32 = NonZeroU32::new(100).expect("100 is not 0");
 
-/// Two limits for each licence: API keys cannot be counted alone, because they are free to create. The API keys
-/// from the nodes' configuration share one built-in licence for each identity.
+/// The two rate limits of each licence. Limits per API key would be useless, because clients can
+/// create more keys. Configured API keys share one built-in licence per identity.
 pub(crate) struct LicenceRate {
     requests: Rate<LicenceId>,
     keeping: Rate<LicenceId>,
@@ -135,7 +137,8 @@ impl AddressRate {
     }
 }
 
-/// The part of an address that one client cannot choose: in IPv6 the /64, because a client usually has all of it.
+/// Returns the part of an address that a client cannot vary. For IPv6 this is the /64, because a
+/// client usually controls a whole /64.
 pub(crate) fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
@@ -155,7 +158,7 @@ mod tests {
             let check = |_: &i32| rate.check(LicenceId(licence), purpose).is_ok();
             (0..200).filter(check).count()
         };
-        // One more may have been added while this ran.
+        // The bucket may have gained one token during the loop.
         assert!((3..=4).contains(&accepted(1, Purpose::Acquire)));
         assert!(
             (3..=4).contains(&accepted(2, Purpose::Acquire)),

@@ -1,4 +1,4 @@
-//! Warns of the requests that a limit or a quota refuses: the client may not tell its operator.
+//! Logs a warning when a limit or a quota rejects requests, because clients may not report it.
 
 use std::collections::HashMap;
 

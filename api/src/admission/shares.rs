@@ -1,4 +1,4 @@
-//! How many requests of one licence a node serves at once.
+//! Limits the concurrent requests of each licence on this node.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use crate::contract::problem::Problem;
 
 /// The requests being served, by licence.
 ///
-/// A connection is not evicted while it serves a request with a valid key. So one licence may have only a
-/// part of a node's connections busy: nine tenths with acquires, which may wait for minutes, and nineteen
-/// twentieths in all, so that it can still release locks while its acquires wait.
+/// A connection cannot be evicted while it serves an authenticated request. One licence may
+/// therefore occupy at most 90 % of the connections with acquires, which can wait for minutes, and
+/// 95 % in total. The difference lets it release locks while its acquires wait.
 pub(crate) struct Shares {
     acquires_max: usize,
     requests_max: usize,
@@ -25,11 +25,11 @@ pub(crate) struct Shares {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct InUse {
     acquires: usize,
-    /// The acquires included.
+    /// All requests, including acquires.
     requests: usize,
 }
 
-/// A request being served, until this is dropped.
+/// Counts one request until it is dropped.
 pub(crate) struct Share {
     shares: Arc<Shares>,
     licence: LicenceId,

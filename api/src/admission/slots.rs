@@ -1,4 +1,4 @@
-//! Connection slots: how many connections a node keeps, and which one it closes for a new one.
+//! The connection limit of a node, and its eviction policy.
 
 mod authenticated;
 mod unauthenticated;
@@ -14,31 +14,34 @@ use self::authenticated::Authenticated;
 use self::unauthenticated::Unauthenticated;
 use super::rate_limit::network;
 
-/// Connections beyond the limit, which may only call `/livez` and `/readyz`: a node answers its health
-/// checks at any load.
+/// The number of connections beyond the connection limit that are reserved for `/livez` and
+/// `/readyz`, so that a node answers health checks under any load.
 pub const HEALTH_CONNECTIONS_MAX: usize = 64;
 
-/// Evicted connections that are not closed yet. At this number the node accepts no more until some are.
+/// The maximum number of evicted connections that are not closed yet. At this number, the node
+/// stops accepting connections until some have closed.
 pub const CLOSING_CONNECTIONS_MAX: usize = 32;
 
-/// One slot in so many is for connections that have not shown a key yet. While fewer are in use, a new
-/// connection evicts an idle one with a key: otherwise all newcomers would compete for a single slot, and
-/// one address that connects in a loop would win it every time.
+/// One in 50 slots is reserved for unauthenticated connections. While fewer are in use, a new
+/// connection evicts an idle authenticated connection. Otherwise all new connections would compete
+/// for one slot, and an address that reconnects in a loop would always win it.
 const UNAUTHENTICATED_SHARE: usize = 50;
 
 /// The connection slots of one node.
 ///
-/// When all are in use, a new connection evicts another:
+/// If all slots are in use, a new connection evicts another connection:
 ///
-/// 1. One that has not shown a valid key: from the address (in IPv6 the /64) that has most of these, the
-///    one that was idle for longest. One address cannot keep others out.
-/// 2. If there is none, or fewer than [`UNAUTHENTICATED_SHARE`] allows: the connection with a key that was idle for
-///    longest, regardless of its address.
+/// 1. The longest-idle unauthenticated connection of the address (for IPv6, the /64) that has the
+///    most of them, so that one address cannot lock others out.
+/// 2. If there are fewer unauthenticated connections than [`UNAUTHENTICATED_SHARE`] reserves: the
+///    longest-idle authenticated connection of any address.
 ///
-/// A connection is never evicted while it serves a request with a valid key: a wait may take minutes.
+/// A connection is never evicted while it serves a request with a valid key: a wait may take
+/// minutes.
 pub(crate) struct Slots {
     max: usize,
-    /// Answered requests with a key, over all connections. Orders connections by when they became idle.
+    /// The number of authenticated requests answered on all connections. Serves as a logical clock
+    /// for `idle_since`.
     answers: AtomicU64,
     state: Mutex<State>,
 }
@@ -49,7 +52,7 @@ struct State {
     used: usize,
     /// Evicted connections that are not closed yet.
     closing: usize,
-    /// Connections without a key, ordered by their last activity.
+    /// Unauthenticated connections, ordered by their last activity.
     unauthenticated: Unauthenticated,
     authenticated: Authenticated,
     /// Connections for health checks, ordered by age.
@@ -57,9 +60,10 @@ struct State {
     last_order: u64,
 }
 
-/// No valid key was shown, or the last one was refused. Entered and left under the lock of [`Slots`].
+/// No valid key was presented, or the last key was rejected. This phase is only entered and left
+/// under the lock of [`Slots`].
 const NO_KEY: u8 = 0;
-/// A valid key was shown, and no request with one is being served.
+/// Authenticated, and not serving an authenticated request.
 const IDLE: u8 = 1;
 /// A request with a valid key is being served: the connection cannot be evicted.
 const BUSY: u8 = 2;
@@ -69,10 +73,10 @@ const EVICTED: u8 = 3;
 /// The state of one connection.
 struct Connection {
     network: IpAddr,
-    /// Its key in the map that it is in.
+    /// The key of this connection in the map that currently holds it.
     order: AtomicU64,
     phase: AtomicU8,
-    /// With a key: the value of [`Slots::answers`] when it last became idle.
+    /// The value of [`Slots::answers`] when this authenticated connection last became idle.
     idle_since: AtomicU64,
     evicted: Notify,
 }
@@ -93,15 +97,15 @@ impl Slots {
         }
     }
 
-    /// Gives a slot to a new connection, and evicts another if all are in use. If none can be evicted, the
-    /// slot is for health checks only.
+    /// Gives a slot to a new connection, and evicts another if all are in use. If none can be
+    /// evicted, the slot is for health checks only.
     pub(crate) fn take(self: &Arc<Self>, from: IpAddr) -> Slot {
         let network = network(from);
         let mut state = self.state.lock();
-        // A new connection evicts another instead of being refused: otherwise idle connections could keep every
-        // other client out.
+        // A new connection evicts another instead of being refused: otherwise idle connections
+        // could keep every other client out.
         if state.used >= self.max
-            && let Some(evicted) = state.make_room(network, self.max / UNAUTHENTICATED_SHARE)
+            && let Some(evicted) = state.evict_one(network, self.max / UNAUTHENTICATED_SHARE)
         {
             state.used -= 1;
             state.evict(&evicted);
@@ -116,9 +120,10 @@ impl Slots {
             evicted: Notify::new(),
         });
         if is_health {
-            // By address too: many connections from one do not cost another its health checks.
+            // Also evicted by address, so that one address cannot block the health checks of
+            // another.
             if state.health.count >= HEALTH_CONNECTIONS_MAX
-                && let Some(oldest) = state.health.make_room(network)
+                && let Some(oldest) = state.health.evict_one(network)
             {
                 state.evict(&oldest);
             }
@@ -135,7 +140,7 @@ impl Slots {
         }
     }
 
-    /// Whether so many evicted connections are still open that no more should be accepted.
+    /// Returns `true` if accepting should pause until evicted connections have closed.
     pub(crate) fn is_clearing(&self) -> bool {
         self.state.lock().closing >= CLOSING_CONNECTIONS_MAX
     }
@@ -147,18 +152,18 @@ impl State {
         self.last_order
     }
 
-    fn make_room(
+    fn evict_one(
         &mut self,
         newcomer: IpAddr,
         unauthenticated_min: usize,
     ) -> Option<Arc<Connection>> {
         if self.unauthenticated.count < unauthenticated_min
-            && let Some(idle) = self.authenticated.make_room()
+            && let Some(idle) = self.authenticated.evict_one()
         {
             return Some(idle);
         }
-        let unauthenticated = self.unauthenticated.make_room(newcomer);
-        unauthenticated.or_else(|| self.authenticated.make_room())
+        let unauthenticated = self.unauthenticated.evict_one(newcomer);
+        unauthenticated.or_else(|| self.authenticated.evict_one())
     }
 
     fn evict(&mut self, connection: &Connection) {
@@ -190,19 +195,18 @@ impl Connection {
 }
 
 impl Slot {
-    /// Whether the connection may only call the health paths.
+    /// Returns `true` if the connection may only be used for health checks.
     pub(crate) fn is_health(&self) -> bool {
         self.is_health
     }
 
-    /// Whether a valid key was shown on this connection.
+    /// Returns `true` if the connection is authenticated.
     pub(crate) fn has_key(&self) -> bool {
         matches!(self.connection.phase(), IDLE | BUSY)
     }
 
-    /// A request has arrived, and its key is not known yet: until [`Slot::accept_key`] the connection can
-    /// be evicted, even while the rest of the request arrives. False if it was evicted already, so that
-    /// nothing may be done for the request.
+    /// Records the start of a request. Until [`Slot::accept_key`], the connection can still be
+    /// evicted. Returns `false` if it already was; the request must then not be executed.
     pub(crate) fn begin_request(&self) -> bool {
         let phase = self.connection.phase();
         if phase == NO_KEY {
@@ -211,8 +215,8 @@ impl Slot {
         phase != EVICTED
     }
 
-    /// The request has a valid key: the connection cannot be evicted until it is answered. False if it
-    /// was evicted before, so that nothing should be done for the request.
+    /// Marks the request as authenticated, which prevents eviction until the response. Returns
+    /// `false` if the connection was already evicted; the request must then not be executed.
     pub(crate) fn accept_key(&self) -> bool {
         if self.connection.change_phase(IDLE, BUSY) {
             return true;
@@ -225,23 +229,26 @@ impl Slot {
         self.connection.phase() == BUSY
     }
 
-    /// The request is answered. `key_refused`: the answer says that its key is not, or no longer, valid.
+    /// Records the end of a request. `key_refused` is true if the response rejects the request's
+    /// key.
     pub(crate) fn end_request(&self, key_refused: bool) {
         match self.connection.phase() {
             IDLE | BUSY if key_refused => self.drop_key(),
             BUSY => {
-                // Before the phase: once idle, the connection is compared by it.
+                // Stored before the phase changes, because eviction compares idle connections by
+                // this value.
                 let now = 1 + self.slots.answers.fetch_add(1, Ordering::Relaxed);
                 self.connection.idle_since.store(now, Ordering::Relaxed);
                 self.connection.change_phase(BUSY, IDLE);
             }
-            // A request without a key does not make a connection with one less idle.
+            // An unauthenticated request does not reset the idle time of an authenticated
+            // connection.
             IDLE | EVICTED => {}
             _ => self.touch(),
         }
     }
 
-    /// From here on the connection counts as one that has never shown a key.
+    /// Marks the connection as unauthenticated again.
     fn drop_key(&self) {
         let mut state = self.slots.state.lock();
         if state.authenticated.remove(&self.connection) {
@@ -252,7 +259,7 @@ impl Slot {
         }
     }
 
-    /// Makes this the connection without a key that was idle least.
+    /// Marks this unauthenticated connection as the most recently active.
     fn touch(&self) {
         let mut state = self.slots.state.lock();
         if state.unauthenticated.remove(&self.connection) {
@@ -267,7 +274,7 @@ impl Slot {
         self.connection.evicted.notify_one();
     }
 
-    /// Resolves when the connection is to be closed for another.
+    /// Waits until the connection is evicted.
     pub(crate) async fn evicted(&self) {
         self.connection.evicted.notified().await;
     }

@@ -17,12 +17,12 @@ const DIVISOR: u32 = 4;
 /// Steps run without a pause until they are this far ahead of their share. Timers have a
 /// resolution of 1 ms, so a pause after every step would waste most of the share.
 const AHEAD_MAX: Duration = Duration::from_millis(8);
-/// Charged for each step in addition: its result is written to a socket afterwards.
+/// Added to the cost of each step, for writing its result to a socket.
 const WRITE_COST: Duration = Duration::from_micros(20);
-/// Charged for the first step of a request instead: the node has accepted a connection for it, and
-/// has read its head.
+/// Replaces `WRITE_COST` for the first step of a request. It covers accepting the connection and
+/// reading the request head.
 const REQUEST_COST: Duration = Duration::from_micros(250);
-/// A step that takes longer was interrupted, for example by a pause of the process.
+/// The maximum charge for one step. A longer step was interrupted, for example by a process pause.
 const STEP_COST_MAX: Duration = Duration::from_millis(50);
 
 /// The time shares of all identities on one node.

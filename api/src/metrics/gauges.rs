@@ -1,4 +1,4 @@
-//! Values that only the program around the server knows.
+//! Metrics that are measured outside the API and the node.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use super::page::Page;
 use super::table::{BACKUP_FAILURES, BACKUP_INTERVAL, BACKUP_LAST, CERTIFICATE_EXPIRY, DISK_FREE};
 
-/// What the program knows of its surroundings. A value that was never set is left out.
+/// Metrics for disk space, certificate expiry and backups. A gauge that was never set is omitted
+/// from `/metrics`.
 #[derive(Debug, Default)]
 pub struct Gauges {
     disk_free_bytes: AtomicU64,
@@ -17,19 +18,20 @@ pub struct Gauges {
 }
 
 impl Gauges {
-    /// The free space of the file system with the data.
+    /// Sets the free space of the data directory's file system, in bytes.
     pub fn set_disk_free(&self, bytes: u64) {
-        // 0 is for what is unknown.
+        // 0 means unknown.
         self.disk_free_bytes.store(bytes.max(1), Ordering::Relaxed);
     }
 
-    /// When the TLS certificate of this node expires.
+    /// Sets the expiry time of this node's TLS certificate.
     pub fn set_certificate_expiry(&self, expiry: SystemTime) {
         self.certificate_expiry_s
             .store(seconds(expiry), Ordering::Relaxed);
     }
 
-    /// A regular backup was saved, or the first is awaited. `interval` is the time to the next one.
+    /// Sets the time of the last scheduled backup, and the interval between backups. Before the
+    /// first backup, `saved` is the time at which waiting for it began.
     pub fn set_backup(&self, saved: SystemTime, interval: Duration) {
         self.backup_last_s.store(seconds(saved), Ordering::Relaxed);
         self.backup_interval_s

@@ -1,4 +1,4 @@
-//! Counts requests, without a lock.
+//! Lock-free request counters.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use super::page::Page;
 use super::table::{LOCK_WAIT, REQUEST_DURATION, REQUESTS};
 use crate::contract::problem::LockOperation;
 
-/// What a request is for.
+/// The `operation` label of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
     Acquire,
@@ -26,7 +26,7 @@ pub(crate) enum Operation {
     Other,
 }
 
-/// Names, in the order of [`Operation`].
+/// The label values, in the order of [`Operation`].
 const OPERATIONS: [&str; 9] = [
     "acquire", "extend", "release", "session", "events", "read", "keys", "admin", "other",
 ];
@@ -47,28 +47,28 @@ impl Operation {
     }
 }
 
-/// How a request ended.
+/// The `outcome` label of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// `waited`: for a lock.
+    /// `waited` is true if the request waited for a lock.
     Ok {
         waited: bool,
     },
     Failed(Code),
-    /// The client was gone before the response.
+    /// The client disconnected before the response.
     Disconnected,
 }
 
-/// The outcomes without a code.
+/// The indexes of the outcomes that have no error code.
 const OK: usize = 0;
 const DISCONNECTED: usize = 1;
 const OUTCOMES: usize = Code::ALL.len() + 2;
 
-/// What the HTTP server has counted since its start.
+/// The counters of the HTTP server since it started.
 pub(crate) struct HttpMetrics {
     requests: [[AtomicU64; OUTCOMES]; OPERATIONS.len()],
     durations: [Histogram; OPERATIONS.len()],
-    /// How long the grants of this node's clients waited.
+    /// The wait times of the acquires that were granted through this node.
     pub(crate) waits: Histogram,
 }
 
@@ -89,7 +89,7 @@ impl HttpMetrics {
 
     pub(crate) fn write(&self, page: &mut Page) {
         for (operation, outcomes) in OPERATIONS.iter().zip(&self.requests) {
-            // Two codes have one text.
+            // Two variants of `Code` share one label, so their counts are summed.
             let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
             let codes = Code::ALL.iter().map(|code| code.row().code);
             let names = ["ok", "disconnected"].into_iter().chain(codes);

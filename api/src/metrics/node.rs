@@ -1,4 +1,4 @@
-//! Collects the values of one moment.
+//! Collects the current values of all metrics.
 
 use evermind_raft::api::{ClusterStatus, Role};
 use evermind_raft::node::NodeMetrics;
@@ -67,7 +67,7 @@ fn write_node(page: &mut Page, node: NodeMetrics) {
     for (limit, used, bound) in node.limits {
         #[allow(
             clippy::cast_precision_loss,
-            reason = "a share needs no more precision"
+            reason = "a ratio needs no more precision"
         )]
         let share = used as f64 / bound as f64;
         page.number(LIMIT_USAGE, &[limit], share);

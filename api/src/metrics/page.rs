@@ -26,7 +26,7 @@ struct Sample {
     value: Value,
 }
 
-/// The values of one moment. Those of one metric must follow each other.
+/// The samples of one scrape. Samples of the same metric must be adjacent.
 #[derive(Debug, Default)]
 pub(crate) struct Page(Vec<Sample>);
 
@@ -57,7 +57,7 @@ impl Page {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(self));
         let mut text = String::new();
-        encode(&mut text, &registry).expect("a string has room");
+        encode(&mut text, &registry).expect("writing to a String cannot fail");
         text
     }
 }

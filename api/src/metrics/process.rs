@@ -1,4 +1,4 @@
-//! What the system knows of this process. Only Linux says it in this form.
+//! Process metrics, read from `/proc`. Only available on Linux.
 
 use std::fs;
 
@@ -27,14 +27,15 @@ fn stat() -> Option<String> {
     fs::read_to_string("/proc/self/stat").ok()
 }
 
-/// The CPU time, user and system: fields 14 and 15. The name of the program, field 2, may contain spaces.
+/// Returns user plus system CPU time (fields 14 and 15). The command name (field 2) may contain
+/// spaces.
 fn ticks(stat: &str) -> Option<f64> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let mut next = || fields.next()?.parse::<f64>().ok();
     Some(next()? + next()?)
 }
 
-/// The number behind a name at the beginning of a line.
+/// Returns the number on the line of `file` that starts with `name`.
 fn value(file: &str, name: &str) -> Option<u64> {
     let text = fs::read_to_string(file).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
@@ -47,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cpu_time_is_found_behind_any_name() {
+    fn the_cpu_time_is_found_after_any_command_name() {
         let stat = "7 (a) b) S 1 7 7 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 1 0 100 1000 10";
         assert_eq!(ticks(stat), Some(300.0));
     }

@@ -1,9 +1,10 @@
-//! Every metric, with its meaning. docs/metrics.md, the dashboard and the responses are made from this table.
+//! The definition of every metric. docs/metrics.md, the dashboard and `/metrics` are generated from
+//! this table.
 
-/// How the values of a metric relate to each other.
+/// The Prometheus type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Only rises, from 0 at the start of the node. Its name in Prometheus ends in `_total`.
+    /// Increases from 0 at node start. The exported name ends in `_total`.
     Counter,
     Gauge,
     Histogram,
@@ -33,33 +34,33 @@ macro_rules! metrics {
 }
 
 metrics! {
-    HAS_LEADER = "evermind_has_leader" Gauge [] "1 if this node knows a leader and can serve lock requests",
-    IS_LEADER = "evermind_is_leader" Gauge [] "1 if this node leads",
-    LEADER_CHANGES = "evermind_leader_changes" Counter [] "How often this node has got another leader",
+    HAS_LEADER = "evermind_has_leader" Gauge [] "1 if this node has a leader and can serve lock requests",
+    IS_LEADER = "evermind_is_leader" Gauge [] "1 if this node is the leader",
+    LEADER_CHANGES = "evermind_leader_changes" Counter [] "Leader changes seen by this node",
     TERM = "evermind_raft_term" Gauge [] "The current Raft term",
-    APPLIED_INDEX = "evermind_raft_applied_index" Gauge [] "The last log entry that this node has applied",
-    VOTERS = "evermind_voters" Gauge [] "The nodes that vote",
-    FAILURE_TOLERANCE = "evermind_failure_tolerance" Gauge [] "How many more voters can fail before the cluster stops; only the leader has it",
-    REPLICATION_LAG = "evermind_replication_lag_entries" Gauge ["peer"] "The log entries that a node lacks; only the leader has it",
-    LAST_CONTACT = "evermind_peer_last_contact_seconds" Gauge ["peer"] "The time since a node last answered the leader; only the leader has it",
-    GRANTS = "evermind_grants" Counter [] "Locks that were granted, counted by the leader",
-    LEASES_ENDED = "evermind_leases_ended" Counter ["how"] "Grants that have ended, counted by the leader: released, expired (its client was too slow or has failed), or forced",
-    LEASES = "evermind_leases" Gauge [] "Locks and permits that are held",
-    WAITERS = "evermind_waiters" Gauge [] "Requests in the queues of locks",
-    LIMIT_USAGE = "evermind_limit_usage_ratio" Gauge ["limit"] "How much of a bound of the cluster is used, from 0 to 1",
-    LOCK_WAIT = "evermind_lock_wait_seconds" Histogram [] "How long clients of this node waited for the locks that they got",
-    REQUESTS = "evermind_http_requests" Counter ["operation", "outcome"] "HTTP requests, by outcome: ok, disconnected, or the code of the failure",
-    REQUEST_DURATION = "evermind_http_request_duration_seconds" Histogram ["operation"] "The time to a successful response. Acquires that waited for their lock are left out",
-    DISK_SYNC = "evermind_disk_sync_seconds" Histogram [] "How long the disk took to make writes durable; each change of a lock waits for it",
-    DISK_STALLED = "evermind_disk_stalled" Gauge [] "1 if a write to the data directory has been pending for 3 s or longer; the node then is not ready and does not lead",
-    DISK_FREE = "evermind_disk_free_bytes" Gauge [] "The free space of the file system with the data",
-    CERTIFICATE_EXPIRY = "evermind_tls_certificate_expiry_timestamp_seconds" Gauge [] "Earliest expiry in the TLS certificate chain of this node, including its CA, in seconds since 1970",
-    BACKUP_LAST = "evermind_backup_last_success_timestamp_seconds" Gauge [] "When this node last saved a regular backup (until then, when their directory was made), in seconds since 1970",
-    BACKUP_INTERVAL = "evermind_backup_interval_seconds" Gauge [] "The time between two regular backups",
+    APPLIED_INDEX = "evermind_raft_applied_index" Gauge [] "Index of the last log entry that this node has applied",
+    VOTERS = "evermind_voters" Gauge [] "Number of voting members",
+    FAILURE_TOLERANCE = "evermind_failure_tolerance" Gauge [] "Number of additional voters that can fail without losing quorum; reported only by the leader",
+    REPLICATION_LAG = "evermind_replication_lag_entries" Gauge ["peer"] "Number of log entries that a member is behind the leader; reported only by the leader",
+    LAST_CONTACT = "evermind_peer_last_contact_seconds" Gauge ["peer"] "Time since a member last responded to the leader; reported only by the leader",
+    GRANTS = "evermind_grants" Counter [] "Locks granted, counted by the leader",
+    LEASES_ENDED = "evermind_leases_ended" Counter ["how"] "Grants that were released, expired (not extended in time) or force-released, counted by the leader",
+    LEASES = "evermind_leases" Gauge [] "Number of locks and permits currently held",
+    WAITERS = "evermind_waiters" Gauge [] "Number of acquires waiting in lock queues",
+    LIMIT_USAGE = "evermind_limit_usage_ratio" Gauge ["limit"] "Used fraction of a cluster-wide limit, from 0 to 1",
+    LOCK_WAIT = "evermind_lock_wait_seconds" Histogram [] "Wait time of the acquires granted through this node",
+    REQUESTS = "evermind_http_requests" Counter ["operation", "outcome"] "HTTP requests, by outcome: ok, disconnected, or the error code",
+    REQUEST_DURATION = "evermind_http_request_duration_seconds" Histogram ["operation"] "Latency of successful requests, excluding acquires that waited for their lock",
+    DISK_SYNC = "evermind_disk_sync_seconds" Histogram [] "Latency of disk syncs; every lock operation waits for one",
+    DISK_STALLED = "evermind_disk_stalled" Gauge [] "1 if a write to the data directory has been pending for 3 s or longer; the node is then not ready and gives up leadership",
+    DISK_FREE = "evermind_disk_free_bytes" Gauge [] "Free space on the file system of the data directory",
+    CERTIFICATE_EXPIRY = "evermind_tls_certificate_expiry_timestamp_seconds" Gauge [] "Earliest expiry in the TLS certificate chain of this node, including its CA, as Unix time",
+    BACKUP_LAST = "evermind_backup_last_success_timestamp_seconds" Gauge [] "Unix time of this node's last scheduled backup; before the first backup, the creation time of the backup directory",
+    BACKUP_INTERVAL = "evermind_backup_interval_seconds" Gauge [] "Interval between scheduled backups",
     BACKUP_FAILURES = "evermind_backup_failures" Counter [] "Scheduled backups that failed or timed out",
-    BUILD_INFO = "evermind_build_info" Gauge ["version", "level"] "1; the labels say which program runs, and what the log may contain",
-    CPU = "process_cpu_seconds" Counter [] "The CPU time of this process",
-    MEMORY = "process_resident_memory_bytes" Gauge [] "The memory that this process uses",
-    OPEN_FILES = "process_open_fds" Gauge [] "The open files and connections",
-    OPEN_FILES_MAX = "process_max_fds" Gauge [] "The open files and connections that the system allows",
+    BUILD_INFO = "evermind_build_info" Gauge ["version", "level"] "Always 1; the labels are the binary's version and the cluster version (level)",
+    CPU = "process_cpu_seconds" Counter [] "User and system CPU time of this process",
+    MEMORY = "process_resident_memory_bytes" Gauge [] "Resident memory of this process",
+    OPEN_FILES = "process_open_fds" Gauge [] "Number of open file descriptors, including connections",
+    OPEN_FILES_MAX = "process_max_fds" Gauge [] "Maximum number of open file descriptors",
 }

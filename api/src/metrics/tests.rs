@@ -1,4 +1,4 @@
-//! What is made from the table of metrics, and what refers to it.
+//! Checks the files that are generated from the metrics table, and the alerts that use it.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::table::{ALL, Kind, Metric};
 
-/// Everything behind this line of docs/metrics.md is made here.
+/// Everything after this line in docs/metrics.md is generated.
 const MARK: &str = "<!-- Made from api/src/metrics/table.rs by UPDATE_GOLDEN=1 cargo test -p evermind-api metrics -->\n";
 
 fn path(name: &str) -> PathBuf {

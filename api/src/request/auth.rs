@@ -24,7 +24,7 @@ use crate::backend::Backend;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{SecretKind, hash, is_secret};
 
-/// A caller whose request is being served. Counts towards its licence's share until this is dropped.
+/// An authenticated caller. Counts towards its licence's concurrency limit until it is dropped.
 pub(crate) struct Admitted {
     pub(crate) caller: FoundKey,
     _share: Share,
@@ -33,8 +33,8 @@ pub(crate) struct Admitted {
 /// The state of a request's API key before the body is read.
 pub(crate) enum Authentication {
     Admitted(Admitted),
-    /// The key cannot be checked now, or its licence is inactive. Reported after the body is read, because
-    /// `softFail` applies to these.
+    /// The key cannot be checked now, or its licence is inactive. Reported after the body is read,
+    /// because `softFail` applies to these.
     Deferred(Problem),
 }
 
@@ -47,14 +47,14 @@ impl Authentication {
     }
 }
 
-/// Checks the API key of a request, and counts the request.
+/// Authenticates a request by its API key, and applies the limits of the key's licence.
 pub(crate) async fn authenticate<B: Backend>(
     state: &AppState<B>,
     headers: &HeaderMap,
     connection: &ClientConnection,
     purpose: Purpose,
 ) -> Result<Authentication, Problem> {
-    // 1. Refuse texts that cannot be API keys.
+    // 1. Reject malformed keys.
     let key = bearer(headers, "API key")?;
     let text = std::str::from_utf8(key).unwrap_or_default();
     if let Some(fault) = SecretKind::ApiKey.fault(text) {
@@ -83,7 +83,8 @@ pub(crate) async fn authenticate<B: Backend>(
         }
         Some(Err(error)) => return Ok(Authentication::Deferred(error.into())),
     };
-    // 3. Apply the limits of the licence, before the body is read: a request that never sends its body counts too.
+    // 3. Apply the limits of the licence, before the body is read: a request that never sends its
+    //    body counts too.
     let note = |problem: &Problem| state.refusal_log.note(caller.licence, problem);
     if let Some(rate) = &state.licence_rate {
         rate.check(caller.licence, purpose).inspect_err(note)?;
@@ -109,8 +110,8 @@ pub(crate) async fn authenticate<B: Backend>(
 }
 
 /// Looks up an API key or a licence key. This is only a filter: the state machine checks the key
-/// again when it applies a command. `Ok(None)` means that a linearizable read within the last second
-/// did not find the key.
+/// again when it applies a command. `Ok(None)` means that a linearizable read within the last
+/// second did not find the key.
 pub(crate) async fn find_key<B: Backend, T>(
     state: &AppState<B>,
     unknown: &UnknownKeys,
@@ -149,12 +150,13 @@ pub(crate) fn authenticate_operator<B>(
     let Some(tokens) = &state.admin_tokens else {
         return Err(Problem::new(
             Code::NotFound,
-            "the admin routes are off; start this node with --admin-token-file to enable them",
+            "the admin routes are disabled; start this node with --admin-token-file to enable them",
         ));
     };
     let token = bearer(headers, "admin token")?;
-    // Before the limit, so that a stranger's requests cannot lock the operator out. The limit bounds the load; 128
-    // random bits cannot be guessed at any rate.
+    // The token is checked before the rate limit, so that an attacker's requests cannot lock the
+    // operator out. The rate limit only bounds the load: 128 random bits cannot be guessed at any
+    // rate.
     if let Some(name) = tokens.name_of(token) {
         return connection.accept_key().map(|()| Arc::clone(name));
     }

@@ -14,7 +14,7 @@ use super::timeout::poll_or_timeout;
 use crate::contract::problem::Problem;
 use crate::limits::{BODY_BYTES_MAX, DISCARD_BYTES_MAX};
 
-/// [`read`] for a request of which only the body is needed.
+/// Like [`read`], but consumes the whole request.
 pub(crate) async fn take(request: Request<Body>, timeout: Duration) -> Result<Bytes, Problem> {
     let (head, body) = request.into_parts();
     read(&head.headers, body, timeout).await
@@ -76,7 +76,8 @@ async fn collect(mut body: Body, expects_continue: bool) -> Result<Bytes, Proble
     })
 }
 
-/// Reads and discards the rest, within bounds: a connection closed before that can reset the response away.
+/// Discards the rest of an oversized body, up to a limit. Closing a connection with unread data
+/// sends a TCP reset, which could destroy the response.
 async fn too_large(mut body: Body, read: usize, expects_continue: bool) -> Problem {
     let problem = Problem::new(
         Code::BodyTooLarge,

@@ -8,18 +8,18 @@ use evermind_protocol::Code;
 use crate::admission::slots::Slot;
 use crate::contract::problem::Problem;
 
-/// An extension of every request for the router.
+/// The connection of a request, attached to every routed request as an extension.
 #[derive(Clone)]
 pub(crate) struct ClientConnection {
     /// The address of the client, or of a proxy in front of the nodes.
     pub(crate) address: IpAddr,
-    /// `None` if nothing limits connections.
+    /// `None` if the request did not come through the connection limiter.
     pub(crate) slot: Option<Arc<Slot>>,
 }
 
 impl ClientConnection {
-    /// The request has a valid key: its connection stays open until it is answered. Fails if the connection is
-    /// already being closed for another.
+    /// Marks the request as authenticated, which protects the connection from eviction until the
+    /// response. Fails if the connection has already been evicted.
     pub(crate) fn accept_key(&self) -> Result<(), Problem> {
         if self.slot.as_ref().is_none_or(|slot| slot.accept_key()) {
             return Ok(());
@@ -28,9 +28,8 @@ impl ClientConnection {
     }
 }
 
-/// The response if there are more connections than slots.
+/// The error for a connection beyond the connection limit.
 pub(crate) fn full() -> Problem {
-    let detail =
-        "this node has as many connections as it can serve: use another node, or retry later";
+    let detail = "this node has reached its connection limit: use another node, or retry later";
     Problem::new(Code::NotReady, detail).closing()
 }

@@ -1,4 +1,4 @@
-//! Extractors: the checked parts of a request, in the order in which a handler names them.
+//! Axum extractors. They validate a request in the order of the handler's parameters.
 
 use std::sync::Arc;
 
@@ -22,10 +22,10 @@ use crate::contract::query::key_in_path;
 
 pub(crate) fn connection(head: &Parts) -> &ClientConnection {
     let connection = head.extensions.get();
-    connection.expect("App puts it on every request for the router")
+    connection.expect("App attaches it to every routed request")
 }
 
-/// A request with an admin token, which has this name.
+/// Requires a valid admin token, and holds the token's name.
 pub(crate) struct Operator(pub(crate) Arc<str>);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Operator {
@@ -48,7 +48,7 @@ async fn admit<B: Backend>(
     caller.admitted()
 }
 
-/// A request without a body, with a valid API key.
+/// Requires a valid API key, and counts the request as a read.
 pub(crate) struct Reader(pub(crate) Admitted);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Reader {
@@ -62,7 +62,7 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Reader {
     }
 }
 
-/// A request of a client that keeps what it has, with a valid API key.
+/// Requires a valid API key, and counts the request like an extend or a release.
 pub(crate) struct Keeper(pub(crate) Admitted);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Keeper {
@@ -76,7 +76,7 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Keeper {
     }
 }
 
-/// The parameters of the query.
+/// The parsed query string.
 pub(crate) struct Query<T>(pub(crate) T);
 
 impl<S: Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
@@ -98,22 +98,23 @@ impl<S: Sync> FromRequestParts<S> for LockPath {
     }
 }
 
-/// The key in this segment of the path. Decoded here, because axum would accept malformed percent-encoding.
+/// Parses a path segment as a lock key. Decodes it here, because axum would accept malformed
+/// percent-encoding.
 fn key_at(head: &Parts, segment: usize) -> Result<Key, Problem> {
     let segment = head.uri.path().split('/').nth(segment);
     key_in_path(segment.unwrap_or_default())
 }
 
-/// Who looks at a lock of others, or ends its grants and waits.
+/// The caller of a lock administration route or an event stream.
 pub(crate) enum Principal {
-    /// An API key, within its own identity.
+    /// An API key, restricted to its own identity.
     Key(Box<Admitted>),
     /// The name of an admin token.
     Operator(Arc<str>),
 }
 
-/// A lock, and who wants something of it: `/v1/locks/{key}…` with an API key, `/admin/locks/{identity}/{key}…` with an
-/// admin token.
+/// The caller and the lock of `/v1/locks/{key}…` (API key) or `/admin/locks/{identity}/{key}…`
+/// (admin token).
 pub(crate) struct TargetLock(pub(crate) Principal, pub(crate) Resource);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
@@ -169,7 +170,7 @@ impl<S: Send + Sync> FromRequestParts<S> for TicketPath {
     }
 }
 
-/// The parameter `{id}` of the path.
+/// The licence id in the path parameter `{id}`.
 pub(crate) struct LicencePath(pub(crate) LicenceId);
 
 impl<S: Send + Sync> FromRequestParts<S> for LicencePath {
@@ -181,7 +182,7 @@ impl<S: Send + Sync> FromRequestParts<S> for LicencePath {
     }
 }
 
-/// The parameter `{key}` of the path.
+/// The API key id in the path parameter `{key}`.
 pub(crate) struct ApiKeyPath(pub(crate) KeyId);
 
 impl<S: Send + Sync> FromRequestParts<S> for ApiKeyPath {
@@ -193,7 +194,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ApiKeyPath {
     }
 }
 
-/// The parameter `{id}` of the path, for a session.
+/// The session id in the path parameter `{id}`.
 pub(crate) struct SessionPath(pub(crate) SessionId);
 
 impl<S: Send + Sync> FromRequestParts<S> for SessionPath {
@@ -205,7 +206,7 @@ impl<S: Send + Sync> FromRequestParts<S> for SessionPath {
     }
 }
 
-/// The parameter `{id}` of the path, for a node.
+/// The node id in the path parameter `{id}`.
 pub(crate) struct MemberPath(pub(crate) NodeId);
 
 impl<S: Send + Sync> FromRequestParts<S> for MemberPath {
@@ -214,7 +215,7 @@ impl<S: Send + Sync> FromRequestParts<S> for MemberPath {
     async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, Problem> {
         let id = parameter(head, state, "id", |text| text.parse().ok()).await;
         Ok(Self(id.ok_or_else(|| {
-            Problem::new(Code::MemberNotFound, "the id of a node is a number")
+            Problem::new(Code::MemberNotFound, "the node id must be a number")
         })?))
     }
 }

@@ -1,6 +1,6 @@
 //! Waits for the node, and turns its decisions into responses.
 //!
-//! The node bounds its own work. The bounds here are for a node that fails to.
+//! The node has its own timeouts. The timeouts here are a fallback.
 
 use std::future::Future;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub(crate) async fn read<T>(
     match poll_or_timeout(bound, read).await {
         Some(Err(NodeError::Unknown)) | None => Err(Problem::new(
             Code::NoLeader,
-            "the cluster did not answer this read in time",
+            "the read timed out waiting for the cluster",
         )),
         Some(read) => Ok(read?),
     }
@@ -42,7 +42,7 @@ pub(crate) async fn read_table<B: Backend, T>(
     read(state.limits.answer_margin, reading).await
 }
 
-/// Refuses a request that this node cannot serve yet, or no longer.
+/// Fails with 503 unless this node is ready.
 pub(crate) fn check_ready<B: Backend>(state: &AppState<B>) -> Result<(), Problem> {
     let status = state.backend.status();
     if status.is_ready {
@@ -57,7 +57,7 @@ pub(crate) fn check_ready<B: Backend>(state: &AppState<B>) -> Result<(), Problem
     }
     Err(Problem::new(
         Code::NotReady,
-        "this node is not ready: it knows no leader, or has not applied everything that was committed when it started",
+        "this node is not ready: it has no leader, or is still catching up with the log after its start",
     ))
 }
 
@@ -72,8 +72,8 @@ pub(crate) async fn decision(
         .map_err(Problem::from)
 }
 
-/// Waits for a decision and responds to it. `reply` makes the response to the expected outcome, and returns any
-/// other.
+/// Waits for a decision, and builds the response. `reply` converts the expected outcome, and
+/// returns any other outcome as `Err`.
 pub(crate) async fn write<B: Backend>(
     state: &AppState<B>,
     write: impl Future<Output = Result<Decision, NodeError>>,
@@ -100,7 +100,7 @@ pub(crate) fn no_content() -> Response<Body> {
     response
 }
 
-/// The problem for an outcome other than the expected one.
+/// Converts a refusal or an unexpected outcome into an error response.
 pub(crate) fn refused<B: Backend>(
     state: &AppState<B>,
     log_index: u64,
@@ -118,13 +118,13 @@ pub(crate) fn refused<B: Backend>(
         let wait_ms = renewed_ms.saturating_sub(state.wall_ms());
         return problem.retry_after(Duration::from_millis(wait_ms));
     }
-    // A node never returns these. Nothing can be concluded from one, so the outcome counts as unknown.
-    // Its fields are left out: a grant has the holder's uuid.
+    // The node never returns these outcomes, so report the outcome as unknown. Only the variant is
+    // logged, because a grant contains the holder's uuid.
     let outcome = format!("{outcome:?}");
     tracing::error!(
         outcome = outcome.split(['(', ' ']).next(),
         log_index,
-        "the node's outcome does not fit the request"
+        "unexpected outcome for this type of request"
     );
     Problem::new(Code::OutcomeUnknown, NodeError::Unknown.to_string())
 }
@@ -144,10 +144,10 @@ pub(crate) async fn not_found() -> Problem {
     )
 }
 
-/// The router adds the header `Allow`.
+/// Responds with 405. The router adds the `Allow` header.
 pub(crate) async fn method_not_allowed() -> Problem {
     Problem::new(
         Code::MethodNotAllowed,
-        "this path does not support the method; the header Allow lists those that it does",
+        "this path does not support the method; the Allow header lists the supported methods",
     )
 }

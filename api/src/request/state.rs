@@ -30,7 +30,7 @@ pub(crate) struct AppState<B> {
     pub(crate) unknown_api_keys: UnknownKeys,
     pub(crate) unknown_licence_keys: UnknownKeys,
     pub(crate) limits: Limits,
-    /// `None`: the admin routes are off.
+    /// `None`: the admin routes are disabled.
     pub(crate) admin_tokens: Option<AdminTokens>,
     pub(crate) audit_file: Option<Arc<dyn AuditFile>>,
     pub(crate) licence_rate: Option<LicenceRate>,
@@ -41,18 +41,18 @@ pub(crate) struct AppState<B> {
     pub(crate) time_shares: TimeShares,
     pub(crate) waits_end: StopSignal,
     pub(crate) streams_end: StopSignal,
-    /// One backup at a time: each may copy the whole table.
+    /// Allows one backup at a time, because each may copy the whole table.
     pub(crate) backups: Arc<Semaphore>,
     pub(crate) http_metrics: Arc<HttpMetrics>,
     pub(crate) metrics_access: MetricsAccess,
     pub(crate) gauges: Arc<Gauges>,
     pub(crate) browsers: Arc<Browsers>,
     pub(crate) retry_costs: RetryCosts,
-    /// Whether a response names a better lease.
+    /// True if responses to acquires recommend a lease.
     pub(crate) advises: bool,
 }
 
-/// A moment in a shutdown.
+/// A one-shot signal for a stage of the shutdown.
 #[derive(Default)]
 pub(crate) struct StopSignal {
     is_reached: AtomicBool,
@@ -66,7 +66,7 @@ impl StopSignal {
     }
 
     pub(crate) async fn wait(&self) {
-        // It counts notifications from here on, so none is missed behind the check.
+        // Registered before the check, so that a notification just after the check is not missed.
         let reached = self.reached.notified();
         if !self.is_reached.load(Ordering::Acquire) {
             reached.await;

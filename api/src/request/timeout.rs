@@ -1,15 +1,15 @@
-//! A timeout for work that is usually done at once.
+//! A timeout for futures that are usually ready at their first poll.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-/// Returns the output of `work`, or `None` if it takes longer than `limit`. Polls once before it
-/// arms a timer: work that is done at once does not read the clock.
+/// Returns the output of `work`, or `None` if it takes longer than `limit`. Polls once before
+/// starting a timer, so a future that is already ready does not read the clock.
 ///
-/// Hot paths pass `pin!(work)`. Each `async fn` that takes a future by value has room for a copy, and that made the
-/// future of a release 5.8 KB.
+/// Hot paths pass `pin!(work)`. Each `async fn` that takes a future by value stores a copy of it,
+/// which once made the future of a release 5.8 KB.
 pub(crate) async fn poll_or_timeout<T>(
     limit: Duration,
     work: impl Future<Output = T>,

@@ -1,7 +1,9 @@
-//! The audit log: an event for each administrative change, in the replicated state, and a line on the node that served it.
+//! The audit log. Each administrative change creates an event in the replicated state, and a log
+//! line on the node that served it.
 //!
-//! Both have ids and never a secret. The event is written before the change, so that there is no change without one.
-//! Requests that are refused before anything is proposed, as with a wrong admin token, change nothing and write nothing.
+//! Both contain ids, never secrets. The event is written before the change, so no change goes
+//! unaudited. A request that is rejected before anything is proposed, for example for an invalid
+//! admin token, writes nothing.
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
@@ -39,13 +41,13 @@ use crate::request::timeout::poll_or_timeout;
 /// A value in the details of an event is never shortened below this many bytes.
 const VALUE_BYTES_MIN: usize = 96;
 
-/// An extension of every request for the router.
+/// The request id, attached to every routed request as an extension.
 #[derive(Clone)]
 pub(crate) struct RequestId(pub(crate) HeaderValue);
 
-/// The origin of a request, as far as it is known without its credentials.
+/// The client address and request id of a request.
 pub(crate) struct Sender {
-    /// Of the client, or of a proxy in front of the nodes.
+    /// The address of the client, or of a proxy in front of the node.
     pub(crate) address: IpAddr,
     request: RequestId,
 }
@@ -58,13 +60,13 @@ impl<S: Sync> FromRequestParts<S> for Sender {
         Ok(Self {
             address: connection(head).address,
             request: request
-                .expect("App puts it on every request for the router")
+                .expect("App attaches it to every routed request")
                 .clone(),
         })
     }
 }
 
-/// The credentials that allow a change.
+/// The credentials that authorised a change.
 #[derive(Debug, Clone)]
 pub(crate) enum Actor {
     /// The name of an admin token.
@@ -83,14 +85,14 @@ impl Actor {
     }
 }
 
-/// An administrative change. It is a line in the node's log when this is dropped.
+/// An administrative change in progress. Dropping it writes a line to the node's log.
 pub(crate) struct Record {
     sender: Sender,
     by: Actor,
     action: &'static str,
-    /// What the change is about, and its values.
+    /// The target and the parameters of the change, as name-value pairs.
     details: Vec<(&'static str, String)>,
-    /// The id of what was created.
+    /// The id of the licence, API key or node that the change created.
     created: Option<String>,
     outcome: &'static str,
 }
@@ -194,8 +196,8 @@ impl Record {
         self.around(state, change).await
     }
 
-    /// Makes a change between its event and the outcome of the event. `change` returns its result,
-    /// and the id of what it created.
+    /// Writes the audit event, runs `change`, and then records the outcome. `change` returns its
+    /// result, and the id of anything that it created.
     ///
     /// All of this runs in its own task, so a client cannot suppress the outcome by disconnecting.
     pub(crate) async fn around<B: Backend, T: Send + 'static, F>(
@@ -217,7 +219,8 @@ impl Record {
                 Ok((_, created)) => ("done", created.clone()),
                 Err(problem) => (problem.code().row().code, None),
             };
-            // The response may have the only copy of a new key, so it does not wait.
+            // The response may hold the only copy of a new key, so send it before recording the
+            // outcome.
             let _ = respond.send(changed.map(|(result, _)| result));
             self.end(state, event).await;
         });
@@ -225,7 +228,7 @@ impl Record {
         response.await.map_err(|_| NodeError::Unknown)?
     }
 
-    /// Without its event, nothing is changed.
+    /// Writes the audit event. If this fails, the change must not be made.
     async fn begin<B: Backend>(&self, state: &AppState<B>) -> Result<Option<AuditId>, Problem> {
         let nothing_done = |why: &str| {
             Problem::new(
@@ -252,9 +255,9 @@ impl Record {
                     Outcome::Audited(event) => return Ok(Some(event)),
                     other => return Err(nothing_done(&format!("{other:?}"))),
                 },
-                // A version that the cluster may go back to does not know the audit log.
+                // Cluster version 1 has no audit log.
                 Some(Err(NodeError::NotUpgraded)) if is_current => return Ok(None),
-                // Unless this node does not know yet that the cluster was upgraded.
+                // This node may not have applied the upgrade yet: catch up, and try again.
                 Some(Err(NodeError::NotUpgraded)) => {
                     respond::read_table(state, Linearizable, |_| ()).await?;
                     is_current = true;
@@ -277,17 +280,20 @@ impl Record {
                 poll_or_timeout(state.limits.answer_margin, ended).await,
                 Some(Ok(_))
             ) {
-                tracing::warn!(event = event.0, "the audit log has no outcome for a change");
+                tracing::warn!(
+                    event = event.0,
+                    "failed to record the outcome of a change in the audit log"
+                );
             }
         }
         if let Some(file) = &state.audit_file
             && let Err(error) = file.append(self.line(&state, Some(&outcome))).await
         {
-            tracing::error!(%error, "the outcome of a change is missing in the audit file");
+            tracing::error!(%error, "failed to write the outcome of a change to the audit file");
         }
     }
 
-    /// A line for the file. `outcome`: `None` before the change.
+    /// Formats a line of the audit file. `outcome` is `None` before the change.
     fn line<B: Backend>(&self, state: &AppState<B>, outcome: Option<&str>) -> String {
         let line = json!({
             "time": dates::format(state.wall_ms()),
@@ -308,8 +314,8 @@ fn joined(details: &[(&str, String)]) -> String {
     details.collect::<Vec<_>>().join(" ")
 }
 
-/// Joins the details and shortens values until all of them fit into an event: first the name of a
-/// lock or a prefix, then the longest of the others.
+/// Joins the details, truncating values until they fit into an event: first a lock key or prefix,
+/// then the other values, longest first.
 fn fitted(mut details: Vec<(&str, String)>) -> String {
     let mut order: Vec<usize> = (0..details.len()).collect();
     order.sort_by_key(|at| {
@@ -329,7 +335,7 @@ fn fitted(mut details: Vec<(&str, String)>) -> String {
     joined(&details)
 }
 
-/// Shortens a text to what an event holds.
+/// Removes control characters, and truncates the text to the size limit of an event.
 fn text(full: &str) -> AuditText {
     let mut short: String = full.chars().filter(|c| !c.is_control()).collect();
     if short.len() > AUDIT_TEXT_BYTES_MAX {
@@ -340,7 +346,7 @@ fn text(full: &str) -> AuditText {
     AuditText::new(&short).expect("it was shortened")
 }
 
-/// Makes a change of the operator that is answered with 204.
+/// Proposes and audits an operator's change whose response is 204.
 pub(crate) async fn change<B: Backend>(
     state: &Arc<AppState<B>>,
     (operator, sender): (Operator, Sender),
@@ -378,7 +384,7 @@ pub(crate) async fn list<B: Backend>(
         let newest = newest.last().map_or(0, |(AuditId(newest), _)| *newest);
         if after > Some(newest) {
             return Err(Problem::invalid(format!(
-                "after must be at most {newest}, the newest event: a cluster that was restored counts from its backup"
+                "after must be at most {newest}, the id of the newest event; after a restore, ids continue from the backup"
             )));
         }
     }
@@ -386,7 +392,7 @@ pub(crate) async fn list<B: Backend>(
         return Err(Problem::new(
             Code::AuditDropped,
             format!(
-                "the oldest event is {oldest}: continue with after={}",
+                "older events were dropped, and the oldest event is {oldest}: resume with after={}",
                 oldest - 1
             ),
         ));
@@ -396,7 +402,7 @@ pub(crate) async fn list<B: Backend>(
     }))
 }
 
-/// A text that someone chose, so that it cannot look like another value.
+/// Quotes user-supplied text, so that it cannot be mistaken for another field.
 pub(crate) fn quoted(text: &impl ToString) -> String {
     format!("{:?}", text.to_string())
 }

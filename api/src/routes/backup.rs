@@ -36,7 +36,7 @@ pub(crate) async fn download<B: Backend>(
     let permit = permit.map_err(|_| {
         Problem::new(
             Code::RateLimited,
-            "this node is sending another backup: try again later, or ask another node",
+            "this node is already sending a backup: retry later, or use another node",
         )
     })?;
     let record = Record::of(sender, Actor::AdminToken(operator.0), "download-backup");

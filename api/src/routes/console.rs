@@ -21,7 +21,7 @@ use crate::request::body;
 use crate::request::connection::ClientConnection;
 use crate::request::state::AppState;
 
-/// Who has logged in.
+/// The logged-in user.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Visitor {
@@ -51,7 +51,7 @@ async fn visitor<B: Backend>(
     if let Err(problem) = &admitted
         && problem.code() == Code::Unauthorized
     {
-        // It may have been meant as an admin token. Strangers can try those slowly only.
+        // The secret may be a guess at an admin token, so apply the per-address rate limit.
         state.address_rate.check(connection.address)?;
     }
     let identity = admitted?.admitted()?.caller.identity.to_string();
@@ -61,7 +61,7 @@ async fn visitor<B: Backend>(
     })
 }
 
-/// Says who has logged in.
+/// Returns the logged-in user.
 pub(crate) async fn show<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,
@@ -79,7 +79,7 @@ pub(crate) async fn log_in<B: Backend>(
     const SECRET: &str = "secret";
     let mut headers = request.headers().clone();
     if !headers.contains_key(&FROM_CONSOLE) {
-        // Another site must not log a browser in to its own account.
+        // Prevents login CSRF.
         let detail = "the header X-Evermind-Console is required";
         return Err(Problem::invalid(detail));
     }
@@ -89,8 +89,12 @@ pub(crate) async fn log_in<B: Backend>(
         Ok(fields.required_secret(SECRET, &allowed)?.trim().to_owned())
     })?;
     let authorization = HeaderValue::from_str(&format!("Bearer {secret}"));
-    let mut authorization = authorization
-        .map_err(|_| Problem::new(Code::Unauthorized, "this is no API key and no admin token"))?;
+    let mut authorization = authorization.map_err(|_| {
+        Problem::new(
+            Code::Unauthorized,
+            "this is neither an API key nor an admin token",
+        )
+    })?;
     authorization.set_sensitive(true);
     headers.insert(AUTHORIZATION, authorization.clone());
     let visitor = visitor(&state, &headers, &connection).await?;

@@ -1,4 +1,4 @@
-//! Tells an acquire when its response was delivered. A grant that is not delivered is released again.
+//! Reports to an acquire that its response was delivered. An undelivered grant is released.
 
 use std::fmt;
 use std::pin::Pin;
@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 
 use crate::backend::PendingAcquire;
 
-/// An extension of a response that grants a lock after a wait. The connection takes the grant out, and confirms it
-/// once the socket has taken the whole response.
+/// Attached to a response that grants a lock after a wait. The connection takes the grant, and
+/// confirms it once the whole response is written to the socket.
 #[derive(Debug, Clone)]
 pub(crate) struct WaitedGrant(Arc<Mutex<Option<UndeliveredGrant>>>);
 
@@ -27,7 +27,7 @@ impl WaitedGrant {
     }
 }
 
-/// A grant whose client has no response yet. Dropping it gives the lock to the next waiter.
+/// A grant whose response is not written yet. Dropping it releases the lock.
 pub(crate) struct UndeliveredGrant(Box<dyn Deliver>);
 
 impl UndeliveredGrant {
@@ -53,7 +53,7 @@ impl<P: PendingAcquire> Deliver for P {
     }
 }
 
-/// A response body that calls [`PendingAcquire::delivered`] when it is taken to be written to the socket.
+/// A response body that calls [`PendingAcquire::delivered`] when hyper takes its data for writing.
 pub(crate) struct DeliveryBody<P> {
     response: Option<(Bytes, P)>,
 }
@@ -66,7 +66,7 @@ impl<P> DeliveryBody<P> {
     }
 }
 
-// Nothing in it is ever pinned.
+// No field is ever pinned.
 impl<P> Unpin for DeliveryBody<P> {}
 
 impl<P: PendingAcquire> Body for DeliveryBody<P> {

@@ -1,4 +1,4 @@
-//! `GET /v1/events`, `/admin/events`: what happens to locks.
+//! `GET /v1/events` and `/admin/events`: streams of lock events.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -39,20 +39,23 @@ use crate::request::parameters as param;
 use crate::request::respond;
 use crate::request::state::AppState;
 
-/// How often a quiet stream says how far it is. Proxies close connections that are quiet for longer than a minute.
-const MARK_EVERY: Duration = Duration::from_secs(15);
-/// How often a stream looks whether its node still belongs to a cluster, and whether the client needs a newer cursor.
+/// The interval between `progress` events on an idle stream. Proxies often close connections that
+/// are idle for a minute.
+const PROGRESS_EVERY: Duration = Duration::from_secs(15);
+/// The interval at which a stream checks that the node is ready, and whether the client needs a
+/// newer cursor.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// A stream ends when its node has had no leader for this long. An election takes less.
-const ALONE_MAX: Duration = Duration::from_secs(5);
-/// Holders of a snapshot that are encoded in one step.
+/// A stream is closed when its node has had no leader for this long, which is longer than an
+/// election takes.
+const LEADERLESS_MAX: Duration = Duration::from_secs(5);
+/// The number of holders of a snapshot that are encoded in one step.
 const HOLDERS_PER_STEP: usize = 256;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// Makes nginx send each part of a response at once.
+/// Disables response buffering in nginx.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-/// How a stream writes its events.
+/// The wire format of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Format {
     /// One JSON object on each line.
@@ -98,22 +101,22 @@ impl Format {
     }
 }
 
-/// The holders that a stream begins with, and that are not sent yet.
+/// The unsent part of a stream's initial snapshot.
 struct Snapshot {
     holders: Box<dyn Iterator<Item = (Key, GrantView)> + Send + Sync>,
-    _room: Page,
+    _reservation: Page,
 }
 
 impl Snapshot {
-    fn new(locks: Vec<LockView>, room: Page) -> Self {
-        // The grant behind a lock delay has had its `expired`.
+    fn new(locks: Vec<LockView>, reservation: Page) -> Self {
+        // Skip locks in a lock delay: their `expired` event has already been emitted.
         let held = locks.into_iter().filter(|lock| lock.holders > 0);
         let holders = held.flat_map(|LockView { key, grants, .. }| {
             grants.into_iter().map(move |grant| (key.clone(), grant))
         });
         Self {
             holders: Box::new(holders),
-            _room: room,
+            _reservation: reservation,
         }
     }
 
@@ -127,11 +130,11 @@ impl Snapshot {
     }
 }
 
-/// Events on their way to one client.
+/// The state of one client's event stream or long poll.
 struct Feed<B> {
     state: Arc<AppState<B>>,
     who: Principal,
-    /// Whose log-in must last.
+    /// The console login, if any. The stream closes when the browser logs out.
     browser: Option<Browser>,
     query: EventsQuery,
     format: Format,
@@ -139,13 +142,13 @@ struct Feed<B> {
     identity: Option<IdentityId>,
     snapshot: Option<Snapshot>,
     subscription: Subscription,
-    /// The newest place that the client knows.
+    /// The newest event position that was sent to the client.
     known: EventPosition,
-    /// When it learned of one without an event.
+    /// The time of the last `progress` event.
     marked: Option<Instant>,
-    /// When the node last had a leader.
+    /// The last time at which the node was ready.
     led: Instant,
-    /// The next check. Fixed, so that events which the client does not get cannot postpone it.
+    /// The time of the next periodic check. Filtered-out events do not postpone it.
     check_at: Instant,
     has_ended: bool,
 }
@@ -218,7 +221,7 @@ async fn answer<B: Backend>(
     let cluster = state.events.cluster_id;
     let after = query.after.take();
     if after.as_ref().is_some_and(|after| !after.is_of(&cluster)) {
-        let detail = "this cursor is of another cluster, or of this one before it was restored from a backup: read the present locks, and go on from now";
+        let detail = "this cursor belongs to another cluster, or predates a restore from backup: list the current locks, and watch again without a cursor";
         return Err(Problem::new(Code::CursorGone, detail));
     }
     let identity = match &who {
@@ -230,8 +233,8 @@ async fn answer<B: Backend>(
     let mut after = after.map(|after| after.position);
     let mut locks = None;
     if let (true, Some(identity)) = (query.snapshot, &identity) {
-        let room = state.pages.reserve(identity)?;
-        // The lock with the whole key comes before those whose keys begin with it.
+        let reservation = state.pages.reserve(identity)?;
+        // An exact match sorts before all longer keys with this prefix.
         let size = PageSize::snapshot(if query.is_exact { 1 } else { usize::MAX });
         let snapshot = (state.backend).list(
             Consistency::Linearizable,
@@ -242,11 +245,11 @@ async fn answer<B: Backend>(
         );
         let (mut page, position) = respond::read(state.limits.answer_margin, snapshot).await?;
         if page.next_after.is_some() && !query.is_exact {
-            let detail = "the held locks take more than 4 MiB: choose a longer prefix, or read them page by page after a first request with wait=0, whose cursor is for after";
+            let detail = "the snapshot exceeds 4 MiB: use a longer prefix, or get a cursor with wait=0, list the locks page by page, and then watch with after=<cursor>";
             return Err(Problem::new(Code::LimitReached, detail));
         }
         (page.locks).retain(|lock| !query.is_exact || lock.key.as_str() == query.prefix);
-        (locks, after) = (Some(Snapshot::new(page.locks, room)), Some(position));
+        (locks, after) = (Some(Snapshot::new(page.locks, reservation)), Some(position));
     }
     let filter = EventFilter {
         identity: identity.clone(),
@@ -288,7 +291,7 @@ fn problem(lost: EventsLost, cluster: &[u8; 16]) -> Problem {
         EventsLost::Gone { oldest, newest } => {
             let oldest = EventCursor::new(cluster, oldest).text();
             let detail = format!(
-                "this node has the events after {oldest}: read the present locks, and go on from there"
+                "this node only has the events after {oldest}: list the current locks, and resume from a newer cursor"
             );
             Problem::new(Code::CursorGone, detail).facts(Facts {
                 oldest: Some(oldest),
@@ -298,7 +301,7 @@ fn problem(lost: EventsLost, cluster: &[u8; 16]) -> Problem {
         }
         EventsLost::TooMany => {
             let detail = format!(
-                "this node serves at most {SUBSCRIBERS_PER_IDENTITY_MAX} subscribers of one identity, and {SUBSCRIBERS_MAX} in all: ask another node"
+                "this node serves at most {SUBSCRIBERS_PER_IDENTITY_MAX} subscribers per identity, and {SUBSCRIBERS_MAX} in total: use another node"
             );
             Problem::new(Code::LimitReached, detail)
         }
@@ -319,8 +322,8 @@ impl<B: Backend> Feed<B> {
         )
     }
 
-    /// Whether the client may still see events. Asked after they were read: an event from after the end of its API key is
-    /// never sent.
+    /// Checks that the client is still authorised. Called after reading events, so that an event
+    /// from after the API key's revocation is never sent.
     fn check(&self) -> Result<(), Problem> {
         if (self.browser).is_some_and(|browser| !self.state.browsers.is_logged_in(browser)) {
             return Err(Problem::new(
@@ -334,8 +337,8 @@ impl<B: Backend> Feed<B> {
         Ok(())
     }
 
-    /// Responds with the next events, or with none at this time. If the log fills up meanwhile, the client gets a newer
-    /// cursor early.
+    /// Long-polls: responds with the next events, or with an empty batch at `until`. Responds early
+    /// with a newer cursor if the client's cursor is about to drop out of the event buffer.
     async fn poll(&mut self, until: Instant) -> Result<Response<Body>, Problem> {
         let (state, identity) = (Arc::clone(&self.state), self.identity.clone());
         loop {
@@ -346,7 +349,7 @@ impl<B: Backend> Feed<B> {
                 () = self.subscription.changed() => Instant::now() >= until + CHECK_EVERY,
                 () = sleep_until(until.min(self.check_at)) => {
                     self.check_at = Instant::now() + CHECK_EVERY;
-                    Instant::now() >= until || self.subscription.is_outrun(self.known) || self.is_alone()
+                    Instant::now() >= until || self.subscription.is_outrun(self.known) || self.is_leaderless()
                 }
             };
             let step = || self.respond(is_last);
@@ -374,13 +377,14 @@ impl<B: Backend> Feed<B> {
         (self.subscription).read(|change| self.query.has(&kind(change)))
     }
 
-    /// Whether the node has been without a leader for so long that the client should go on at another one.
-    fn is_alone(&mut self) -> bool {
+    /// Returns `true` if the node has had no leader for so long that the client should resume on
+    /// another node.
+    fn is_leaderless(&mut self) -> bool {
         let now = Instant::now();
         if self.state.backend.status().is_ready {
             self.led = now;
         }
-        now - self.led >= ALONE_MAX
+        now - self.led >= LEADERLESS_MAX
     }
 
     /// Returns the next part of the stream; `None` at its end.
@@ -398,22 +402,23 @@ impl<B: Backend> Feed<B> {
             self.snapshot = None;
         }
         loop {
-            let mut is_mark_due = self.marked.is_none();
-            // New events come last: a stream with a backlog must still end, and report its progress.
+            let mut is_progress_due = self.marked.is_none();
+            // New events have the lowest priority, so that a stream with a backlog still closes at
+            // shutdown and reports its progress.
             tokio::select! {
                 biased;
-                // With a last mark, so that the client goes on from here at another node.
-                () = state.streams_end.wait() => (self.has_ended, is_mark_due) = (true, true),
-                () = ready(()), if is_mark_due => {}
+                // Send a final `progress` event, so that the client can resume on another node.
+                () = state.streams_end.wait() => (self.has_ended, is_progress_due) = (true, true),
+                () = ready(()), if is_progress_due => {}
                 () = sleep_until(self.check_at) => {
                     self.check_at = Instant::now() + CHECK_EVERY;
-                    self.has_ended = self.is_alone();
-                    let is_quiet = self.marked.is_none_or(|marked| marked.elapsed() >= MARK_EVERY);
-                    is_mark_due = is_quiet || self.has_ended || self.subscription.is_outrun(self.known);
+                    self.has_ended = self.is_leaderless();
+                    let is_quiet = self.marked.is_none_or(|marked| marked.elapsed() >= PROGRESS_EVERY);
+                    is_progress_due = is_quiet || self.has_ended || self.subscription.is_outrun(self.known);
                 }
                 () = self.subscription.changed() => {}
             }
-            let step = || self.next_part(is_mark_due);
+            let step = || self.next_part(is_progress_due);
             let text = state.time_shares.run(identity.as_ref(), step).await;
             if !text.is_empty() {
                 return Some(text.into());
@@ -422,7 +427,7 @@ impl<B: Backend> Feed<B> {
     }
 
     /// Encodes the next events, which may be none.
-    fn next_part(&mut self, is_mark_due: bool) -> Vec<u8> {
+    fn next_part(&mut self, is_progress_due: bool) -> Vec<u8> {
         let mut text = Vec::new();
         let Ok(batch) = self.read() else {
             self.has_ended = true;
@@ -439,7 +444,7 @@ impl<B: Backend> Feed<B> {
             self.format.write(&self.reply(*at, event), &mut text);
             self.known = *at;
         }
-        if is_mark_due {
+        if is_progress_due {
             self.marked = Some(Instant::now());
             self.known = batch.upto;
             let mark = events::progress(self.cursor(batch.upto));

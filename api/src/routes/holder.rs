@@ -1,4 +1,4 @@
-//! What a refusal says about the grant that is in the way.
+//! Describes the current holder in a `lock_held` response.
 
 use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::{Outcome, Refusal};
@@ -9,8 +9,9 @@ use crate::contract::lock_replies::Config;
 use crate::contract::problem::{Facts, Problem};
 use crate::request::state::AppState;
 
-/// Adds which of several keys the holder has, what it says about itself, and its lock delay. The log entry of the refusal
-/// does not have these, so they are missing if the grant has ended just now.
+/// Adds the holder's owner label, metadata and lock delay, and for a multi-key acquire the key that
+/// is held. They are read after the decision, so they are missing if the lock was released in
+/// between.
 pub(super) fn describe_holder<B: Backend>(
     state: &AppState<B>,
     identity: &IdentityId,

@@ -1,4 +1,5 @@
-//! `GET`, `POST` and `DELETE /api-key`: a team lists, creates and deletes its own API keys with its licence key.
+//! `GET`, `POST` and `DELETE /api-key`: a team lists, creates and deletes its own API keys with its
+//! licence key.
 
 use std::sync::Arc;
 
@@ -124,7 +125,7 @@ pub(crate) async fn delete<B: Backend>(
         }
         let (id, licence) = find_licence(&state, &wanted.licence_key).await?;
         let hash = hash(wanted.api_key.as_bytes());
-        // Only for the audit log: the deletion leaves no way from the key to its id.
+        // Only for the audit log: after the deletion, the key's id can no longer be looked up.
         let found = auth::find_key(&state, &state.unknown_api_keys, hash, LockTable::api_key);
         let found = respond::read(state.limits.answer_margin, found).await?;
         let action = Action::DeleteApiKey { licence, hash };
@@ -147,7 +148,8 @@ async fn open<B: Backend>(
     body::take(request, state.limits.body_timeout).await
 }
 
-/// Returns an active licence, and the hash of its key. An unknown key is refused here, before anything is proposed.
+/// Returns an active licence, and the hash of its key. An unknown key is refused here, before
+/// anything is proposed.
 async fn find_licence<B: Backend>(
     state: &AppState<B>,
     key: &str,

@@ -181,7 +181,7 @@ pub(crate) async fn update<B: Backend>(
     let record = record.with_any("before", before);
     let updated = record.decide(&state, action, respond::done).await;
     updated.map_err(|problem| {
-        // The refusal is written for clients.
+        // The default message is meant for clients, not for the operator.
         let problem = if problem.code() == Code::LicenceInactive {
             problem.explain("the licence was revoked, which is permanent: create another")
         } else {
@@ -191,7 +191,7 @@ pub(crate) async fn update<B: Backend>(
     })
 }
 
-/// What an update may change.
+/// Formats the updatable fields of a licence for the audit log.
 fn before(view: &LicenceView) -> String {
     let limit = view
         .limit

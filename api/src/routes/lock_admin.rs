@@ -1,4 +1,4 @@
-//! Who waits for a lock, and how someone else ends its grants and waits.
+//! Lock administration: list or evict waiters, force a release, change a semaphore's limit.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ use crate::request::state::AppState;
 use crate::request::{body, respond};
 
 impl Principal {
-    /// The API key, if it is one.
+    /// Returns the API key id, or `None` for the operator.
     fn key(&self) -> Option<KeyId> {
         match self {
             Self::Key(admitted) => Some(admitted.caller.id),
@@ -47,8 +47,8 @@ impl Principal {
         }
     }
 
-    /// Refuses a key before anything is proposed. The log entry checks it again. Each try leaves two events in the audit
-    /// log, so a team has a limit, as for the API keys that it makes.
+    /// Checks the `force` permission before anything is proposed; the state machine checks it
+    /// again. Each attempt writes to the audit log, so API keys are also rate-limited by address.
     fn may_force<B>(&self, state: &AppState<B>, from: &Sender, key: &str) -> Result<(), Problem> {
         let Self::Key(admitted) = self else {
             return Ok(());
@@ -101,16 +101,18 @@ pub(crate) async fn locks<B: Backend>(
         ..
     } = query
     else {
-        return Err(Problem::invalid("for one lock, add its name to the path"));
+        return Err(Problem::invalid(
+            "to read one lock, append its key to the path",
+        ));
     };
-    let room = state.pages.reserve(&identity)?;
+    let reservation = state.pages.reserve(&identity)?;
     let size = PageSize::listing(limit);
     let read = (state.backend).list(Linearizable, &identity, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     let cursor = page.next_after.as_ref().map(cursor);
     let encode = || json_bytes(&locks_page(&page, cursor));
     let bytes = state.time_shares.run(None, encode).await;
-    Ok(ok(Body::from(room.hold(bytes))))
+    Ok(ok(Body::from(reservation.hold(bytes))))
 }
 
 /// List the waiters of a lock
@@ -131,7 +133,7 @@ pub(crate) async fn waiters<B: Backend>(
     if let Principal::Key(admitted) = &who {
         check_terms(&admitted.caller, Permission::Read, resource.key.as_str())?;
     }
-    let room = state.pages.reserve(&resource.identity)?;
+    let reservation = state.pages.reserve(&resource.identity)?;
     let WaitersQuery {
         after,
         limit,
@@ -145,7 +147,7 @@ pub(crate) async fn waiters<B: Backend>(
     let encode = || json_bytes(&waiters_page(&page));
     let payer = who.key().map(|_| &resource.identity);
     let bytes = state.time_shares.run(payer, encode).await;
-    Ok(ok(Body::from(room.hold(bytes))))
+    Ok(ok(Body::from(reservation.hold(bytes))))
 }
 
 /// Force the release of a lock

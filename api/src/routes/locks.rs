@@ -46,7 +46,8 @@ use crate::request::state::AppState;
 
 const ADVICE: HeaderName = HeaderName::from_static("evermind-advice");
 
-/// Clients send a request without an answer to a second node after a second.
+/// A safety margin for recognising hedged requests. Clients repeat an unanswered request on a
+/// second node after 1 s.
 const HEDGE_MIN: Duration = Duration::from_millis(500);
 
 /// Calls the handlers below without axum's router, which costs a request a dozen allocations.
@@ -60,10 +61,10 @@ pub(crate) trait LockRoutes: Send + Sync {
         request: Request<Body>,
     ) -> Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 
-    /// Answers every acquire that waits for a lock, because the server stops.
+    /// Fails every waiting acquire with 503, for shutdown.
     fn end_waits(&self);
 
-    /// Ends every stream of events.
+    /// Closes every event stream, for shutdown.
     fn end_streams(&self);
 }
 
@@ -85,7 +86,7 @@ impl<B: Backend> LockRoutes for AppState<B> {
             LockOperation::Release => {
                 Box::pin(async { release(state, connection, request).await.into_response() })
             }
-            LockOperation::Other => unreachable!("the router has all others"),
+            LockOperation::Other => unreachable!("other operations go through the router"),
         }
     }
 
@@ -152,8 +153,8 @@ pub(crate) async fn acquire<B: Backend>(
     granted.map_err(|problem| problem.soften(soft_fail).config(config))
 }
 
-/// Generates a `UUIDv7` with 74 random bits. `Uuid::now_v7` would take 42 of them from a counter that
-/// request ids share, and those are public.
+/// Generates a `UUIDv7` with 74 random bits. `Uuid::now_v7` would take 42 of them from a counter
+/// that request ids share, and those are public.
 fn new_holder() -> Holder {
     Holder::uuid(Uuid::new_v7(Timestamp::now(NoContext)).into_bytes())
 }
@@ -206,14 +207,15 @@ async fn wait_for_grant<B: Backend>(
             }) = &other
                 && began.elapsed() + HEDGE_MIN >= Duration::from_millis(window_ms)
             {
-                // Otherwise it joined the wait of a request that another node has answered too.
+                // A shorter wait means that this is a hedged request, whose wait another node has
+                // already counted.
                 note_wait(state, caller, config, (window_ms, None), *attempts);
             }
             let problem = refused(state, log_index, other.clone());
             let problem = describe_holder(state, &caller.identity, config, &other, problem);
             state.refusal_log.note(caller.licence, &problem);
             if !problem.is_unknown() {
-                // The wait ended without a grant: there is nothing to release.
+                // No lock was granted, so there is nothing to release.
                 pending.delivered();
             }
             return Err(problem);
@@ -248,8 +250,8 @@ async fn wait_for_grant<B: Backend>(
     let mut response = if granted.waited_ms == 0 {
         ok(Body::new(DeliveryBody::new(bytes, pending)))
     } else {
-        // A client that waited may have disconnected meanwhile: its connection checks that before it
-        // writes the response.
+        // A client that waited may have disconnected meanwhile: its connection checks that before
+        // it writes the response.
         let mut response = ok(Body::from(bytes));
         response.extensions_mut().insert(WaitedGrant::new(pending));
         response
@@ -286,7 +288,8 @@ fn resource(identity: &IdentityId, key: &Key) -> Resource {
     }
 }
 
-/// Names a lease that suits the use of this lock better, if it differs much from what its clients ask for.
+/// Adds a recommended lease, if it differs significantly from the lease that clients request for
+/// this lock.
 fn advise<B: Backend>(state: &AppState<B>, resource: &Resource, headers: &mut HeaderMap) {
     let now_ms = state.cluster_ms();
     if let Some(lease_ms) = state.events.statistics.better_lease_ms(resource, now_ms)
@@ -296,7 +299,7 @@ fn advise<B: Backend>(state: &AppState<B>, resource: &Resource, headers: &mut He
     }
 }
 
-/// Shows the limit that a semaphore has, if someone has set one. The request may have another.
+/// Reports a semaphore's pinned limit, if it has one, instead of the limit in the request.
 fn show_limit<B: Backend>(state: &AppState<B>, identity: &IdentityId, config: &mut Config) {
     if config.share.limit.is_some() {
         let resource = resource(identity, &config.key);
@@ -305,7 +308,7 @@ fn show_limit<B: Backend>(state: &AppState<B>, identity: &IdentityId, config: &m
     }
 }
 
-/// Notes what a wait has cost, for [`super::statistics::optimize`].
+/// Records the cost of a wait, for [`super::statistics::optimize`].
 fn note_wait<B: Backend>(
     state: &AppState<B>,
     caller: &FoundKey,
@@ -451,7 +454,8 @@ pub(crate) async fn release<B: Backend>(
         .map_err(|problem: Problem| problem.soften(wanted.soft_fail))
 }
 
-/// The lowest token that a store is to accept from now on. The tokens of a semaphore have no order.
+/// Returns the lowest fencing token that a protected resource should accept from now on. Semaphores
+/// have no such token.
 fn fence_from<B: Backend>(
     state: &AppState<B>,
     resource: &Resource,
@@ -463,7 +467,8 @@ fn fence_from<B: Backend>(
         Share::Shared => {
             mutant!(ReaderFencesReaders: return Some(token));
             mutant!(WriterNotFenced: return Some(1));
-            // The grant may have ended since. Then it must not fence out the readers that remain.
+            // If the grant has been released or has expired since, it must not fence off the
+            // remaining readers.
             let from = state.find_local(|table| table.fence_from(resource, token));
             Some(from.unwrap_or(0))
         }

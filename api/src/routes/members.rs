@@ -137,7 +137,7 @@ pub(crate) async fn change<B: Backend>(
         .and_then(|other| Some((other, status.left_without(other)?)));
     if let Some((node, old)) = itself.or(replaced) {
         let detail = format!(
-            "node {node} is to replace node {old}, which would leave without a successor: first cancel that with `evermind cluster promote {old}`"
+            "node {node} is replacing node {old}, which would then be removed without a replacement: first cancel its removal with `evermind cluster promote {old}`"
         );
         return Err(Problem::new(Code::ClusterConflict, detail).soften(wanted.soft_fail));
     }
@@ -157,8 +157,8 @@ pub(crate) async fn change<B: Backend>(
     changed.map_err(soften)
 }
 
-/// Refuses if the voters other than `node` have no majority that is up. They are probed, because a
-/// follower has no other evidence, and a leader's may be seconds old.
+/// Fails if the voters other than `node` have no reachable quorum. The voters are probed, because a
+/// follower has no liveness information, and a leader's may be seconds old.
 async fn check_majority_without<B: Backend>(
     backend: &B,
     status: &ClusterStatus,

@@ -22,7 +22,8 @@ use crate::request::state::AppState;
 const OPEN_METRICS: HeaderValue =
     HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
 
-/// Headers that a browser adds to a cross-origin request, or a reverse proxy to one that it forwards.
+/// Headers that a browser adds to a cross-origin request, or a reverse proxy to one that it
+/// forwards.
 const INDIRECT: [&str; 5] = ["origin", "forwarded", "via", "x-forwarded-for", "x-real-ip"];
 
 pub(crate) async fn show<B: Backend>(
@@ -41,7 +42,7 @@ pub(crate) async fn show<B: Backend>(
         MetricsAccess::Off => {
             return Err(Problem::new(
                 Code::NotFound,
-                "the metrics are off, because other machines can reach this node: start it with --metrics-token-file",
+                "metrics are disabled because this node is reachable from other machines: start it with --metrics-token-file",
             ));
         }
         MetricsAccess::Tokens(tokens) => {
@@ -57,8 +58,8 @@ pub(crate) async fn show<B: Backend>(
     Ok(response)
 }
 
-/// Returns whether a program on this machine addressed the request to loopback. The peer address
-/// does not prove that: a web page can reach loopback by DNS rebinding, and so can a proxy's clients.
+/// Returns `true` if a local process addressed the request to loopback. The source address does not
+/// prove that: a web page can reach loopback by DNS rebinding, and so can the clients of a proxy.
 fn is_local(headers: &HeaderMap) -> bool {
     let authority = headers.get(HOST).map(HeaderValue::as_bytes);
     let Ok(authority) = Authority::try_from(authority.unwrap_or_default()) else {

@@ -73,7 +73,8 @@ async fn one<B: Backend>(
     }
 }
 
-/// Reads are not in the log, so this is where the terms of an API key apply to them.
+/// Checks an API key's permissions and key prefix. Reads bypass the state machine, so this is their
+/// only check.
 pub(super) fn check_terms(
     caller: &FoundKey,
     permission: Permission,
@@ -115,7 +116,7 @@ pub(crate) async fn locks<B: Backend>(
         } => (prefix, after, limit, consistency),
     };
     check_terms(caller, Permission::Read, &prefix)?;
-    let room = state.pages.reserve(&caller.identity)?;
+    let reservation = state.pages.reserve(&caller.identity)?;
     let size = PageSize::listing(limit);
     let read = (state.backend).list(consistency, &caller.identity, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
@@ -124,7 +125,7 @@ pub(crate) async fn locks<B: Backend>(
     let cursor = page.next_after.as_ref().map(cursor);
     let encode = || json_bytes(&locks_page(&page, cursor));
     let bytes = state.time_shares.run(Some(&caller.identity), encode).await;
-    Ok(ok(Body::from(room.hold(bytes))))
+    Ok(ok(Body::from(reservation.hold(bytes))))
 }
 
 /// Read the cluster status

@@ -1,4 +1,4 @@
-//! `/v1/sessions`: locks that last as long as their client gives signs of life.
+//! `/v1/sessions`: sessions hold their locks for as long as the client sends keep-alives.
 
 use std::sync::Arc;
 

@@ -23,7 +23,7 @@ use crate::request::extract::{Query, Reader};
 use crate::request::parameters as param;
 use crate::request::state::AppState;
 
-/// A summary takes some microseconds. This many are one step of a time share.
+/// The number of summaries per time-share step. Each takes a few microseconds.
 const SUMMARIES_AT_ONCE: usize = 32;
 
 /// Read usage statistics of the busiest locks
@@ -44,11 +44,11 @@ pub(crate) async fn keys<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let identity = &admitted.caller.identity;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
-    let room = state.pages.reserve(identity)?;
+    let reservation = state.pages.reserve(identity)?;
     let (since_ms, mut locks) = summaries(&state, identity, &query.prefix).await;
     let encode = || json_bytes(&top_statistics(since_ms, &mut locks, &query));
     let bytes = state.time_shares.run(Some(identity), encode).await;
-    Ok(ok(Body::from(room.hold(bytes))))
+    Ok(ok(Body::from(reservation.hold(bytes))))
 }
 
 /// Get advice on lock settings
@@ -71,7 +71,7 @@ pub(crate) async fn optimize<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let identity = &admitted.caller.identity;
     check_terms(&admitted.caller, Permission::Read, &prefix)?;
-    let room = state.pages.reserve(identity)?;
+    let reservation = state.pages.reserve(identity)?;
     let (since_ms, locks) = summaries(&state, identity, &prefix).await;
     let encode = || {
         let locks = advised_statistics(since_ms, &locks, goal);
@@ -84,10 +84,11 @@ pub(crate) async fn optimize<B: Backend>(
         json_bytes(&retry_costs_reply(since, &costs, locks))
     };
     let bytes = state.time_shares.run(Some(identity), encode).await;
-    Ok(ok(Body::from(room.hold(bytes))))
+    Ok(ok(Body::from(reservation.hold(bytes))))
 }
 
-/// How far the statistics go back, in ms, and those of the locks that start with `prefix`.
+/// Returns the period that the statistics cover, in ms, and the summaries of the locks whose keys
+/// start with `prefix`.
 async fn summaries<B: Backend>(
     state: &AppState<B>,
     identity: &IdentityId,
@@ -126,7 +127,7 @@ pub(crate) async fn arrivals<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     check_terms(&admitted.caller, Permission::Read, key.as_str())?;
     let identity = admitted.caller.identity.clone();
-    let room = state.pages.reserve(&identity)?;
+    let reservation = state.pages.reserve(&identity)?;
     let resource = Resource { identity, key };
     let encode = || {
         json_bytes(&arrivals_reply(
@@ -137,5 +138,5 @@ pub(crate) async fn arrivals<B: Backend>(
         .time_shares
         .run(Some(&resource.identity), encode)
         .await;
-    Ok(ok(Body::from(room.hold(bytes))))
+    Ok(ok(Body::from(reservation.hold(bytes))))
 }

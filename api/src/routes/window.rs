@@ -3,14 +3,15 @@
 use evermind_lock::mutant;
 use fastrand::Rng;
 
-/// Draws the waiting window of one request, in ms: for each retry `delay_ms` and a random 0 to `jitter_ms`.
+/// Returns the waiting window of a request, in ms: for each retry, `delay_ms` plus a random 0 to
+/// `jitter_ms`.
 pub(crate) fn draw(attempts: u32, delay_ms: u64, jitter_ms: u64) -> u64 {
     mutant!(WindowOneShort: let attempts = attempts.saturating_sub(1));
     let fixed = u64::from(attempts) * delay_ms;
     if attempts == 0 || jitter_ms == 0 {
         return fixed;
     }
-    // Jitter only spreads clients out. Without randomness from the kernel, the mean will do.
+    // Jitter only spreads out clients, so fall back to its mean if the kernel has no randomness.
     let Ok(seed) = getrandom::u64() else {
         return fixed + u64::from(attempts) * jitter_ms / 2;
     };

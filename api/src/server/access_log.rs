@@ -1,4 +1,4 @@
-//! One log line for each request, however it ends.
+//! Writes one log line for each request, including failed and abandoned requests.
 
 use std::time::Instant;
 
@@ -10,12 +10,13 @@ use crate::log_throttle::LogThrottle;
 use crate::metrics::http::{HttpMetrics, Operation, Outcome};
 use crate::routes::delivery::WaitedGrant;
 
-/// Without a majority, every request would write a line.
+/// Without a quorum, every request would log a warning.
 static UNAVAILABLE: LogThrottle = LogThrottle::new();
 static UNKNOWN: LogThrottle = LogThrottle::new();
 static FAILED: LogThrottle = LogThrottle::new();
 
-/// A request in progress. Its path, query, headers and body can contain secrets, and are never logged.
+/// A request in progress. Its path, query, headers and body can contain secrets, and are never
+/// logged.
 pub(crate) struct AccessLog<'a> {
     metrics: &'a HttpMetrics,
     /// Every route, as in `/v1/locks/{key}`.
@@ -55,7 +56,6 @@ impl<'a> AccessLog<'a> {
         &self.id
     }
 
-    /// The id of the request.
     pub(crate) fn id(&self) -> &str {
         // Visible ASCII, so this cannot fail.
         self.id.to_str().unwrap_or_default()
@@ -93,7 +93,7 @@ impl Drop for AccessLog<'_> {
         self.metrics.count(self.operation, self.outcome, elapsed);
         let (method, request_id) = (&self.method, self.id());
         match self.status {
-            // A node logs by itself when it becomes ready or stops being so.
+            // The node already logs changes of its readiness.
             Some(status) if status.is_server_error() && self.uri.path() != "/readyz" => {
                 let throttle = match status {
                     StatusCode::SERVICE_UNAVAILABLE => &UNAVAILABLE,

@@ -1,4 +1,4 @@
-//! From one request to one response.
+//! Turns one request into one response.
 
 use std::mem::take;
 use std::net::IpAddr;
@@ -39,9 +39,9 @@ pub struct App {
     limits: Arc<Limits>,
     metrics: Arc<HttpMetrics>,
     browsers: Arc<Browsers>,
-    /// `None` if no page may call.
+    /// `None` if CORS is disabled.
     cors: Option<Arc<Cors>>,
-    /// The label of this node's place, if it has one.
+    /// The node's region label, if it has one.
     region: Option<HeaderValue>,
     paths: Arc<[&'static str]>,
 }
@@ -70,7 +70,8 @@ impl App {
         }
     }
 
-    /// Names this node's region in every response. A label that is empty, or that no header can carry, is left out.
+    /// Sends `label` in the `Evermind-Region` header of every response. A label that is empty or
+    /// not a valid header value is ignored.
     #[must_use]
     pub fn in_region(mut self, label: &str) -> Self {
         let label = (!label.is_empty()).then_some(label);
@@ -78,7 +79,7 @@ impl App {
         self
     }
 
-    /// Every path, with parameters as in `/v1/locks/{key}`.
+    /// Returns the path templates of all routes, such as `/v1/locks/{key}`.
     pub fn paths(&self) -> &[&'static str] {
         &self.paths
     }
@@ -88,7 +89,7 @@ impl App {
         self.locks.end_waits();
     }
 
-    /// Ends every response that has no end of its own. Its client goes on at another node.
+    /// Closes every event stream. Clients resume on another node.
     pub(crate) fn end_streams(&self) {
         self.locks.end_streams();
     }
@@ -120,8 +121,8 @@ impl App {
         response
     }
 
-    /// Answers one request from this address. Dropping the future means that the client disconnected: an acquire that
-    /// waits for a lock is abandoned.
+    /// Answers one request from the client address `from`. Dropping the future counts as a client
+    /// disconnect, and cancels a waiting acquire.
     pub async fn call(&self, request: Request<Body>, from: IpAddr) -> Response<Body> {
         let connection = ClientConnection {
             address: from,
@@ -139,8 +140,9 @@ impl App {
         let operation = LockOperation::of(&request);
         let id = request_id(request.headers());
         let log = AccessLog::new(&request, operation, id, &self.metrics, &self.paths);
-        // If a request has both `Transfer-Encoding` and `Content-Length`, hyper uses the first and drops the second, so
-        // such a request cannot be recognized here. RFC 9112, section 6.1, forbids another request behind it.
+        // If a request has both `Transfer-Encoding` and `Content-Length`, hyper drops the latter,
+        // so the conflict cannot be detected here. RFC 9112, section 6.1, requires closing the
+        // connection after such a request, so every chunked request closes it.
         let is_chunked = request.headers().contains_key(TRANSFER_ENCODING);
         let cross_origin = self.cors.as_ref().map(|cors| cors.check(&request));
         let mut response = match one_host(&request).and_then(|()| plain_chunks(&request)) {
@@ -169,7 +171,7 @@ impl App {
 
     fn name_region(&self, headers: &mut HeaderMap) {
         if let Some(region) = &self.region {
-            // The copy shares its bytes.
+            // Cloning does not copy the bytes.
             headers.insert(REGION, region.clone());
         }
     }
@@ -190,7 +192,8 @@ impl App {
             }
             extensions.insert(connection);
             extensions.insert(RequestId(id.clone()));
-            // The router is a service that is always ready. Its large future is boxed, or lock requests would copy it.
+            // The router is a service that is always ready. Its large future is boxed, or lock
+            // requests would copy it.
             let routing = Box::pin(self.router.clone().call(request));
             match routing.await {
                 Ok(response) => response,
@@ -206,7 +209,7 @@ impl App {
         let code = problem.code();
         let mut failure = problem.respond(operation, id.to_str().unwrap_or_default());
         failure.extensions_mut().insert(code);
-        // The router adds it to a 405.
+        // The router sets `Allow` on a 405.
         if let Some(methods) = response.headers_mut().remove(ALLOW) {
             failure.headers_mut().insert(ALLOW, methods);
         }
@@ -214,7 +217,7 @@ impl App {
     }
 }
 
-/// Returns the client's own id if it is valid, else that of its trace, else a new one.
+/// Returns the request's `X-Request-Id` if it is valid, else its trace id, else a new id.
 pub(super) fn request_id(headers: &HeaderMap) -> HeaderValue {
     let mut values = headers.get_all(REQUEST_ID).iter();
     if let (Some(value), None) = (values.next(), values.next()) {

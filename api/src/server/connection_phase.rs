@@ -5,11 +5,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::limits::{AHEAD_PATIENCE, Limits, READ_BYTES_PER_SECOND_MIN};
+use crate::limits::{AHEAD_TIMEOUT, Limits, READ_BYTES_PER_SECOND_MIN};
 use crate::routes::delivery::UndeliveredGrant;
 
-/// The phase of a connection, and the deadline that follows from it. Only the connection's own task uses this, so the
-/// lock is never contended; it is needed because tasks move between threads.
+/// The phase of a connection, and the deadline that follows from it. Only the connection's own task
+/// uses this, so the lock is never contended; it is needed because tasks move between threads.
 #[derive(Debug)]
 pub(crate) struct ConnectionPhase {
     state: Mutex<State>,
@@ -18,34 +18,36 @@ pub(crate) struct ConnectionPhase {
 
 #[derive(Debug)]
 struct State {
-    /// When the connection's task was last polled: the clock is read once for the whole poll.
+    /// The time of the current poll of the connection's task. The clock is read once per poll.
     now: Instant,
     phase: Phase,
     since: Instant,
     /// The client has sent a part of the next request's head.
     head_began: bool,
-    /// The client closed its side during this request.
+    /// The client half-closed the connection during this request.
     half_closed: bool,
-    /// When to give up the request that is being served.
+    /// The time at which the current request is cancelled.
     give_up_at: Option<Instant>,
-    /// The socket does not accept more of the response now.
+    /// Set while the socket's send buffer is full.
     blocked: Option<Blocked>,
-    /// The grant that the response being written reports, if its client waited for it.
+    /// The grant in the response that is being written, if the client waited for it.
     grant: Option<UndeliveredGrant>,
 }
 
-/// Each request goes through these in order.
+/// The phases of a request, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// The head is arriving. A new connection starts here.
     Head,
-    /// The request is being served. It has its own bounds: [`Limits::body_timeout`] and its waiting window.
+    /// The request is being served. Its timeouts are [`Limits::body_timeout`] and its waiting
+    /// window.
     Serving,
-    /// The same after the whole request was read: further bytes are the next request, or the end.
+    /// The request is being served, and has been read completely. Any further input is the next
+    /// request, or EOF.
     ServingRead,
     /// The response is being written.
     Response,
-    /// A response without a known end is being written. Only its client's reading has a deadline.
+    /// A streaming response is being written. Only a slow reader can time out.
     Stream,
     /// Between a response and the next request.
     Idle,
@@ -55,7 +57,7 @@ enum Phase {
 #[derive(Debug, Clone, Copy)]
 struct Blocked {
     since: Instant,
-    /// Accepted by the socket since then.
+    /// The number of bytes written since then.
     bytes: usize,
 }
 
@@ -78,12 +80,12 @@ impl ConnectionPhase {
         }
     }
 
-    /// The connection's task is being polled.
+    /// Reads the clock at the start of a poll.
     pub(crate) fn begin_poll(&self) {
         self.state.lock().now = Instant::now();
     }
 
-    /// Bytes arrived.
+    /// Records that bytes were received.
     pub(crate) fn received(&self) {
         let mut state = self.state.lock();
         if state.phase == Phase::Idle {
@@ -92,10 +94,11 @@ impl ConnectionPhase {
         state.head_began = state.phase == Phase::Head;
     }
 
-    /// The client closed its side. Returns whether to report this to the reader, which ends the request.
+    /// Records that the client half-closed the connection. Returns `true` if EOF should be reported
+    /// to hyper, which cancels the request.
     ///
-    /// A request younger than [`Limits::half_close_grace`] may finish. An older one is waiting for a lock, and could be
-    /// granted one for a client that has disconnected.
+    /// A request younger than [`Limits::half_close_grace`] may finish. An older one is waiting for
+    /// a lock, and could be granted one for a client that has disconnected.
     pub(crate) fn half_closed(&self) -> bool {
         let mut state = self.state.lock();
         if !state.is_serving() {
@@ -111,25 +114,25 @@ impl ConnectionPhase {
         false
     }
 
-    /// The client sent more behind the request being served than the server keeps.
+    /// Records that the buffer for pipelined requests is full.
     pub(crate) fn sent_too_far_ahead(&self) {
         let mut state = self.state.lock();
         if state.is_serving() && state.give_up_at.is_none() {
-            state.give_up_at = Some(state.now + AHEAD_PATIENCE);
+            state.give_up_at = Some(state.now + AHEAD_TIMEOUT);
         }
     }
 
-    /// Whether the client closed its side during this request.
+    /// Returns `true` if the client half-closed the connection during this request.
     pub(crate) fn is_half_closed(&self) -> bool {
         self.state.lock().half_closed
     }
 
-    /// A request's head is complete.
+    /// Records that a request head is complete.
     pub(crate) fn begin_request(&self) {
         self.state.lock().enter(Phase::Serving);
     }
 
-    /// The request was read to its end.
+    /// Records that the request has been read completely.
     pub(crate) fn request_read(&self) {
         let mut state = self.state.lock();
         if state.phase == Phase::Serving {
@@ -137,12 +140,13 @@ impl ConnectionPhase {
         }
     }
 
-    /// Whether a request is being served that was read to its end.
+    /// Returns `true` if the current request has been read completely, and is still being served.
     pub(crate) fn is_request_read(&self) -> bool {
         self.state.lock().phase == Phase::ServingRead
     }
 
-    /// The response is about to be written. `grant` is what it reports, if its client waited for it.
+    /// Records the start of a response. `grant` is set if the response grants a lock that the
+    /// client waited for.
     pub(crate) fn begin_response(&self, grant: Option<UndeliveredGrant>) {
         let mut state = self.state.lock();
         let half_closed = state.half_closed;
@@ -151,36 +155,36 @@ impl ConnectionPhase {
         state.grant = grant;
     }
 
-    /// A response without a known end is about to be written.
+    /// Records the start of a streaming response.
     pub(crate) fn begin_stream(&self) {
         self.state.lock().enter(Phase::Stream);
     }
 
-    /// The end of it is about to be written.
+    /// Records that only the last chunk of a streaming response is left to write.
     pub(crate) fn end_stream(&self) {
         self.state.lock().enter(Phase::Response);
     }
 
-    /// Whether the response being written reports a grant that its client waited for.
+    /// Returns `true` if the current response grants a lock that the client waited for.
     pub(crate) fn has_grant(&self) -> bool {
         self.state.lock().grant.is_some()
     }
 
-    /// The socket accepted a part of the response.
+    /// Records that `bytes` of the response were written.
     pub(crate) fn sent(&self, bytes: usize) {
         if let Some(blocked) = &mut self.state.lock().blocked {
             blocked.bytes += bytes;
         }
     }
 
-    /// The socket accepts nothing more now.
+    /// Records that the socket's send buffer is full.
     pub(crate) fn blocked(&self) {
         let mut state = self.state.lock();
         let since = state.now;
         state.blocked.get_or_insert(Blocked { since, bytes: 0 });
     }
 
-    /// The socket has accepted everything that was to be written.
+    /// Records that all pending output has been written.
     pub(crate) fn flushed(&self) {
         let mut state = self.state.lock();
         state.blocked = None;
@@ -194,13 +198,13 @@ impl ConnectionPhase {
         }
     }
 
-    /// Whether a part of a request's head has arrived.
+    /// Returns `true` if a request head has been received only in part.
     pub(crate) fn is_within_head(&self) -> bool {
         let state = self.state.lock();
         state.phase == Phase::Head && state.head_began
     }
 
-    /// When to close the connection if nothing happens before.
+    /// Returns the time at which the connection times out, unless there is activity before.
     pub(crate) fn deadline(&self, limits: &Limits, has_key: bool) -> Option<Instant> {
         let state = self.state.lock();
         let reader = state.blocked.map(|blocked| blocked.deadline(limits));
@@ -241,7 +245,8 @@ impl State {
 }
 
 impl Blocked {
-    /// After [`Limits::write_timeout`] the average rate counts, so a byte now and then does not extend the deadline.
+    /// After [`Limits::write_timeout`] the average rate counts, so reading an occasional byte does
+    /// not extend the deadline.
     fn deadline(&self, limits: &Limits) -> Instant {
         let bytes = u32::try_from(self.bytes).unwrap_or(u32::MAX);
         let earned = Duration::from_secs(1) * bytes / READ_BYTES_PER_SECOND_MIN;

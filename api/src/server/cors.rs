@@ -1,11 +1,10 @@
 //! Cross-origin requests from browsers (the CORS protocol of <https://fetch.spec.whatwg.org>).
 //!
-//! An allowed origin gives a page no rights: it still needs a key. Only the console has a cookie, and that counts only with
-//! a header that is not in the list below. It only lets the browser
-//! show the response to the page.
+//! Allowing an origin only lets its pages read responses; they still need an API key. The console's
+//! cookie is only honoured together with a header that CORS never allows.
 //!
-//! Not `tower_http::cors`: that answers every preflight with one list of methods, also for paths that do not exist. The
-//! list here is the router's own.
+//! `tower_http::cors` is not used, because it answers every preflight with the same methods, even
+//! for unknown paths. Here the methods come from the router.
 
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -27,16 +26,16 @@ const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
 const RESPONSE_HEADERS: HeaderValue = HeaderValue::from_static(
     "evermind-advice, evermind-log-index, evermind-region, retry-after, x-request-id, ratelimit, ratelimit-policy",
 );
-/// In seconds. Chromium caches a preflight no longer than this.
+/// The preflight cache lifetime, in seconds. This is the maximum that Chromium honours.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("7200");
 
-/// The origin of a page as browsers write it: `scheme://host[:port]` in lower case, without the default port of the
-/// scheme. Or `*` for every page.
+/// A CORS origin in the form that browsers send: `scheme://host[:port]` in lower case, without the
+/// scheme's default port. `*` matches every origin.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Origin(HeaderValue);
 
-/// The text is not an origin.
+/// The error for a string that is not a valid [`Origin`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BadOrigin(String);
 
@@ -45,7 +44,7 @@ impl fmt::Display for BadOrigin {
         write!(
             f,
             "{:?} is not an origin; expected a scheme, a host, and a port if it is not the default, as in \
-             https://app.example or http://localhost:3000, or * for every page",
+             https://app.example or http://localhost:3000, or * for every origin",
             self.0
         )
     }
@@ -85,7 +84,7 @@ impl TryFrom<String> for Origin {
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Made of text.
+        // The value was built from a string, so this cannot fail.
         f.write_str(self.0.to_str().unwrap_or_default())
     }
 }
@@ -135,9 +134,9 @@ impl Cors {
         (!origins.is_empty()).then_some(Self(origins))
     }
 
-    /// Reads what the response needs to know of a request.
+    /// Extracts the CORS properties of a request.
     pub(crate) fn check(&self, request: &Request<Body>) -> CrossOrigin {
-        // The admin routes are never open to pages.
+        // The admin routes never allow CORS.
         if request.uri().path().starts_with("/admin/") {
             return CrossOrigin::default();
         }
@@ -160,12 +159,12 @@ impl Cors {
     }
 }
 
-/// A request from the point of view of CORS.
+/// The CORS properties of a request.
 #[derive(Default)]
 pub(crate) struct CrossOrigin {
     /// The value of `Access-Control-Allow-Origin`.
     allowed: Option<HeaderValue>,
-    /// Whether the response depends on the origin.
+    /// True if the response depends on the `Origin` header.
     varies: bool,
     is_preflight: bool,
 }
@@ -174,8 +173,8 @@ impl CrossOrigin {
     /// Adds the headers for the browser to a response.
     pub(crate) fn apply(self, mut response: Response<Body>) -> Response<Body> {
         if let Some(origin) = self.allowed {
-            // No route supports OPTIONS, so the router has refused a preflight with 405 and the methods of the path.
-            // A path that does not exist stays 404.
+            // No route supports OPTIONS, so the router has refused a preflight with 405 and the
+            // methods of the path. A path that does not exist stays 404.
             let methods = response.headers().get(ALLOW).filter(|_| self.is_preflight);
             if let Some(methods) = methods.cloned() {
                 response = Response::new(Body::empty());

@@ -1,4 +1,4 @@
-//! The source of client connections: TCP, or what tests put in its place.
+//! Abstracts the listener, so that connections can be TCP, TLS or simulated.
 
 use std::future::{Future, Ready, ready};
 use std::io;
@@ -9,8 +9,9 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// A connection to a client.
 pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {
-    /// Whether the client has closed the connection, even behind unread bytes. Asks the operating system, because the
-    /// runtime may not know yet. Returns `false` if it is unknown.
+    /// Returns `true` if the client has closed the connection, even if unread bytes remain, and
+    /// `false` if it is open or its state is unknown. Queries the operating system directly,
+    /// because the async runtime may not have noticed yet.
     fn has_ended(&self) -> bool {
         false
     }
@@ -24,12 +25,12 @@ impl Socket for TcpStream {
             tv_sec: 0,
             tv_nsec: 0,
         };
-        // A reset counts as one too.
+        // `RDHUP` also reports a reset.
         let mut polled = [PollFd::new(self, PollFlags::RDHUP)];
         matches!(poll(&mut polled, Some(&at_once)), Ok(1..))
     }
 
-    /// Finds the end only if no unread bytes are before it.
+    /// Detects the close only if there are no unread bytes.
     #[cfg(not(target_os = "linux"))]
     fn has_ended(&self) -> bool {
         use nix::errno::Errno;
@@ -43,13 +44,13 @@ impl Socket for TcpStream {
     }
 }
 
-/// A source of connections.
+/// A listener that accepts client connections.
 pub trait Listen: Send {
-    /// A connection of this source.
+    /// The type of an established connection.
     type Socket: Socket;
 
-    /// Completes a connection, for example by a TLS handshake. It runs in the task of the connection, and its time is
-    /// limited.
+    /// The future that establishes an accepted connection, for example with a TLS handshake. It
+    /// runs in the connection's task, with a timeout.
     type Opening: Future<Output = io::Result<Self::Socket>> + Send + 'static;
 
     /// Waits for the next connection, and returns it with the address of the client. Cancel-safe.
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_end_is_seen_behind_unread_bytes() {
+    async fn a_close_is_detected_despite_unread_bytes() {
         let mut listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         for (sent, resets) in [("", false), ("", true), ("G", false), ("G", true)] {
             let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -91,7 +92,7 @@ mod tests {
                 client.set_zero_linger().unwrap();
             }
             drop(client);
-            // The runtime is not asked.
+            // Loops without yielding to the runtime.
             let since = Instant::now();
             while !socket.has_ended() {
                 assert!(

@@ -1,4 +1,4 @@
-//! A client's socket that reports what passes through it to the connection's phase.
+//! A socket wrapper that reports reads and writes to the connection's phase.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -13,17 +13,17 @@ use super::connection_phase::ConnectionPhase;
 use super::listen::Socket;
 use crate::limits::AHEAD_BYTES_MAX;
 
-/// Hyper does not read while its buffer has bytes of the next request, so it misses that the client closed the
-/// connection behind them. While a request is being served, this stream reads by itself: it keeps what was sent ahead
-/// for hyper, up to a bound, and notices the end.
+/// Hyper stops reading while it has buffered bytes of a pipelined request, so it would miss a
+/// disconnect. While a request is being served, this wrapper reads ahead to detect EOF, and buffers
+/// a bounded amount of data for hyper.
 pub(crate) struct ObservedStream<S> {
     stream: S,
     phase: Arc<ConnectionPhase>,
     /// Read ahead of hyper.
     ahead: BytesMut,
-    /// The end was read: nothing follows the bytes in `ahead`.
+    /// EOF was read: nothing follows the bytes in `ahead`.
     ended: bool,
-    /// Hyper has tried to read since the last flush, so it notices the end itself.
+    /// Hyper has tried to read since the last flush, so it will detect EOF itself.
     hyper_reads: bool,
 }
 
@@ -38,11 +38,12 @@ impl<S: Socket> ObservedStream<S> {
         }
     }
 
-    /// Reads what the client has sent ahead, and its end. An error ends the connection and its request.
+    /// Reads pipelined bytes until EOF or the buffer limit. An error closes the connection, and
+    /// cancels its request.
     fn read_ahead(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         while !self.ended {
             if self.ahead.len() >= AHEAD_BYTES_MAX {
-                // The end cannot be seen behind unread bytes.
+                // EOF cannot be detected without reading further.
                 self.phase.sent_too_far_ahead();
                 return Ok(());
             }
@@ -70,7 +71,7 @@ impl<S: Socket> ObservedStream<S> {
         written
     }
 
-    /// Fails before a response that grants a lock after a wait is written to a client that has disconnected.
+    /// Fails if the response grants a lock after a wait, but the client has already disconnected.
     fn before_write(&self) -> io::Result<()> {
         if self.phase.has_grant() && (self.phase.is_half_closed() || self.stream.has_ended()) {
             return Err(io::ErrorKind::ConnectionAborted.into());
@@ -108,8 +109,8 @@ impl<S: Socket> AsyncRead for ObservedStream<S> {
             self.ended = buffer.remaining() > 0;
         }
         if self.ended && !self.phase.half_closed() {
-            // Hyper would drop the request if it saw this end. No waker is needed: after each poll the
-            // connection's task checks the phase and sets its timer.
+            // Hyper would cancel the request if it saw this EOF. No waker is needed: after each
+            // poll, the connection's task checks the phase and sets its timer.
             return Poll::Pending;
         }
         Poll::Ready(Ok(()))

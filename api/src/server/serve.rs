@@ -36,42 +36,43 @@ use crate::log_throttle::LogThrottle;
 use crate::request::connection::ClientConnection;
 use crate::routes::delivery::WaitedGrant;
 
-/// The pause after the first failure to accept, doubled after each further one up to [`ACCEPT_PAUSE_MAX`]. Without it,
-/// a process that has no file descriptors left would spin.
+/// The pause after the first failure to accept, doubled after each further one up to
+/// [`ACCEPT_PAUSE_MAX`]. Without it, a process that has no file descriptors left would spin.
 const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(5);
 /// See [`ACCEPT_PAUSE_MIN`].
 const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The time to accept the connections that are waiting for it when the shutdown begins.
+/// The time allowed for accepting the listen backlog at the start of a shutdown.
 const BACKLOG_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// The time to write the responses to waits that the shutdown has ended.
+/// The time allowed for writing the responses to acquires that the shutdown cancelled.
 const LAST_WRITES_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// How often accepting checks whether evicted connections are closed.
+/// The interval at which the accept loop checks whether evicted connections have closed.
 const CLEARING_PAUSE: Duration = Duration::from_millis(1);
 
 /// The response to a request whose head did not arrive in time.
 const TIMEOUT: &[u8] = b"HTTP/1.1 408 Request Timeout\r\nserver: evermind\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
-/// The state of the server, which its connections follow.
+/// The shutdown stage, broadcast to all connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Serving,
-    /// Close behind the next response.
+    /// Close after the next response.
     Leaving,
-    /// Close behind the current request, and at once if there is none.
+    /// Close after the current request, or immediately if there is none.
     Draining,
     /// Close at once.
     Closing,
 }
 
-/// Serves until `shutdown` resolves. Then no connection is accepted, and open requests have [`Limits::drain_timeout`]
-/// to finish. Returns when no connection is left.
+/// Serves HTTP until `shutdown` resolves. Then it stops accepting connections, gives open requests
+/// [`Limits::drain_timeout`] to finish, and returns once all connections are closed.
 ///
-/// A client that sends a request while its connection is being closed cannot know whether the request was carried out.
-/// So each connection has time for one more request, whose response says that it is the last. Waits for a lock that do
-/// not end in time are answered: their clients can continue at another node under the same uuid.
+/// If a connection closes while a request is in flight, the client cannot tell whether the request
+/// was executed. Each connection may therefore send one more request, whose response has
+/// `Connection: close`. Acquires that are still waiting at the timeout get 503, and can resume on
+/// another node with the same uuid.
 pub async fn serve(mut listener: impl Listen, app: App, shutdown: impl Future<Output = ()>) {
     let limits = Arc::clone(app.limits());
     let slots = Arc::new(Slots::new(limits.connections_max));
@@ -84,7 +85,7 @@ pub async fn serve(mut listener: impl Listen, app: App, shutdown: impl Future<Ou
     let drained_by = Instant::now() + limits.drain_timeout;
     let _ = stage.send(Stage::Leaving);
     app.end_streams();
-    // The system has accepted these already, and would reset them.
+    // The kernel has already accepted these connections, and would reset them.
     let _ = timeout(
         BACKLOG_TIMEOUT,
         accept(&mut listener, &app, &slots, &stages),
@@ -106,7 +107,7 @@ pub async fn serve(mut listener: impl Listen, app: App, shutdown: impl Future<Ou
             "closing connections whose requests did not finish in time"
         );
         let _ = stage.send(Stage::Closing);
-        // The task of each connection ends at its next poll.
+        // Each connection's task exits at its next poll.
         stage.closed().await;
     }
 }
@@ -196,10 +197,9 @@ async fn connection<S: Socket>(
             Ok(response)
         }
     });
-    // Without `pipeline_flush`: it leaves a response unwritten while there are unread bytes behind its request, and so
-    // loses the 400 for a malformed head.
-    // Without hyper's own timer for heads: it also runs between requests, where another limit applies, and costs an
-    // allocation per request.
+    // `pipeline_flush` is off: it delays a response while unread bytes follow its request, and so
+    // loses the 400 for a malformed head. Hyper's header timeout is off too: it also runs between
+    // requests, where the idle timeout applies, and costs an allocation per request.
     let mut connection = http1::Builder::new()
         .header_read_timeout(None)
         .max_headers(HEADERS_MAX)
@@ -217,7 +217,8 @@ async fn connection<S: Socket>(
         });
         tokio::select! {
             biased;
-            // Malformed requests, resets and disconnects end here too. They are normal, so they are not logged.
+            // Malformed requests, resets and disconnects end here too. They are normal, so they are
+            // not logged.
             timed_out = ended => {
                 if timed_out && phase.is_within_head() {
                     write_and_close(connection.into_parts().io.into_inner(), TIMEOUT);
@@ -234,7 +235,7 @@ async fn connection<S: Socket>(
     }
 }
 
-/// Writes what the socket accepts at once, and closes it.
+/// Writes as much as possible without blocking, and closes the socket.
 fn write_and_close(mut stream: impl AsyncWrite + Unpin, bytes: &[u8]) {
     let mut cx = Context::from_waker(Waker::noop());
     if Pin::new(&mut stream).poll_write(&mut cx, bytes).is_ready() {
@@ -242,8 +243,9 @@ fn write_and_close(mut stream: impl AsyncWrite + Unpin, bytes: &[u8]) {
     }
 }
 
-/// Ready when the connection has exceeded its deadline. The timer is only reset if the deadline moved closer, so that a
-/// request does not cost a reset. If it moved away, the timer fires early and is set again.
+/// Resolves when the connection has exceeded its deadline. To avoid a timer reset per request, the
+/// timer is only reset if the deadline moved closer. If it moved further away, the timer fires
+/// early and is set again.
 fn timed_out(
     phase: &ConnectionPhase,
     limits: &Limits,

@@ -1,4 +1,4 @@
-//! HTTP of a node that belongs to no cluster yet: its health, and why it cannot serve.
+//! The HTTP server of a node that has not bootstrapped or joined a cluster yet.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,16 +19,17 @@ use super::listen::Listen;
 use crate::contract::problem::{LockOperation, Problem};
 use crate::routes::read::livez;
 
-/// The most connections at a time.
+/// The maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 64;
 
-/// The longest life of a connection. It has one request.
+/// The maximum lifetime of a connection. Each connection serves one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause after a failure to accept a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Answers health checks, and refuses everything else with 503. Never returns.
+/// Serves a node that has no cluster yet: `/livez` returns 200, and every other request returns
+/// 503. Never returns.
 pub async fn serve_starting(listener: &mut impl Listen) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
@@ -69,7 +70,7 @@ async fn answer<B>(request: &Request<B>) -> Response<Body> {
         };
         let problem = Problem::new(
             code,
-            "this node's data directory is empty, and it belongs to no cluster yet: its log says how to found or to \
+            "this node's data directory is empty, and it belongs to no cluster yet: its log explains how to bootstrap or \
              join one",
         );
         problem.respond(LockOperation::of(request), id.to_str().unwrap_or_default())

@@ -1,4 +1,4 @@
-//! A response body without a known end.
+//! A streaming response body.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use http_body::{Frame, SizeHint};
 use super::connection_phase::ConnectionPhase;
 use crate::admission::slots::Slot;
 
-/// Keeps the connection busy until the response ends: between its parts nothing may close the connection as idle.
+/// Marks the connection as busy until the stream closes, so that it is not closed as idle between
+/// chunks.
 pub(crate) struct StreamBody {
     body: Body,
     phase: Arc<ConnectionPhase>,

@@ -14,7 +14,7 @@ async fn admin(server: &Server, method: &str, path: &str, body: Option<&str>) ->
     server.call(method, path, ADMIN_TOKEN, body).await
 }
 
-/// Checks that a body is rejected with these words.
+/// Checks that a body is rejected with a message that contains `words`.
 async fn is_invalid(server: &Server, method: &str, path: &str, body: &str, words: &str) {
     let reply = admin(server, method, path, Some(body)).await;
     assert_eq!(
@@ -74,7 +74,7 @@ async fn invalid_licences() {
             "period must be month or none",
         ),
         (
-            // By the node's clock, which is ahead of the machine's.
+            // In the past by the fake node's clock, which is ahead of the real clock.
             r#"{"name":"a","expires":"2033-05-18"}"#,
             "expires must be in the future",
         ),
@@ -129,7 +129,7 @@ async fn one_licence_its_keys_and_its_usage() {
         usage.json(),
         json!({
             "used": 10, "limit": 1000, "periodStart": "2033-05-01T00:00:00Z",
-            "periodEnd": "2033-06-01T00:00:00Z", "forecast": 18, "previous": []
+            "periodEnd": "2033-06-01T00:00:00Z", "forecast": 3334, "previous": []
         })
     );
     for path in ["lic_9", "lic_9/usage", "3", "lic_03"] {
@@ -184,7 +184,7 @@ async fn invalid_updates() {
             "expires must be in the future",
         ),
         (r#"{"expires":"never"}"#, "expires must be a date"),
-        // These stay for the life of a licence.
+        // These fields are immutable.
         (r#"{"limit":1,"period":"month"}"#, "not a field"),
         (r#"{"limit":1,"identity":"acme"}"#, "not a field"),
     ] {
@@ -242,7 +242,7 @@ async fn a_key_is_deleted_by_its_id() {
 async fn a_backup_is_sent_as_it_is() {
     let server = Server::start(Answer::Grant).await;
     let reply = admin(&server, "GET", "/admin/backup", None).await;
-    // In the chunks of RFC 9112, section 7.1, as its length is not known before.
+    // Chunked encoding (RFC 9112, section 7.1), because the length is not known in advance.
     let chunks = "3\r\nthe\r\n7\r\n backup\r\n0\r\n\r\n";
     assert_eq!((reply.status, &*reply.body), (200, chunks));
     let stopping = Answer::Error(NodeError::Stopping);

@@ -1,4 +1,4 @@
-//! The lines that tell an operator what happened: changes of licences, and refused requests.
+//! The audit log, the audit file, and the warnings about rejected requests.
 
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -20,7 +20,7 @@ use crate::support::fixtures::TESTS;
 use crate::support::script::LICENCE_KEY;
 use crate::support::server::{ADMIN_TOKEN, BODY, Server, read_to_close, within};
 
-/// The log of this thread, which runs the server too.
+/// Captures the log of this thread, which also runs the server.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<u8>>>);
 
@@ -55,7 +55,7 @@ impl Log {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }
 
-    /// The lines with this value, without their times.
+    /// Returns the lines in which `field` has this value, without their timestamps.
     fn lines(&self, field: &str, value: &str) -> Vec<Value> {
         let text = self.text();
         let lines = text
@@ -72,7 +72,7 @@ impl Log {
         self.lines("target", "evermind::audit")
     }
 
-    /// Waits until there are so many changes. The response to one does not wait for its line.
+    /// Waits until this many changes are logged. A response can arrive before its log line.
     async fn until(&self, changes: usize) {
         until(|| self.changes().len() >= changes).await;
     }
@@ -286,7 +286,7 @@ async fn refused_requests_are_one_warning_for_each_licence() {
     let detail = warning["detail"].as_str().unwrap();
     assert!(detail.contains("quota of 7"), "{detail}");
 
-    // Other refusals are the client's own business.
+    // Other refusals are not logged.
     server
         .fake
         .answer(Answer::Outcome(Outcome::Refused(Refusal::NotOwner)));
@@ -333,7 +333,7 @@ async fn every_change_is_an_event_of_the_cluster_and_lines_of_a_file() {
     assert_eq!(begun["details"], expected["details"]);
     assert_eq!(done["requestId"], begun["requestId"]);
 
-    // A follower of a cluster that was restored from an older backup.
+    // A client's cursor can be ahead of the log after a restore from an older backup.
     let ahead = server
         .call("GET", "/admin/audit?after=9", ADMIN_TOKEN, None)
         .await;

@@ -8,10 +8,10 @@ use crate::support::fake::Answer;
 use crate::support::script::API_KEY;
 use crate::support::server::{ADMIN_TOKEN, Server};
 
-/// The page sends it, and no other site can.
+/// The console sends this header; other sites cannot.
 const FROM: &str = "x-evermind-console: 1\r\n";
 
-/// The status, the headers and the body of a response.
+/// Returns the status and the raw text of the response.
 async fn send(server: &Server, head: &str, more: &str, body: &str) -> (u16, String) {
     let length = body.len();
     let request = format!(
@@ -63,7 +63,7 @@ async fn a_browser_logs_in_with_a_key_or_a_token() {
         (ADMIN_TOKEN, "/admin/cluster", "operator"),
     ] {
         let body = json!({ "secret": secret }).to_string();
-        // Not from another site.
+        // A login without the console's header is rejected.
         assert_eq!(
             send(&server, "POST /console/session", "", &body).await.0,
             400
@@ -92,7 +92,7 @@ async fn a_browser_logs_in_with_a_key_or_a_token() {
             401
         );
     }
-    // What it still reads ends with the log-out.
+    // Logging out closes the browser's event streams.
     let body = json!({ "secret": ADMIN_TOKEN }).to_string();
     let (_, reply) = send(&server, "POST /console/session", FROM, &body).await;
     let (_, cookie) = reply.split_once("set-cookie: ").unwrap();

@@ -1,4 +1,4 @@
-//! The contract as a document, and the page that shows it.
+//! The `OpenAPI` document and the API reference page.
 
 use serde_json::Value;
 

@@ -14,7 +14,8 @@ pub(crate) const DOCUMENT: &str = include_str!("../../openapi.json");
 
 static VALUE: LazyLock<Value> = LazyLock::new(|| serde_json::from_str(DOCUMENT).unwrap());
 
-/// The paths that the document omits: those that serve it, the console, and the metrics, which docs/metrics.md describes.
+/// The routes that the document omits: the static pages, the console login, and `/metrics` (see
+/// docs/metrics.md).
 const ABOUT: [&str; 9] = [
     "/console",
     "/console/",
@@ -61,7 +62,8 @@ pub(crate) fn check(method: &str, path: &str, reply: &Reply) {
     let shown = format!("{method} {path}: {reply:?}");
     let media = reply.header("content-type");
     let written = match &operation["responses"][reply.status.to_string()] {
-        // The fake node also refuses what a real node never would. The response is still a problem.
+        // The fake node can return refusals that a real node never would. They must still be valid
+        // problem responses.
         Value::Null if reply.status >= 400 => {
             assert_eq!(media, Some("application/problem+json"), "{shown}");
             return fits("Problem", &reply.json(), &shown);
@@ -116,7 +118,8 @@ fn is(schema: &Value, value: &Value, shown: &str) {
     }
 }
 
-/// Validates with the part of JSON Schema that the document uses. Undocumented properties are invalid.
+/// Validates with the part of JSON Schema that the document uses. Undocumented properties are
+/// invalid.
 fn valid(schema: &Value, value: &Value) -> Result<(), String> {
     if let Some(reference) = schema["$ref"].as_str() {
         let target = VALUE.pointer(reference.trim_start_matches('#'));
@@ -260,7 +263,7 @@ async fn exactly_the_required_parameters_are_marked_required() {
             for omitted in required.iter().map(Some).chain([None]) {
                 let sent = required.iter().filter(|name| Some(*name) != omitted);
                 let mut query: Vec<_> = sent.map(|name| format!("{name}=1")).collect();
-                // Otherwise the response has no end.
+                // Otherwise the response is an endless stream.
                 query.extend(path.ends_with("/events").then(|| "wait=0".to_owned()));
                 let path = format!("{path}?{}", query.join("&"));
                 // The query is checked before the body, whose absence is 415.
@@ -277,7 +280,7 @@ async fn exactly_the_required_parameters_are_marked_required() {
     }
 }
 
-/// Also the optional ones, whose absence [`check`] accepts.
+/// Includes optional properties, which [`check`] allows to be absent.
 #[tokio::test]
 #[allow(clippy::too_many_lines, reason = "a table of requests")]
 async fn successful_responses_have_every_documented_property() {
@@ -452,7 +455,7 @@ async fn bounds_are_where_they_are_documented() {
             let mut body = plain.clone();
             body[field] = value;
             if field == "permits" {
-                // It has at most as many.
+                // `permits` may not exceed `limit`.
                 body["limit"] = json!(1_000_000);
             }
             if field == "key" && body[field].is_null() {
@@ -460,13 +463,13 @@ async fn bounds_are_where_they_are_documented() {
                 body["keys"] = json!(["a", "b"]);
             }
             if field == "session" {
-                // Its locks have no lease of their own.
+                // A session's locks have no lease of their own.
                 body.as_object_mut().unwrap().remove("lease");
             }
             let reply = server
                 .call("POST", path, bearer, Some(&body.to_string()))
                 .await;
-            // A valid number need not be that of a member.
+            // A valid node id need not belong to a member.
             reply.status < 300 || reply.code() == "member_not_found"
         };
         for (field, written) in schema["properties"].as_object().unwrap() {

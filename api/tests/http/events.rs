@@ -1,4 +1,4 @@
-//! Events of locks: streams, and requests that wait for them.
+//! Event streams and long polling.
 
 use std::time::Duration;
 
@@ -99,13 +99,13 @@ async fn a_stream_has_the_events_that_the_client_asked_for() {
 }
 
 #[tokio::test]
-async fn a_browser_goes_on_behind_the_last_event() {
+async fn a_browser_resumes_after_the_last_event() {
     let server = Server::start(Answer::Grant).await;
     for index in 10..13 {
         happens(&server.fake, index, "k", LockChange::Released(index));
     }
     let lines = "accept: text/event-stream\r\nlast-event-id: c1c1c1c1-11-1\r\n";
-    // The address is that of the first request, which began with a snapshot.
+    // The browser repeats its original URL, which requested a snapshot.
     let mut stream = open(&server, "/v1/events?snapshot=true", lines).await;
     let text = read_until(&mut stream, "progress").await;
     assert!(text.contains("content-type: text/event-stream"), "{text}");
@@ -162,7 +162,7 @@ async fn a_request_can_wait_for_events() {
 }
 
 #[tokio::test]
-async fn what_a_node_does_not_have_is_refused() {
+async fn unavailable_cursors_and_invalid_parameters_are_refused() {
     let server = Server::start(Answer::Grant).await;
     for gone in ["c1c1c1c1-3", "c2c2c2c2-9"] {
         let reply = server.get(&format!("/v1/events?after={gone}")).await;
@@ -217,7 +217,7 @@ async fn a_quiet_stream_stays_open_and_ends_first_in_a_shutdown() {
     read_until(&mut stream, "granted").await;
     server.begin_shutdown();
     let rest = String::from_utf8(read_to_close(&mut stream).await).unwrap();
-    // The last mark lets the client go on at another node.
+    // The final `progress` event lets the client resume on another node.
     assert!(
         rest.contains(r#"{"type":"progress","cursor":"c1c1c1c1-10"}"#),
         "{rest:?}"
@@ -283,7 +283,7 @@ async fn events_of_other_types_do_not_postpone_a_newer_cursor() {
 }
 
 #[tokio::test]
-async fn a_node_without_a_leader_sends_its_clients_away() {
+async fn a_node_without_a_leader_closes_its_streams() {
     let server = Server::start(Answer::Grant).await;
     let mut stream = open(&server, "/v1/events", "").await;
     read_until(&mut stream, "progress").await;
@@ -298,7 +298,7 @@ async fn a_client_that_reads_too_slowly_learns_that_it_missed_events() {
     let server = Server::start(Answer::Grant).await;
     let mut stream = open(&server, "/v1/events", "").await;
     read_until(&mut stream, "progress").await;
-    // More than a node keeps, before the stream can go on.
+    // More events than the node buffers, before the stream can read any.
     for index in 10..70_000 {
         happens(&server.fake, index, "k", LockChange::Released(index));
     }
@@ -313,7 +313,7 @@ async fn a_client_that_stops_reading_resumes_without_a_gap() {
     let server = Server::start(Answer::Grant).await;
     let mut stream = open(&server, "/v1/events", "").await;
     read_until(&mut stream, "progress").await;
-    // 12 MB: more than the socket takes, and less than the node keeps.
+    // 12 MB: more than the socket buffer, but less than the node's event buffer.
     let (key, mut tokens) = ("k".repeat(500), 10..20_000);
     for index in tokens.clone() {
         happens(&server.fake, index, &key, LockChange::Released(index));

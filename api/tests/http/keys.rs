@@ -162,7 +162,7 @@ async fn the_key_routes_are_limited_by_address() {
         Some("\"address\";q=2;w=1")
     );
     assert_eq!(refused.header("ratelimit"), Some("\"address\";r=0;t=1"));
-    // The lock routes are not.
+    // The lock routes have no per-address limit.
     assert_eq!(
         server.post("/lock/acquire", r#"{"key":"k"}"#).await.status,
         200

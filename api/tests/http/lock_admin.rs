@@ -1,4 +1,4 @@
-//! Who holds a lock and who waits for it, and how others end that.
+//! Owner labels, waiter lists, forced releases, evictions and semaphore limits.
 
 use evermind_lock::outcome::{CurrentGrant, HeldReason, Outcome, Refusal};
 use serde_json::json;
@@ -28,7 +28,7 @@ async fn a_refused_client_learns_who_holds_the_lock() {
 }
 
 #[tokio::test]
-async fn a_client_says_who_it_is() {
+async fn an_acquire_can_have_an_owner_and_metadata() {
     let server = Server::start(Answer::Grant).await;
     let body = r#"{"key":"k","owner":"ann","metadata":{ "b" : [1, 2], "a" : "x y" }}"#;
     let reply = server.post("/lock/acquire", body).await;
@@ -58,7 +58,7 @@ async fn a_client_says_who_it_is() {
 }
 
 #[tokio::test]
-async fn the_operator_sees_and_ends_the_locks_of_every_identity() {
+async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
     let server = Server::start(Answer::Grant).await;
     for holder in ["holder", "first", "second"] {
         server.fake.claim(ACME, "a/b", holder);
@@ -74,7 +74,7 @@ async fn the_operator_sees_and_ends_the_locks_of_every_identity() {
         .await;
     assert_eq!(
         waiters.body,
-        r#"{"waiters":[{"ticket":1,"owner":"ann@desk:12","metadata":{"job":7},"waited":1500,"fifo":true,"connected":true}],"cursor":"1"}"#
+        r#"{"waiters":[{"ticket":1,"waited":1500,"fifo":true,"connected":true,"owner":"ann@desk:12","metadata":{"job":7}}],"cursor":"1"}"#
     );
     let released = server
         .call(
@@ -122,7 +122,7 @@ async fn the_operator_sees_and_ends_the_locks_of_every_identity() {
 }
 
 #[tokio::test]
-async fn an_api_key_needs_a_permission_to_end_the_locks_of_others() {
+async fn an_api_key_needs_a_permission_to_force_a_release() {
     let server = Server::start(Answer::Grant).await;
     assert_eq!(server.get("/v1/locks/k/waiters").await.status, 200);
     for path in ["/v1/locks/k?fencingToken=42", "/v1/locks/k/waiters/8"] {
@@ -137,7 +137,7 @@ async fn an_api_key_needs_a_permission_to_end_the_locks_of_others() {
 }
 
 #[tokio::test]
-async fn a_semaphore_gets_another_limit() {
+async fn a_semaphore_limit_can_be_changed() {
     let server = Server::start(Answer::Grant).await;
     let pool = "/admin/locks/acme/pool";
     let changed = server
@@ -170,7 +170,7 @@ async fn a_semaphore_gets_another_limit() {
 }
 
 #[tokio::test]
-async fn a_client_learns_the_limit_that_counts() {
+async fn the_response_has_the_pinned_limit() {
     let server = Server::start(Answer::Apply).await;
     let limit = Some(r#"{"limit":8}"#);
     server

@@ -1,4 +1,4 @@
-//! The HTTP edge over real sockets, in front of a node with scripted answers.
+//! Tests the HTTP API over real sockets, in front of a fake node.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod admin;

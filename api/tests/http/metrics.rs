@@ -1,4 +1,4 @@
-//! `/metrics`: who can read it, and what it counts.
+//! Access to `/metrics`, and the request counters.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -70,12 +70,12 @@ async fn only_the_metrics_token_opens_the_metrics() {
 }
 
 #[tokio::test]
-async fn requests_are_counted_by_what_they_were_for_and_how_they_ended() {
+async fn requests_are_counted_by_operation_and_outcome() {
     let gauges = Arc::new(Gauges::default());
     let server = serve(MetricsAccess::Open, Arc::clone(&gauges)).await;
     server.post("/lock/acquire", r#"{"key":"k"}"#).await;
     server.post("/lock/acquire", "{}").await;
-    // A softened failure is one nevertheless.
+    // A failure that `softFail` turns into 200 still counts as a failure.
     server.post("/lock/acquire", r#"{"softFail":true}"#).await;
     let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
     gauges.set_disk_free(5);

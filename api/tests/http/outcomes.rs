@@ -93,7 +93,7 @@ async fn a_repeated_acquire_returns_the_first_uuid() {
 }
 
 #[tokio::test]
-async fn the_window_is_drawn_within_its_jitter() {
+async fn the_window_varies_within_its_jitter() {
     let server = Server::start(Answer::Grant).await;
     for _ in 0..20 {
         ask(
@@ -138,7 +138,8 @@ async fn extended_and_released() {
     assert_eq!(server.fake.extends()[0].extend_by_ms, 2_000);
 }
 
-/// A failure of the node: the status and code, whether `softFail` applies, `Retry-After`, and a part of the message.
+/// A failure case: the node's answer, the status, the code, whether `softFail` applies,
+/// `Retry-After`, and a part of the message.
 type Row = (
     Answer,
     u16,
@@ -262,8 +263,8 @@ async fn every_failure_of_every_operation() {
             }
         }
     }
-    // After an unknown outcome the acquire is abandoned, so that no undelivered grant remains. All
-    // others have ended.
+    // After an error or an unknown outcome the acquire is abandoned, so that no undelivered grant
+    // remains. All other acquires count as delivered.
     let ends = server.fake.ends();
     let abandoned = 2 * rows()
         .iter()

@@ -1,4 +1,4 @@
-//! Shared locks and semaphores: what requests may ask for, and what responses show.
+//! Requests and responses for shared locks, semaphores and multi-key locks.
 
 use evermind_lock::outcome::{Outcome, Refusal};
 use serde_json::json;
@@ -7,7 +7,7 @@ use crate::support::fake::Answer;
 use crate::support::server::Server;
 
 #[tokio::test]
-async fn a_request_says_how_it_shares() {
+async fn a_request_selects_a_lock_mode() {
     let server = Server::start(Answer::Grant).await;
     let mut config = Vec::new();
     for terms in [

@@ -1,4 +1,4 @@
-//! How clients use locks, over HTTP.
+//! Lock statistics and advice.
 
 use evermind_api::{Access, Limits};
 use evermind_lock::lock_event::{Asked, LockChange, LockEvent};

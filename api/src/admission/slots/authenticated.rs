@@ -1,4 +1,4 @@
-//! Connections that have shown a valid key.
+//! Authenticated connections.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -8,24 +8,24 @@ use tokio::time::Instant;
 
 use super::{Connection, EVICTED, IDLE};
 
-/// Candidates found by one search, which visits every connection.
+/// The number of eviction candidates that one scan of all connections collects.
 const CANDIDATES_MAX: usize = 64;
 
-/// How long a search that found no idle connection holds. Bounds the cost of searching while all are busy,
-/// and the time for which newcomers are refused although one has become idle.
+/// The pause after a scan that found no idle connection. It bounds both the cost of scanning while
+/// all connections are busy, and the time for which new connections are refused although one has
+/// become idle.
 pub(super) const SEARCH_PAUSE: Duration = Duration::from_millis(10);
 
-/// Busy and idle connections with a key. The one that was idle for longest is evicted first, a busy one
-/// never.
+/// Busy and idle authenticated connections. The longest-idle connection is evicted first; a busy
+/// connection is never evicted.
 ///
-/// A request changes only atomics of its own connection, not these collections: the order is found when it
-/// is needed.
+/// A request only updates atomics of its own connection. The eviction order is computed on demand.
 #[derive(Default)]
 pub(super) struct Authenticated {
     all: HashMap<u64, Arc<Connection>>,
-    /// The next to be evicted, each with when it became idle.
+    /// The next connections to evict, each with its `idle_since` at the time of the scan.
     candidates: VecDeque<(u64, Arc<Connection>)>,
-    /// When a search last found no idle connection.
+    /// The time of the last scan that found no idle connection.
     none_idle_at: Option<Instant>,
 }
 
@@ -34,13 +34,13 @@ impl Authenticated {
         self.all.insert(connection.order(), connection);
     }
 
-    /// Returns whether it was there.
+    /// Returns `true` if the connection was in the set.
     pub(super) fn remove(&mut self, connection: &Connection) -> bool {
         self.all.remove(&connection.order()).is_some()
     }
 
     /// Removes the connection to evict. Its phase is [`EVICTED`] from here on.
-    pub(super) fn make_room(&mut self) -> Option<Arc<Connection>> {
+    pub(super) fn evict_one(&mut self) -> Option<Arc<Connection>> {
         self.next_candidate().or_else(|| {
             let now = Instant::now();
             let pause = |at| now.duration_since(at) < SEARCH_PAUSE;

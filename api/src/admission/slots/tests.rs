@@ -1,4 +1,4 @@
-//! Which connection is evicted for which.
+//! Tests of the eviction policy.
 
 use super::authenticated::SEARCH_PAUSE;
 use super::*;
@@ -14,9 +14,12 @@ fn is_evicted(slot: &Slot) -> bool {
 #[test]
 fn the_longest_idle_without_a_key_is_evicted() {
     let slots = Arc::new(Slots::new(8));
-    // All of one address, as after a failover behind one proxy.
+    // All connections come from one address, as they would through a proxy.
     let mut taken: Vec<Slot> = (0..8).map(|_| slots.take(address(0))).collect();
-    assert!(!taken.iter().any(is_evicted), "there is room for all");
+    assert!(
+        !taken.iter().any(is_evicted),
+        "there is a slot for each connection"
+    );
     taken[0].begin_request();
     for other in 1..=3 {
         taken.push(slots.take(address(other)));
@@ -28,14 +31,14 @@ fn the_longest_idle_without_a_key_is_evicted() {
         [false, true, true, true, false],
         "not the one with the last request"
     );
-    // Five of the first address, one each of three: the address with most keeps losing connections; among
-    // equals, the longest idle one goes.
+    // The first address has five connections, and three others have one each. The address with the
+    // most loses connections; on a tie, the longest-idle connection is evicted.
     for other in [1, 1, 2] {
         taken.push(slots.take(address(other)));
     }
     let of_first = taken[..8].iter().filter(|slot| !is_evicted(slot)).count();
     assert_eq!(of_first, 2);
-    // Three of the second address too: now it loses one of its own.
+    // The second address now has the most connections, so it loses one.
     taken.push(slots.take(address(1)));
     assert!(is_evicted(&taken[8]));
 }
@@ -104,7 +107,7 @@ fn a_busy_connection_keeps_its_slot_and_health_checks_have_a_reserve() {
     assert!(taken.iter().all(|slot| !is_evicted(slot)));
     assert!(beyond.iter().all(Slot::is_health));
     assert!(is_evicted(&beyond[0]) && !is_evicted(&beyond[1]));
-    assert!(!is_evicted(&probe), "it is of another address");
+    assert!(!is_evicted(&probe), "it comes from another address");
     drop(taken.pop());
     assert!(!slots.take(address(1)).is_health());
     drop((taken, beyond, probe));

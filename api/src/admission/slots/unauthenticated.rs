@@ -1,4 +1,4 @@
-//! Connections that have not shown a valid key, counted by address.
+//! Unauthenticated connections, grouped by address.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -11,8 +11,8 @@ use super::Connection;
 #[derive(Default)]
 pub(super) struct Unauthenticated {
     pub(super) by_network: HashMap<IpAddr, BTreeMap<u64, Arc<Connection>>>,
-    /// The networks by how many connections they have; among equals, the one whose first connection is the
-    /// oldest comes last. The last one is evicted from.
+    /// The networks, ordered by their number of connections. On a tie, the network with the oldest
+    /// connection sorts last. Eviction takes from the last network.
     pub(super) sizes: BTreeSet<(usize, Reverse<u64>, IpAddr)>,
     pub(super) count: usize,
 }
@@ -29,14 +29,14 @@ impl Unauthenticated {
         self.count += 1;
     }
 
-    /// Returns whether it was there.
+    /// Returns `true` if the connection was in the set.
     pub(super) fn remove(&mut self, connection: &Connection) -> bool {
         self.take(connection.network, connection.order()).is_some()
     }
 
-    /// Removes the connection to evict for a new one from `newcomer`: from the network that has most, which
-    /// is the newcomer's own if no other has more.
-    pub(super) fn make_room(&mut self, newcomer: IpAddr) -> Option<Arc<Connection>> {
+    /// Removes the connection to evict, from the network with the most connections. On a tie, the
+    /// network of `newcomer` is chosen.
+    pub(super) fn evict_one(&mut self, newcomer: IpAddr) -> Option<Arc<Connection>> {
         let &(most, _, largest) = self.sizes.last()?;
         let own = self.by_network.get(&newcomer).map_or(0, BTreeMap::len);
         let network = if own == most { newcomer } else { largest };

@@ -22,8 +22,8 @@ pub(crate) const BODY: &str = r#"{"key":"k"}"#;
 /// The valid admin token.
 pub(crate) const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
-/// The longest that a test waits for anything.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout for every wait in these tests.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Server {
     pub(crate) address: SocketAddr,
@@ -156,7 +156,7 @@ impl Server {
     }
 }
 
-/// Timeouts that a test can wait for.
+/// Returns limits with timeouts short enough for a test.
 pub(crate) fn short() -> Limits {
     Limits {
         head_timeout: Duration::from_millis(500),
@@ -225,7 +225,7 @@ pub(crate) async fn read_one(stream: &mut TcpStream) -> Reply {
 }
 
 pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
-    timeout(PATIENCE, future)
+    timeout(TIMEOUT, future)
         .await
         .expect("nothing happened for 10 s")
 }

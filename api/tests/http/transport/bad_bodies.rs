@@ -7,7 +7,7 @@ const ACQUIRE: &str = "/lock/acquire";
 const EXTEND: &str = "/lock/extend";
 const RELEASE: &str = "/lock/release";
 
-/// Not one JSON object: name, body, and what the message says.
+/// Bodies that are not one JSON object: name, body, and the expected message.
 #[rustfmt::skip]
 const NOT_AN_OBJECT: &[(&str, &[u8], &str)] = &[
     ("empty", b"", "empty"),
@@ -268,7 +268,8 @@ fn untouched(fake: &Fake) {
     assert!(fake.acquires().is_empty() && fake.extends().is_empty() && fake.releases().is_empty());
 }
 
-/// Wraps a value in `rounds` strings that `serde_json::Value` would parse again, each 125 levels deep.
+/// Wraps a value in `rounds` strings that `serde_json::Value` would parse again, each 125 levels
+/// deep.
 fn reparsed(name: &str, rounds: usize) -> String {
     (0..rounds).fold("1".to_owned(), |inner, _| {
         let quoted = inner.replace('\\', r"\u005c").replace('"', r"\u0022");

@@ -200,7 +200,7 @@ async fn a_valid_request_id_is_returned_and_any_other_is_replaced() {
     assert_eq!(reply.header("x-request-id"), Some("mine-1"));
     assert_eq!(reply.json()["requestId"], "mine-1");
 
-    // Without one, the id of a trace is used: W3C Trace Context, section 3.2.
+    // Without `X-Request-Id`, the trace id is used: W3C Trace Context, section 3.2.
     let traced = async |parent: &str| {
         let mut headers = right_headers();
         headers.push(format!("traceparent: {parent}"));

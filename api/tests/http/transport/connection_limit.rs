@@ -1,4 +1,4 @@
-//! The limit on connections, and which one is evicted.
+//! The connection limit and eviction.
 
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ async fn a_waiting_connection_keeps_its_slot() {
     };
     let server = Server::with(Answer::Wait, limits).await;
     let mut waiting = waits(&server, 3).await;
-    // Only the last slot changes.
+    // Only the connection in the last slot is evicted.
     for _ in 0..3 {
         let mut silent = server.connect().await;
         assert_eq!(server.get("/livez").await.status, 200);
@@ -116,7 +116,7 @@ async fn a_waiting_connection_keeps_its_slot() {
 }
 
 #[tokio::test]
-async fn the_waits_of_one_licence_leave_a_tenth_of_the_connections() {
+async fn the_waits_of_one_licence_leave_10_percent_of_the_connections() {
     let limits = Limits {
         connections_max: 10,
         ..Limits::default()
@@ -273,7 +273,7 @@ async fn connections_from_one_address_do_not_displace_a_newcomer_from_another() 
 }
 
 #[tokio::test]
-async fn heads_without_bodies_leave_room_for_others() {
+async fn heads_without_bodies_leave_slots_for_others() {
     let body = "host: t\r\ncontent-length: 11";
     for (path, protected) in [
         ("/lock/acquire", 18),
@@ -334,8 +334,8 @@ async fn a_request_that_arrives_at_its_eviction_is_not_carried_out() {
         .await
         .unwrap();
     assert_eq!(read_one(&mut idle).await.status, 200);
-    // The server runs on this thread, so it sees both at once: first the newcomer, which takes the only
-    // slot, then the request.
+    // The server runs on this thread, so it sees both at once: first the newcomer, which takes the
+    // only slot, then the request.
     let _newcomer = std::net::TcpStream::connect(server.address).unwrap();
     let body = format!(r#"{{"licenceKey":"{LICENCE_KEY}"}}"#);
     let request = head(&format!("host: t\r\ncontent-length: {}", body.len()))

@@ -65,7 +65,7 @@ async fn a_reset_ends_the_wait() {
 }
 
 #[tokio::test]
-async fn a_disconnect_behind_further_bytes_ends_the_wait() {
+async fn a_disconnect_after_pipelined_bytes_ends_the_wait() {
     let requests = "GET /livez HTTP/1.1\r\nhost: t\r\n\r\n".repeat(1_000);
     for sent_ahead in ["\r\n", "G", &requests[..60], &requests[..12_000], &requests] {
         for resets in [false, true] {
@@ -121,7 +121,7 @@ async fn a_grant_after_a_wait_is_delivered_once() {
     assert_eq!(server.fake.ends().abandoned, 0);
 }
 
-/// A connection whose end the operating system may know before the runtime does.
+/// A connection whose close the operating system may report before the runtime notices it.
 struct Ended {
     stream: DuplexStream,
     is_known: bool,

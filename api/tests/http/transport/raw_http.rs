@@ -14,7 +14,8 @@ fn acquire(lines: &str, body: &str) -> Vec<u8> {
     format!("{}{body}", head(lines)).into()
 }
 
-/// The name of the case, the bytes to send, and the status; `None` if the connection closes without a response.
+/// The name of the case, the bytes to send, and the status; `None` if the connection closes without
+/// a response.
 #[rustfmt::skip]
 fn rows() -> Vec<(&'static str, Vec<u8>, Option<u16>)> {
     let many = (0..101).map(|n| format!("x-{n}: 1\r\n")).collect::<Vec<_>>().concat();
@@ -23,7 +24,8 @@ fn rows() -> Vec<(&'static str, Vec<u8>, Option<u16>)> {
     vec![
         ("in order", acquire("host: t\r\ncontent-length: 11\r\nconnection: close", BODY), Some(200)),
         ("chunked", acquire("host: t\r\ntransfer-encoding: chunked", CHUNKS), Some(200)),
-        // The chunks count, and the connection is closed after the response, so nothing can be smuggled.
+        // `Transfer-Encoding` takes precedence, and the connection is closed after the response,
+        // which prevents request smuggling.
         ("both lengths", acquire("host: t\r\ncontent-length: 4\r\ntransfer-encoding: chunked", &smuggled), Some(200)),
         ("both lengths, other order", acquire("host: t\r\ntransfer-encoding: chunked\r\ncontent-length: 4", &smuggled), Some(200)),
         ("two different lengths", acquire("host: t\r\ncontent-length: 11\r\ncontent-length: 4", BODY), Some(400)),
@@ -75,7 +77,7 @@ async fn malformed_and_unusual_requests() {
         let answers = shown.matches("HTTP/1.").count();
         assert_eq!(answers, usize::from(expected.is_some()), "{name}: {shown}");
     }
-    // It still serves.
+    // The server still accepts requests.
     assert_eq!(server.get("/livez").await.status, 200);
 }
 

@@ -42,7 +42,7 @@ async fn open_requests_finish_and_idle_connections_close() {
     assert_eq!((fake.ends().delivered, fake.ends().abandoned), (1, 0));
 }
 
-/// Its client would not know whether a request on a closed connection was carried out.
+/// If the connection closed immediately, a client could not tell whether its request was executed.
 #[tokio::test]
 async fn an_idle_connection_has_time_for_one_more_request() {
     let mut server = Server::start(Answer::Grant).await;
@@ -50,7 +50,7 @@ async fn an_idle_connection_has_time_for_one_more_request() {
     for is_last in [false, true] {
         if is_last {
             server.begin_shutdown();
-            // The server has begun to stop when it accepts nothing.
+            // The shutdown has begun once new connections are refused.
             while TcpStream::connect(server.address).await.is_ok() {}
         }
         let request = b"GET /livez HTTP/1.1\r\nhost: t\r\n\r\n";

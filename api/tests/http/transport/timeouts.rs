@@ -166,7 +166,8 @@ async fn a_client_that_reads_too_slowly_is_disconnected() {
         .write_all(b"GET /openapi.json HTTP/1.1\r\nhost: t\r\n\r\n")
         .await
         .unwrap();
-    // Some 5 KiB a second, without a pause as long as the timeout: a window this small opens again after a few reads.
+    // Reads about 5 KiB per second, and never pauses for as long as the timeout: such a small TCP
+    // window reopens after a few reads.
     let mut some = [0; 512];
     let mut read = 0;
     while let Ok(bytes @ 1..) = stream.read(&mut some).await {
