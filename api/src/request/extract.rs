@@ -158,66 +158,35 @@ fn identity_at(head: &Parts, segment: usize) -> Result<IdentityId, Problem> {
     identity.map_err(|error| Problem::invalid(error.to_string()))
 }
 
-/// The parameter `{ticket}` of the path.
-pub(crate) struct TicketPath(pub(crate) u64);
+/// Defines extractors for path parameters. A value that cannot be parsed counts as not found.
+macro_rules! path_parameters {
+    ($($(#[$doc:meta])* $name:ident($type:ty) = $key:literal, $parse:expr, $error:expr;)*) => {$(
+        $(#[$doc])*
+        pub(crate) struct $name(pub(crate) $type);
 
-impl<S: Send + Sync> FromRequestParts<S> for TicketPath {
-    type Rejection = Problem;
+        impl<S: Send + Sync> FromRequestParts<S> for $name {
+            type Rejection = Problem;
 
-    async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let ticket = parameter(head, state, "ticket", |text| text.parse().ok()).await;
-        Ok(Self(ticket.ok_or(Refusal::WaiterNotFound)?))
-    }
+            async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, Problem> {
+                let value = parameter(head, state, $key, $parse).await;
+                value.map(Self).ok_or_else(|| $error.into())
+            }
+        }
+    )*};
 }
 
-/// The licence id in the path parameter `{id}`.
-pub(crate) struct LicencePath(pub(crate) LicenceId);
-
-impl<S: Send + Sync> FromRequestParts<S> for LicencePath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let id = parameter(head, state, "id", parse_licence_id).await;
-        Ok(Self(id.ok_or(Refusal::LicenceNotFound)?))
-    }
-}
-
-/// The API key id in the path parameter `{key}`.
-pub(crate) struct ApiKeyPath(pub(crate) KeyId);
-
-impl<S: Send + Sync> FromRequestParts<S> for ApiKeyPath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let id = parameter(head, state, "key", parse_key_id).await;
-        Ok(Self(id.ok_or(Refusal::ApiKeyNotFound)?))
-    }
-}
-
-/// The session id in the path parameter `{id}`.
-pub(crate) struct SessionPath(pub(crate) SessionId);
-
-impl<S: Send + Sync> FromRequestParts<S> for SessionPath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let id = parameter(head, state, "id", parse_session).await;
-        Ok(Self(id.ok_or(Refusal::SessionNotFound { attempts: 0 })?))
-    }
-}
-
-/// The node id in the path parameter `{id}`.
-pub(crate) struct MemberPath(pub(crate) NodeId);
-
-impl<S: Send + Sync> FromRequestParts<S> for MemberPath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let id = parameter(head, state, "id", |text| text.parse().ok()).await;
-        Ok(Self(id.ok_or_else(|| {
-            Problem::new(Code::MemberNotFound, "the node id must be a number")
-        })?))
-    }
+path_parameters! {
+    /// A waiter's queue ticket.
+    TicketPath(u64) = "ticket", |text| text.parse().ok(), Refusal::WaiterNotFound;
+    /// A licence id, such as `lic_7`.
+    LicencePath(LicenceId) = "id", parse_licence_id, Refusal::LicenceNotFound;
+    /// An API key id, such as `key_12`.
+    ApiKeyPath(KeyId) = "key", parse_key_id, Refusal::ApiKeyNotFound;
+    /// A session id.
+    SessionPath(SessionId) = "id", parse_session, Refusal::SessionNotFound { attempts: 0 };
+    /// A node id.
+    MemberPath(NodeId) = "id", |text| text.parse().ok(),
+        Problem::new(Code::MemberNotFound, "the node id must be a number");
 }
 
 async fn parameter<S: Send + Sync, T>(

@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::support::fake::{Answer, Fake};
 use crate::support::fixtures::TESTS;
 use crate::support::script::API_KEY;
-use crate::support::server::{ADMIN_TOKEN, Reply, Server};
+use crate::support::server::{ADMIN_TOKEN, Server};
 
 #[tokio::test]
 async fn one_lock() {
@@ -172,14 +172,14 @@ async fn reads_need_a_key_and_health_checks_do_not() {
         ("/livez", 200),
         ("/readyz", 200),
     ] {
-        let reply = bare(&server, "GET", path).await;
+        let reply = server.anonymous("GET", path).await;
         assert_eq!(reply.status, status, "{path}");
     }
     server.fake.answer(Answer::Error(NodeError::NoLeader {
         retry_after: Duration::ZERO,
     }));
-    assert_eq!(bare(&server, "GET", "/livez").await.status, 200);
-    let reply = bare(&server, "GET", "/readyz").await;
+    assert_eq!(server.anonymous("GET", "/livez").await.status, 200);
+    let reply = server.anonymous("GET", "/readyz").await;
     assert_eq!(
         (reply.status, reply.header("retry-after")),
         (503, Some("1"))
@@ -272,7 +272,7 @@ async fn unknown_paths_and_methods_are_problems() {
             Some("GET,HEAD"),
         ),
     ] {
-        let reply = bare(&server, method, path).await;
+        let reply = server.anonymous(method, path).await;
         assert_eq!(
             (reply.status, reply.code().as_str()),
             (status, code),
@@ -288,9 +288,4 @@ async fn unknown_paths_and_methods_are_problems() {
             reply.header("x-request-id").unwrap()
         );
     }
-}
-
-async fn bare(server: &Server, method: &str, path: &str) -> Reply {
-    let head = format!("{method} {path} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n");
-    Reply::parse(&server.raw(head).await)
 }

@@ -146,6 +146,12 @@ impl Server {
         reply
     }
 
+    /// Sends a request without credentials.
+    pub(crate) async fn anonymous(&self, method: &str, path: &str) -> Reply {
+        let head = format!("{method} {path} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n");
+        Reply::parse(&self.raw(head).await)
+    }
+
     pub(crate) async fn get(&self, path: &str) -> Reply {
         let head = format!(
             "GET {path} HTTP/1.1\r\nhost: t\r\nauthorization: Bearer {API_KEY}\r\nconnection: close\r\n\r\n"
@@ -239,7 +245,7 @@ pub(crate) struct Reply {
 
 impl Reply {
     pub(crate) fn parse(bytes: &[u8]) -> Self {
-        let text = String::from_utf8(bytes.to_vec()).unwrap();
+        let text = String::from_utf8_lossy(bytes);
         let (head, body) = text
             .split_once("\r\n\r\n")
             .unwrap_or_else(|| panic!("no answer: {text:?}"));
@@ -256,11 +262,13 @@ impl Reply {
             let (name, value) = line.split_once(": ").unwrap();
             (name.to_ascii_lowercase(), value.to_owned())
         });
-        Self {
+        let reply = Self {
             status,
             headers: headers.collect(),
             body: body.to_owned(),
-        }
+        };
+        assert!(reply.header("content-encoding").is_some() || str::from_utf8(bytes).is_ok());
+        reply
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
