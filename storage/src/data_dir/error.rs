@@ -48,12 +48,6 @@ pub enum DataDirError {
         /// The cluster version that the file requires.
         level: u8,
     },
-    /// A build before version 0.1.0 wrote the directory.
-    #[error("{path} was written by a build before version 0.1.0")]
-    Unreleased {
-        /// The directory.
-        path: PathBuf,
-    },
     /// The directory has data but no node file.
     #[error("{path} contains data but no node file")]
     Orphaned {
@@ -124,10 +118,6 @@ impl DataDirError {
             Self::TooNew { .. } => {
                 "nothing is damaged and nothing was changed: start the node with the version that \
                  wrote the directory, or a later one"
-            }
-            Self::Unreleased { .. } => {
-                "nothing is damaged and nothing was changed: use that build, or start a new cluster \
-                 with another --data-dir"
             }
             Self::Orphaned { .. } | Self::Incomplete { .. } => {
                 return Some(format!(

@@ -13,7 +13,6 @@ use crate::disk::Disk;
 const FILE: SmallFile = SmallFile {
     name: "node",
     magic: b"EVMNODE\x02",
-    magic_unreleased: Some(b"EVMNODE\x01"),
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

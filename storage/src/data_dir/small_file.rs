@@ -18,8 +18,6 @@ pub(super) struct SmallFile {
     pub(super) name: &'static str,
     /// Distinguishes a damaged file from an unrelated one.
     pub(super) magic: &'static [u8; 8],
-    /// The magic number that builds before 0.1.0 used.
-    pub(super) magic_unreleased: Option<&'static [u8; 8]>,
 }
 
 impl SmallFile {
@@ -48,10 +46,6 @@ impl SmallFile {
         }
         let mut bytes = vec![0; usize::try_from(len).expect("bounded above")];
         read_exact_at(&*file, &mut bytes, 0).map_err(io)?;
-        let is_unreleased = |magic: &[u8; 8]| bytes.starts_with(magic);
-        if self.magic_unreleased.is_some_and(is_unreleased) {
-            return Err(DataDirError::Unreleased { path: dir.into() });
-        }
         let Some(rest) = bytes.strip_prefix(self.magic) else {
             return Err(damaged(format!("not a `{}` file", self.name)));
         };

@@ -19,7 +19,6 @@ use crate::entry::LogIdRecord;
 const FILE: SmallFile = SmallFile {
     name: "peers",
     magic: b"EVMPEER\x01",
-    magic_unreleased: None,
 };
 
 /// The identity and start history of a data directory, which a node reports to its peers.

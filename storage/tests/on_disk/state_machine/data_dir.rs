@@ -81,21 +81,6 @@ fn the_directory_of_another_node_is_refused() {
 }
 
 #[test]
-fn a_directory_of_an_unreleased_build_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
-    open(dir.path()).unwrap();
-    let node_file = dir.path().join("node");
-    let mut bytes = std::fs::read(&node_file).unwrap();
-    bytes[7] = 1;
-    std::fs::write(&node_file, bytes).unwrap();
-    let refused = open(dir.path()).unwrap_err();
-    assert!(
-        matches!(refused, DataDirError::Unreleased { .. }),
-        "{refused}"
-    );
-}
-
-#[test]
 fn two_processes_cannot_share_a_directory() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("data");
@@ -133,9 +118,7 @@ fn a_damaged_node_file_is_refused_and_stays_unchanged() {
         std::fs::write(&node_file, bytes).unwrap();
         let refused = open(dir.path()).unwrap_err();
         let is_damaged = matches!(refused, DataDirError::Damaged { .. });
-        // One bit makes it the file of an unreleased build. That is refused too.
-        let is_refused = is_damaged || matches!(refused, DataDirError::Unreleased { .. });
-        assert!(is_refused, "{refused}");
+        assert!(is_damaged, "{refused}");
         assert_eq!(std::fs::read(&node_file).unwrap(), bytes);
     };
     for len in 0..whole.len() {
