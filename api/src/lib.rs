@@ -17,7 +17,6 @@ mod audit_file;
 mod backend;
 mod contract;
 mod limits;
-mod log_throttle;
 mod metrics;
 #[cfg(test)]
 mod openapi;

@@ -3,6 +3,6 @@
 //! Absent by design: HTTP and JSON.
 
 pub mod api;
-mod log_throttle;
+pub mod log_throttle;
 pub mod node;
 pub mod peer;

@@ -7,53 +7,87 @@ use evermind_lock::command::NodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The shortest time between two warnings of the same kind about the same node.
+/// Minimum time between two warnings with the same key.
 const INTERVAL: Duration = Duration::from_mins(1);
 
-/// The most warnings that are remembered: peers influence how many there are.
-const WARNINGS_MAX: usize = 1_024;
+/// Limits a warning to one per minute for each key, and counts its occurrences.
+#[derive(Debug)]
+pub struct LogThrottle<K = ()> {
+    warnings: Mutex<BTreeMap<K, Warning>>,
+    keys_max: usize,
+}
 
-/// Remembers when a kind of warning was last logged about a node.
-#[derive(Debug, Default)]
-pub(crate) struct LogThrottle(Mutex<BTreeMap<(NodeId, &'static str), Warning>>);
+/// A throttle keyed by node and kind of warning.
+pub(crate) type PeerLogThrottle = LogThrottle<(NodeId, &'static str)>;
 
 #[derive(Debug, Clone, Copy)]
 struct Warning {
     logged_at: Instant,
-    /// Its cause has not been reported as resolved since.
+    suppressed: u64,
+    /// True until the cause is reported as resolved.
     is_active: bool,
 }
 
-impl LogThrottle {
-    /// Returns whether to log a warning now. If so, it counts as logged.
-    pub(crate) fn allow(&self, node: NodeId, kind: &'static str) -> bool {
-        self.allow_at(node, kind, Instant::now())
+impl<K: Ord> Default for LogThrottle<K> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<K: Ord> LogThrottle<K> {
+    /// Creates a throttle for up to 1,024 keys at a time, so that peers cannot exhaust memory.
+    pub const fn new() -> Self {
+        Self::with_keys_max(1_024)
     }
 
-    fn allow_at(&self, node: NodeId, kind: &'static str, now: Instant) -> bool {
+    /// Creates a throttle for up to `keys_max` keys at a time. Further keys are never due.
+    pub const fn with_keys_max(keys_max: usize) -> Self {
+        let warnings = Mutex::new(BTreeMap::new());
+        Self { warnings, keys_max }
+    }
+
+    /// Counts an occurrence. If the warning should be logged now, returns the number of occurrences
+    /// since it was last logged, including this one.
+    pub fn due(&self, key: K) -> Option<u64> {
+        self.due_at(key, Instant::now())
+    }
+
+    fn due_at(&self, key: K, now: Instant) -> Option<u64> {
         let is_recent = |warning: &Warning| now.duration_since(warning.logged_at) < INTERVAL;
-        let mut warnings = self.0.lock();
-        if warnings.get(&(node, kind)).is_some_and(is_recent) {
-            return false;
-        }
-        if warnings.len() >= WARNINGS_MAX {
+        let mut warnings = self.warnings.lock();
+        let suppressed = match warnings.get_mut(&key) {
+            Some(warning) if is_recent(warning) => {
+                warning.suppressed += 1;
+                return None;
+            }
+            warning => warning.map_or(0, |warning| warning.suppressed),
+        };
+        if warnings.len() >= self.keys_max {
             warnings.retain(|_, warning| is_recent(warning));
         }
-        if warnings.len() >= WARNINGS_MAX {
-            return false;
+        if warnings.len() >= self.keys_max {
+            return None;
         }
         let warning = Warning {
             logged_at: now,
+            suppressed: 0,
             is_active: true,
         };
-        warnings.insert((node, kind), warning);
-        true
+        warnings.insert(key, warning);
+        Some(suppressed + 1)
+    }
+}
+
+impl PeerLogThrottle {
+    /// Returns `true` if the warning should be logged now.
+    pub(crate) fn allow(&self, node: NodeId, kind: &'static str) -> bool {
+        self.due((node, kind)).is_some()
     }
 
     /// Notes that the cause no longer exists. Returns whether a warning about it was logged, so
     /// that the end is worth a message too.
     pub(crate) fn resolve(&self, node: NodeId, kind: &'static str) -> bool {
-        let mut warnings = self.0.lock();
+        let mut warnings = self.warnings.lock();
         let warning = warnings.get_mut(&(node, kind));
         warning.is_some_and(|warning| std::mem::take(&mut warning.is_active))
     }
@@ -65,15 +99,15 @@ mod tests {
 
     #[test]
     fn a_warning_is_logged_once_a_minute_even_if_it_was_resolved_in_between() {
-        let throttle = LogThrottle::default();
+        let throttle = PeerLogThrottle::new();
         let begin = Instant::now();
-        let allow = |node, kind| throttle.allow_at(node, kind, begin);
+        let allow = |node, kind| throttle.due_at((node, kind), begin).is_some();
         assert!(allow(1, "a") && !allow(1, "a"));
         assert!(allow(2, "a") && allow(1, "b"));
         assert!(throttle.resolve(1, "a") && !throttle.resolve(1, "a"));
         assert!(!allow(1, "a") && !throttle.resolve(1, "a"));
-        let allow = |node, kind| throttle.allow_at(node, kind, begin + INTERVAL);
-        assert!(allow(1, "a") && !allow(1, "a"));
+        let due = |seconds| throttle.due_at((1, "a"), begin + Duration::from_secs(seconds));
+        assert_eq!([59, 60, 60].map(due), [None, Some(4), None]);
         assert!(throttle.resolve(1, "a"));
     }
 }

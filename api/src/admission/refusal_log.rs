@@ -1,17 +1,19 @@
 //! Logs a warning when a limit or a quota rejects requests, because clients may not report it.
 
-use std::collections::HashMap;
-
 use evermind_lock::command::LicenceId;
-use parking_lot::Mutex;
+use evermind_raft::log_throttle::LogThrottle;
 
 use crate::contract::ids::licence_id;
 use crate::contract::problem::Problem;
-use crate::log_throttle::LogThrottle;
 
 /// One warning a minute for each licence and code. Bounded by the number of licences.
-#[derive(Default)]
-pub(crate) struct RefusalLog(Mutex<HashMap<(LicenceId, &'static str), LogThrottle>>);
+pub(crate) struct RefusalLog(LogThrottle<(LicenceId, &'static str)>);
+
+impl Default for RefusalLog {
+    fn default() -> Self {
+        Self(LogThrottle::with_keys_max(usize::MAX))
+    }
+}
 
 impl RefusalLog {
     /// Counts a request that was refused with 402 or 429. Ignores all others.
@@ -20,11 +22,7 @@ impl RefusalLog {
         if !matches!(row.status, 402 | 429) {
             return;
         }
-        let mut throttles = self.0.lock();
-        let throttle = throttles.entry((licence, row.code));
-        let due = throttle.or_insert_with(LogThrottle::new).due();
-        drop(throttles);
-        if let Some(times) = due {
+        if let Some(times) = self.0.due((licence, row.code)) {
             let licence = licence_id(licence);
             tracing::warn!(
                 licence,

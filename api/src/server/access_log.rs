@@ -2,11 +2,11 @@
 
 use std::time::Instant;
 
+use evermind_raft::log_throttle::LogThrottle;
 use evermind_protocol::Code;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 
 use crate::contract::problem::LockOperation;
-use crate::log_throttle::LogThrottle;
 use crate::metrics::http::{HttpMetrics, Operation, Outcome};
 use crate::routes::delivery::WaitedGrant;
 
@@ -100,7 +100,9 @@ impl Drop for AccessLog<'_> {
                     StatusCode::GATEWAY_TIMEOUT => &UNKNOWN,
                     _ => &FAILED,
                 };
-                let Some(times) = throttle.due() else { return };
+                let Some(times) = throttle.due(()) else {
+                    return;
+                };
                 let status = status.as_u16();
                 tracing::warn!(%method, route = self.route(), status, times, ?elapsed, request_id, "request failed; logged at most once a minute");
             }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use evermind_lock::mutant;
+use evermind_raft::log_throttle::LogThrottle;
 use http::header::CONNECTION;
 use http::{HeaderValue, Request};
 use http_body::Body as _;
@@ -32,7 +33,6 @@ use super::stream_body::StreamBody;
 use crate::admission::slots::{Slot, Slots};
 use crate::contract::problem::KeyRefused;
 use crate::limits::{HEAD_BYTES_MAX, HEADERS_MAX, Limits, READ_BUFFER_BYTES_MAX};
-use crate::log_throttle::LogThrottle;
 use crate::request::connection::ClientConnection;
 use crate::routes::delivery::WaitedGrant;
 
@@ -133,7 +133,7 @@ async fn accept(
                 tokio::spawn(connection(stream, from.ip(), app, stages.clone(), slot));
             }
             Err(error) => {
-                if let Some(times) = FAILED.due() {
+                if let Some(times) = FAILED.due(()) {
                     tracing::warn!(%error, times, "failed to accept a connection");
                 }
                 sleep(pause).await;

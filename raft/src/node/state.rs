@@ -21,7 +21,7 @@ use super::time::clock::Clocks;
 use super::time::cluster_clock::ClusterClock;
 use super::watch::LockEventLog;
 use super::writes::operation_tracker::{OperationTracker, ProposerQueue};
-use crate::log_throttle::LogThrottle;
+use crate::log_throttle::PeerLogThrottle;
 use crate::peer::{AddressBook, CommitNotices};
 
 /// See the module's text. Each part has its own type, with its own lock if it needs one.
@@ -49,7 +49,7 @@ pub(crate) struct NodeState {
     pub(crate) applied: watch::Sender<u64>,
     /// How often the members have changed: see [`LockTable::member_changes`].
     pub(crate) members: watch::Sender<u64>,
-    pub(crate) log_throttle: LogThrottle,
+    pub(crate) log_throttle: PeerLogThrottle,
     /// What happened to locks, for those who watch them.
     pub(crate) lock_events: Arc<LockEventLog>,
     pub(crate) statistics: Arc<SharedStatistics>,
@@ -82,7 +82,7 @@ impl NodeState {
             disk_stalled: watch::Sender::default(),
             applied: watch::Sender::new(applied_index(&progress)),
             members: watch::Sender::default(),
-            log_throttle: LogThrottle::default(),
+            log_throttle: PeerLogThrottle::default(),
             lock_events: Arc::new(LockEventLog::new(applied_index(&progress))),
             statistics: Arc::new(SharedStatistics::new(progress.now_ms)),
             counters: Counters::default(),

@@ -25,7 +25,7 @@ use super::auth::admission::Admission;
 use super::auth::identity::Identity;
 use super::auth::join_token::{JoinTerms, JoinToken, Replaces};
 use super::transport::{Connect, Plain, Tcp, Wrap};
-use crate::log_throttle::LogThrottle;
+use crate::log_throttle::PeerLogThrottle;
 
 /// Fills a nonce with bytes that never repeat.
 pub type Nonces = Arc<dyn Fn(&mut [u8; 32]) + Send + Sync>;
@@ -51,7 +51,7 @@ pub struct PeerEndpoint {
     pub wrap: Arc<dyn Wrap>,
     /// The source of nonces: the system, or the seed of a simulation.
     pub nonces: Nonces,
-    pub(super) log_throttle: LogThrottle,
+    pub(super) log_throttle: PeerLogThrottle,
     /// Notified when an append connection to a peer is up.
     pub(super) append_connected: Notify,
     pub(super) stats: PeerStats,
@@ -79,7 +79,7 @@ impl PeerEndpoint {
                 // Without randomness no proof would mean anything.
                 getrandom::fill(nonce).expect("the system provides randomness");
             }),
-            log_throttle: LogThrottle::default(),
+            log_throttle: PeerLogThrottle::default(),
             append_connected: Notify::new(),
             stats: PeerStats::default(),
             heartbeats: HeartbeatAcks::default(),

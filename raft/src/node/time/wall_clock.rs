@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use crate::log_throttle::LogThrottle;
 
 /// How far a machine's date may be ahead of the cluster's. Clocks that are kept by NTP, or set by
 /// hand, differ by far less.
@@ -14,9 +14,6 @@ const AHEAD_MAX_MS: u64 = 3_600_000;
 
 /// A date further ahead is approached slowly: by 1/4 of the time that passes, on top of that time.
 const SLEW_DIVISOR: u64 = 4;
-
-/// How often a wrong date is logged.
-const WARN_EVERY: Duration = Duration::from_mins(1);
 
 /// This node's estimate of the cluster's date.
 #[derive(Debug, Default)]
@@ -27,7 +24,7 @@ pub(crate) struct WallClock {
     /// The table's date when this node had caught up. Only a later date is news; the others were
     /// replayed from the log.
     replayed_ms: Option<u64>,
-    warned_at: Option<Instant>,
+    warning: LogThrottle,
 }
 
 impl WallClock {
@@ -60,9 +57,7 @@ impl WallClock {
         if machine_ms <= expected_ms.saturating_add(AHEAD_MAX_MS) {
             return machine_ms;
         }
-        let now = Instant::now();
-        if self.warned_at.is_none_or(|at| now >= at + WARN_EVERY) {
-            self.warned_at = Some(now);
+        if self.warning.due(()).is_some() {
             tracing::error!(
                 machine_ms,
                 expected_ms,

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::operations::{Answer, FollowUps, Operations};
 use crate::api::NodeError;
-use crate::log_throttle::LogThrottle;
+use crate::log_throttle::PeerLogThrottle;
 
 /// The most forwarded commands that wait for the proposer. Further ones wait in their connection.
 const FORWARDED_MAX: usize = 4_096;
@@ -32,7 +32,7 @@ pub(crate) struct OperationTracker {
     unsent: mpsc::UnboundedSender<u64>,
     forwarded: mpsc::Sender<Forwarded>,
     rejected: mpsc::UnboundedSender<Forwarded>,
-    log_throttle: LogThrottle,
+    log_throttle: PeerLogThrottle,
 }
 
 /// The work of the proposer. Two channels are unbounded, but each message belongs to an open
@@ -62,7 +62,7 @@ impl OperationTracker {
             unsent,
             forwarded,
             rejected,
-            log_throttle: LogThrottle::default(),
+            log_throttle: PeerLogThrottle::default(),
         };
         let queue = ProposerQueue {
             unsent: unsent_queue,

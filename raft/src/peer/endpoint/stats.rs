@@ -1,13 +1,8 @@
 //! Counters of connections, and the limit on log messages about strangers.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::time::Instant;
-
-/// The shortest time between two warnings. Those in between are counted.
-const WARN_EVERY: Duration = Duration::from_mins(1);
+use crate::log_throttle::LogThrottle;
 
 /// Counters since the endpoint was made.
 #[derive(Debug, Default)]
@@ -19,13 +14,7 @@ pub struct PeerStats {
     pub(crate) too_slow: AtomicU64,
     pub(crate) refused: AtomicU64,
     pub(crate) violations: AtomicU64,
-    warnings: Mutex<Warnings>,
-}
-
-#[derive(Debug, Default)]
-struct Warnings {
-    logged_at: Option<Instant>,
-    suppressed: u64,
+    warnings: LogThrottle,
 }
 
 /// [`PeerStats`] at one moment.
@@ -69,13 +58,6 @@ impl PeerStats {
     /// Returns whether a warning may be logged now and, if so, how many were suppressed before it.
     /// Strangers decide how often there is a reason, and they must not fill the log.
     pub(crate) fn may_warn(&self) -> Option<u64> {
-        let mut warnings = self.warnings.lock();
-        let now = Instant::now();
-        if warnings.logged_at.is_some_and(|at| now - at < WARN_EVERY) {
-            warnings.suppressed += 1;
-            return None;
-        }
-        warnings.logged_at = Some(now);
-        Some(std::mem::take(&mut warnings.suppressed))
+        self.warnings.due(()).map(|times| times - 1)
     }
 }
