@@ -141,7 +141,8 @@ impl Node {
         start_snapshot_tasks(&background, &state, &raft, log, snapshots);
         let checkpoints = start_checkpoints(&state, storage.checkpointer, &environment);
         background.spawn(tasks::checkpoints::run(
-            Arc::clone(&state),
+            state.applied.subscribe(),
+            state.table.clone(),
             Arc::clone(&checkpoints),
         ));
 
@@ -259,7 +260,7 @@ fn start_snapshot_tasks(
     snapshots: Arc<SnapshotStore>,
 ) {
     background.spawn(tasks::compaction::run(
-        Arc::clone(state),
+        state.applied.subscribe(),
         raft.clone(),
         log,
         Arc::clone(&snapshots),

@@ -1,14 +1,13 @@
 //! Requests checkpoints of the lock table.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::table::LockTable;
-use evermind_storage::state_machine::CheckpointTask;
+use evermind_storage::state_machine::{CheckpointTask, StateMachineHandle};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::node::lifecycle::shutdown::SharedCheckpoints;
-use crate::node::state::NodeState;
 
 /// The shortest time between two checkpoints.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
@@ -22,8 +21,11 @@ const RECORDS_MAX: usize = 16 * RECORDS_PER_PERIOD;
 
 /// Requests checkpoints until the last one covers everything that is applied, then waits for new
 /// entries.
-pub(crate) async fn run(state: Arc<NodeState>, checkpoints: SharedCheckpoints) {
-    let mut applied = state.applied.subscribe();
+pub(crate) async fn run(
+    mut applied: watch::Receiver<u64>,
+    table: StateMachineHandle,
+    checkpoints: SharedCheckpoints,
+) {
     loop {
         applied.mark_unchanged();
         if let Some(checkpoints) = &*checkpoints.lock() {
@@ -31,7 +33,7 @@ pub(crate) async fn run(state: Arc<NodeState>, checkpoints: SharedCheckpoints) {
         }
         for periods in 1.. {
             sleep(CHECKPOINT_EVERY).await;
-            let changed = state.table.read(LockTable::changed_records);
+            let changed = table.read(LockTable::changed_records);
             if changed <= periods * RECORDS_PER_PERIOD || changed >= RECORDS_MAX {
                 break;
             }

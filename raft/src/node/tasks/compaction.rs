@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use evermind_storage::log::LogStore;
 use evermind_storage::state_machine::SnapshotStore;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::node::consensus::Raft;
-use crate::node::state::NodeState;
 
 /// The shortest time between two checks of the log's size.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -20,13 +20,12 @@ const RETRY_AFTER: Duration = Duration::from_mins(1);
 /// than that snapshot. So snapshots never cost more writes than the log does. openraft then purges
 /// the log.
 pub(crate) async fn run(
-    state: Arc<NodeState>,
+    mut applied: watch::Receiver<u64>,
     raft: Raft,
     log: LogStore,
     snapshots: Arc<SnapshotStore>,
     log_bytes_kept: u64,
 ) {
-    let mut applied = state.applied.subscribe();
     let mut requested: Option<(u64, Instant)> = None;
     loop {
         applied.mark_unchanged();
