@@ -1,37 +1,39 @@
-//! Advice on how a lock is used, from what is known of it.
+//! Advice on lease length, wait timeout and key granularity, derived from a lock's statistics.
 
 use evermind_lock::limits::{LEASE_MS_MAX, SEVERAL_WINDOW_MS_MAX, WINDOW_MS_MAX};
 
 use crate::summary::LockSummary;
 
-/// Fewer acquires say little about the next ones.
+/// Minimum number of recorded acquires before any advice is given.
 pub const SAMPLES_MIN: u64 = 200;
-/// Only as many show how long one hold in a thousand takes.
+/// Minimum number of samples for estimating the 99.9th percentile.
 const SAMPLES_FOR_P999: u64 = 2_000;
-/// Clients that waited at the same time, from which on a lock probably stands for several things.
+/// Queue length at which one key probably protects several independent resources.
 const QUEUE_OF_MANY: u32 = 8;
 
-/// A change of how a lock is used.
+/// A recommended change to how clients use a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Advice {
-    /// Leases expire while their clients still work. Use this one, in ms.
+    /// Leases expire while clients are still working. Contains the recommended lease, in ms.
     LongerLease(u64),
-    /// After the failure of a client, others wait for much longer than any work takes. Use this lease, in ms.
+    /// A failed client blocks others far longer than the work takes. Contains the recommended
+    /// lease, in ms.
     ShorterLease(u64),
-    /// Clients are refused that would get the lock soon. Wait for up to this time, in ms.
+    /// Clients time out shortly before they would get the lock. Contains the recommended wait, in
+    /// ms.
     LongerWindow(u64),
-    /// Nearly always held, and many wait: use one key for each thing that needs protection.
+    /// The lock is nearly always held and its queue is long: use a separate key for each resource.
     FinerKeys,
 }
 
-/// What a piece of advice improves.
+/// The property that a piece of advice improves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
-    /// Fewer attempts. Retry settings decide that, so no [`Advice`] on a lock has this goal.
+    /// Fewer billed attempts. This depends on retry settings, so no [`Advice`] has this goal.
     Cost,
-    /// Clients get the lock sooner, or more of them get it.
+    /// Shorter waits, or fewer timeouts.
     Latency,
-    /// Fewer clients work without the lock.
+    /// Fewer clients that keep working after their lease has expired.
     Safety,
 }
 
@@ -39,7 +41,7 @@ impl Goal {
     /// Every goal.
     pub const ALL: [Self; 3] = [Self::Cost, Self::Latency, Self::Safety];
 
-    /// As the API writes it.
+    /// Returns the name used in the API.
     pub fn name(self) -> &'static str {
         match self {
             Self::Cost => "cost",
@@ -50,7 +52,7 @@ impl Goal {
 }
 
 impl Advice {
-    /// What it improves.
+    /// Returns the goal that this advice serves.
     pub fn goal(self) -> Goal {
         match self {
             Self::LongerLease(_) => Goal::Safety,
@@ -59,12 +61,12 @@ impl Advice {
     }
 }
 
-/// Whether enough grants are known to show what happens to one in a thousand.
+/// Returns `true` if enough grants were recorded to estimate the 99.9th percentile.
 pub fn is_confident(lock: &LockSummary) -> bool {
     u64::from(lock.counts.grants) >= SAMPLES_FOR_P999
 }
 
-/// What to change, the most important first. Nothing if fewer than [`SAMPLES_MIN`] acquires are known.
+/// Returns advice for a lock, most important first. Empty below [`SAMPLES_MIN`] acquires.
 pub fn advise(lock: &LockSummary) -> Vec<Advice> {
     let counts = &lock.counts;
     let acquires = u64::from(counts.grants) + u64::from(counts.refused);
@@ -82,15 +84,15 @@ pub fn advise(lock: &LockSummary) -> Vec<Advice> {
     advice.into_iter().flatten().collect()
 }
 
-/// The lease that covers the work of clients which do not extend it, and three intervals of those that do. It outlasts
-/// two failovers. `None` if too little is known.
+/// Returns a lease, in ms, that covers the hold time of clients that never extend, three extension
+/// intervals of clients that do, and two failovers. `None` if there are too few samples.
 pub fn sufficient_lease_ms(lock: &LockSummary) -> Option<u64> {
     let (holds, gaps) = (&lock.holds, &lock.gaps);
     let longest_ms = u64::from(lock.counts.longest_hold_ms);
     if holds.count + gaps.count < SAMPLES_MIN {
         return None;
     }
-    // It must suit both kinds of client, however rare one of them is.
+    // The lease must suit extending and non-extending clients, however rare either kind is.
     let for_work = match holds.p999_ms {
         Some(p999_ms) if holds.count >= SAMPLES_FOR_P999 => p999_ms * 3 / 2,
         _ => longest_ms * 2,
@@ -102,14 +104,14 @@ pub fn sufficient_lease_ms(lock: &LockSummary) -> Option<u64> {
 fn lease(lock: &LockSummary) -> Option<Advice> {
     let (counts, lease_ms) = (&lock.counts, u64::from(lock.asked.lease_ms));
     if lease_ms == 0 {
-        // It lasts as long as its session.
+        // A session lock has no lease of its own.
         return None;
     }
     let sufficient_ms = sufficient_lease_ms(lock);
     let is_no_accident = counts.too_late > 1 || sufficient_ms > Some(lease_ms);
-    // The aim is one in a thousand. So few are counted that half of that may well be more.
+    // The target is 0.1 %. The sample is small, so act at 0.05 %.
     if u64::from(counts.too_late) * 2_000 > u64::from(counts.grants) && is_no_accident {
-        // Work that outlasts a lease is seen only in part.
+        // Hold times that exceed the lease are only partly observed.
         let longer_ms = sufficient_ms.unwrap_or(0).max(lease_ms * 2);
         let longer_ms = longer_ms.min(LEASE_MS_MAX);
         return (longer_ms > lease_ms).then_some(Advice::LongerLease(longer_ms));
@@ -120,8 +122,8 @@ fn lease(lock: &LockSummary) -> Option<Advice> {
     is_long.then_some(Advice::ShorterLease(sufficient_ms))
 }
 
-/// Refused clients would have waited for longer, so they count for what they waited at least. If too many were refused to
-/// tell, twice the window shows more.
+/// Recommends a longer wait. The wait of a refused client is a lower bound; if too many were
+/// refused to estimate the percentile, recommends twice the current window.
 fn window(lock: &LockSummary) -> Option<Advice> {
     let window_ms = u64::from(lock.asked.window_ms);
     let enough_ms = match lock.waits.p99_ms {
@@ -136,7 +138,7 @@ fn window(lock: &LockSummary) -> Option<Advice> {
     (window_ms > 0 && enough_ms > window_ms).then_some(Advice::LongerWindow(enough_ms))
 }
 
-/// To two digits: more would look more exact than the advice is.
+/// Rounds up to two significant digits, to avoid false precision.
 fn round_up(ms: u64) -> u64 {
     let unit = 10_u64.pow(ms.max(10).ilog10() - 1);
     ms.div_ceil(unit) * unit
@@ -206,11 +208,11 @@ mod tests {
         long.asked.lease_ms = 86_400_000;
         long.holds.p999_ms = Some(70_001);
         assert_eq!(advise(&long), [Advice::ShorterLease(110_000)]);
-        // With fewer samples the longest counts.
+        // With fewer samples, the longest hold is used.
         long.holds.count = 1_999;
         long.counts.longest_hold_ms = 60_000;
         assert_eq!(advise(&long), [Advice::ShorterLease(120_000)]);
-        // Clients that extend it need it for three intervals only.
+        // Extending clients need only three extension intervals.
         (long.holds.count, long.counts.longest_hold_ms) = (0, 0);
         long.gaps = Times {
             count: 1_000,
@@ -218,7 +220,7 @@ mod tests {
             ..long.holds
         };
         assert_eq!(advise(&long), [Advice::ShorterLease(15_000)]);
-        // A few that do not extend it must keep their lock too.
+        // The lease must also cover the few clients that never extend.
         (long.holds.count, long.counts.longest_hold_ms) = (3, 20_000);
         assert_eq!(advise(&long), [Advice::ShorterLease(40_000)]);
         let distant = LockSummary {

@@ -1,58 +1,58 @@
-//! The newest acquires of one lock, without gaps: enough to replay them with other settings.
+//! The most recent acquires of one lock, recorded so that they can be replayed with other settings.
 
 use std::collections::VecDeque;
 
 use evermind_lock::lock_event::Asked;
 
-/// The most that are kept of one lock.
+/// Maximum number of acquires kept per lock.
 pub(super) const ARRIVALS_MAX: usize = 4_096;
-/// The low bits of an outcome: how long it lasted, up to 37 h.
+/// Number of low bits of an outcome that store its duration, up to 37 h.
 const LASTED_BITS: u32 = 27;
 const LASTED_MAX: u32 = (1 << LASTED_BITS) - 1;
-/// A client that asks again within this time after a refusal still wants the same.
+/// An acquire within this time after a refusal counts as a retry.
 const PAUSE_MS_MAX: u64 = 60_000;
-/// Refused clients whose next try is awaited.
+/// Maximum number of refused clients that are tracked for retries.
 const REFUSED_MAX: usize = 512;
 
-/// An acquire, with the tries of its client after refusals, and the last outcome.
+/// A recorded acquire, including the client's retries and the final outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arrival {
-    /// When it came, in ms after the first.
+    /// Arrival time, in ms after the first recorded acquire.
     pub at_ms: u64,
-    /// How it ended.
+    /// The final outcome.
     pub end: ArrivalEnd,
-    /// How long the client had the lock; if it never had it, how long it waited.
+    /// Hold time in ms, or the wait time if the lock was never granted.
     pub lasted_ms: u64,
-    /// How often the client asked again after a refusal.
+    /// Number of retries after refusals.
     pub repeats: u8,
-    /// The mean time from a refusal to the next try, in ms.
+    /// Mean time from a refusal to the next retry, in ms.
     pub pause_ms: u16,
-    /// Whether it was refused without a wait.
+    /// True if the acquire was refused without waiting.
     pub has_polled: bool,
 }
 
-/// See [`Arrival`].
+/// The final outcome of an [`Arrival`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ArrivalEnd {
-    /// The client has the lock.
+    /// The client still holds the lock.
     Holds = 0,
-    /// It released the lock.
+    /// The client released the lock and had never extended the lease.
     Released = 1,
-    /// The same, but it extended its lease before, or someone else released the lock.
+    /// The client released the lock after extending the lease, or someone else released it.
     ReleasedOtherwise = 2,
     /// The lease expired: the client may have worked for longer.
     Expired = 3,
-    /// Its window passed without the lock.
+    /// The wait timed out.
     Refused = 4,
-    /// The client went away, or someone else ended the wait.
+    /// The client disconnected, or someone else cancelled the wait.
     GaveUp = 5,
     /// The lease expired, and the client came back later to release the lock.
     ReleasedLate = 6,
 }
 
 impl ArrivalEnd {
-    /// Each with its name, in the order of their numbers.
+    /// Every variant with its name, ordered by discriminant.
     const ALL: [(Self, &str); 7] = [
         (Self::Holds, "holds"),
         (Self::Released, "released"),
@@ -63,12 +63,12 @@ impl ArrivalEnd {
         (Self::ReleasedLate, "released_late"),
     ];
 
-    /// Its name in texts.
+    /// Returns the name used in the API.
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].1
     }
 
-    /// The end with this name.
+    /// Parses a name that [`Self::name`] returns.
     pub fn from_name(name: &str) -> Option<Self> {
         let mut all = Self::ALL.iter();
         all.find(|(_, known)| *known == name).map(|(end, _)| *end)
@@ -79,7 +79,7 @@ impl ArrivalEnd {
 #[derive(Debug, Clone, Copy)]
 struct Record {
     at_ms: u32,
-    /// Its end, and how long it lasted.
+    /// The [`ArrivalEnd`] and the duration, packed.
     outcome: u32,
     pause_ms: u16,
     repeats: u8,
@@ -96,16 +96,16 @@ struct Refused {
 
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
-    /// The time that records count from. They reach as far as 32 bits do, which is 49 days.
+    /// Base of the records' 32-bit time offsets, which span 49 days.
     from_ms: u64,
     records: VecDeque<Record>,
     refused: VecDeque<Refused>,
-    /// How many were dropped.
     dropped: u32,
 }
 
 impl Arrivals {
-    /// Adds an acquire that was decided, or joins it with the refused one that it repeats. Returns its number.
+    /// Records a decided acquire, or merges it into the refused acquire that it retries. Returns
+    /// its sequence number.
     pub(super) fn add(&mut self, asked: Asked, end: ArrivalEnd, lasted_ms: u64) -> u32 {
         let number = self
             .repeat(asked)
@@ -150,7 +150,7 @@ impl Arrivals {
 
     fn push(&mut self, at_ms: u64) -> u32 {
         if self.records.is_empty() || at_ms.saturating_sub(self.from_ms) > u64::from(u32::MAX) {
-            // A lock that is used once in a month has nothing to replay.
+            // The offset would overflow. A lock used this rarely has nothing to replay.
             self.dropped = self.next();
             self.records.clear();
             self.from_ms = at_ms.saturating_sub(3_600_000);
@@ -176,7 +176,7 @@ impl Arrivals {
         self.dropped.wrapping_add(count)
     }
 
-    /// Notes how the grant of an acquire has ended.
+    /// Records the outcome of a grant.
     pub(super) fn end(&mut self, number: u32, end: ArrivalEnd, lasted_ms: u64) {
         if let Some(record) = self.record(number) {
             let lasted_ms = u32::try_from(lasted_ms).unwrap_or(u32::MAX).min(LASTED_MAX);
@@ -184,7 +184,7 @@ impl Arrivals {
         }
     }
 
-    /// In the order in which they came. A grant that has not ended has lasted for 0 ms.
+    /// Returns the acquires in arrival order. A grant that is still held has a duration of 0 ms.
     pub(super) fn read(&self) -> Vec<Arrival> {
         let mut all: Vec<_> = self.records.iter().map(|record| unpack(*record)).collect();
         all.sort_by_key(|arrival| arrival.at_ms);
@@ -216,7 +216,7 @@ fn unpack(record: Record) -> Arrival {
 mod tests {
     use super::*;
 
-    /// Of a client that comes only once.
+    /// Parameters of a client that never retries.
     fn at(since_ms: u64) -> Asked {
         Asked {
             since_ms,
@@ -260,7 +260,7 @@ mod tests {
         let mut arrivals = Arrivals::default();
         let first = arrivals.add(at(1_000_000), ArrivalEnd::Holds, 0);
         let second = arrivals.add(at(1_000_500), ArrivalEnd::Holds, 0);
-        // It came before the second, and its wait ended later.
+        // This acquire arrived before the second one, but its wait finished later.
         arrivals.add(at(1_000_100), ArrivalEnd::Refused, 900);
         arrivals.end(first, ArrivalEnd::Released, 400);
         arrivals.end(second, ArrivalEnd::Expired, 1 << 40);

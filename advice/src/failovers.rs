@@ -1,17 +1,17 @@
-//! How long the cluster takes to replace its leader.
+//! Recent failover durations.
 
 /// On a local network the first grant after a failover comes within this time.
 const EXPECTED_MS: u64 = 1_000;
-/// A longer silence was an outage, or this node was away. No lease should be chosen for that.
+/// A longer gap is an outage or this node's own absence, and must not influence lease advice.
 const FAILOVER_MS_MAX: u64 = 30_000;
 const DAY_MS: u64 = 86_400_000;
 
-/// The longest failovers of the present day of cluster time and of the day before.
+/// The longest failovers of the current and the previous day of cluster time.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Failovers {
-    /// By the timing profile.
+    /// Expected failover time of the timing profile.
     pub(super) expected_ms: u64,
-    /// The number of a day and its longest, for even and for odd days.
+    /// Day number and longest failover, for even and odd days.
     longest: [(u64, u64); 2],
 }
 

@@ -1,12 +1,12 @@
-//! How often something took how long, in a few hundred bytes.
+//! A latency histogram that takes at most 800 bytes.
 
-/// Each power of two has 8 buckets, so a duration is known to within 12.5 %.
+/// Each power of two has 8 buckets, so the relative error is at most 12.5 %.
 const STEPS: u64 = 8;
 const STEPS_LOG2: u32 = STEPS.trailing_zeros();
 /// Up to 2^27 ms, 37 h.
 const BUCKETS: usize = 200;
 
-/// Counts of durations in ms. Takes no memory before the first.
+/// Counts of durations in ms. Allocates on the first sample.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Histogram(Option<Box<[u32; BUCKETS]>>);
 
@@ -49,9 +49,9 @@ impl Histogram {
         self.counts().sum()
     }
 
-    /// The shortest time that at least `per_mille` of the durations did not exceed, rounded up to its bucket. `cut` has those
-    /// that ended early: what they would have been is only known to be longer. `None` if there are none, or too many were cut
-    /// off to tell.
+    /// Returns the `per_mille` quantile, rounded up to its bucket. `cut` contains right-censored
+    /// samples, whose true duration is longer than recorded. `None` if there are no samples, or too
+    /// many are censored.
     ///
     /// Kaplan and Meier, "Nonparametric estimation from incomplete observations", 1958.
     pub(super) fn quantile(&self, cut: &Self, per_mille: u64) -> Option<u64> {
@@ -112,7 +112,7 @@ mod tests {
             None,
             "a tenth waits for longer than 5 ms"
         );
-        // Half of what is left after the cut ends at 7 ms: 5 % of all.
+        // Half of the uncensored remainder finishes at 7 ms: 5 % of all samples.
         (0..5).for_each(|_| ended.add(7));
         (0..5).for_each(|_| cut.add(7));
         assert_eq!(ended.quantile(&cut, 900), Some(7));

@@ -1,17 +1,17 @@
-//! Which locks are used most, among any number of them.
+//! Finds the most frequently used locks in constant memory.
 //!
-//! Space-saving (Metwally et al., "Efficient computation of frequent and top-k elements in data streams", 2005), with the
-//! counters in groups of 8: a lock that has no counter takes the lowest one of its group, and what that has counted.
+//! Space-saving (Metwally et al., "Efficient computation of frequent and top-k elements in data
+//! streams", 2005), with the counters in groups of 8: a lock without a counter takes over the
+//! lowest counter of its group, including its count.
 
 const GROUP: usize = 8;
 const GROUPS: usize = 1_024;
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Counter {
-    /// Of the lock's name.
     hash: u64,
     count: u32,
-    /// What was taken over from other locks.
+    /// Count inherited from evicted locks.
     error: u32,
 }
 
@@ -23,7 +23,7 @@ impl HotKeys {
         Self(vec![[Counter::default(); GROUP]; GROUPS].into())
     }
 
-    /// Counts a use of a lock. Returns how often it was certainly used.
+    /// Counts one use of a lock. Returns a lower bound on its number of uses.
     pub(super) fn count(&mut self, hash: u64) -> u32 {
         let group = usize::try_from(hash % GROUPS as u64).unwrap_or(0);
         let group = &mut self.0[group];
@@ -45,7 +45,7 @@ impl HotKeys {
         counter.count - counter.error
     }
 
-    /// Makes what was counted worth half, so that new locks can catch up.
+    /// Halves all counts, so that new locks can catch up.
     pub(super) fn age(&mut self) {
         for counter in self.0.iter_mut().flatten() {
             counter.count /= 2;

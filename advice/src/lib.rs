@@ -1,9 +1,9 @@
-//! What clients do with locks, counted by every node from the entries that it applies.
+//! Lock usage statistics, retry costs, and the advice derived from them.
 //!
-//! All nodes apply the same entries, so each can answer for the whole cluster, as far back as it counts: to its start, or to
-//! the last snapshot that it was sent. Nothing of this is replicated or stored.
+//! Every node counts the log entries that it applies, so its statistics cover the whole cluster,
+//! back to the node's start or its last installed snapshot. They are neither replicated nor stored.
 //!
-//! The memory is bounded, whatever the number of locks: see [`RECORDS_MAX`] and [`ARRIVALS_OF_MAX`].
+//! Memory use is bounded: see [`RECORDS_MAX`] and [`ARRIVALS_OF_MAX`].
 
 #![warn(clippy::disallowed_methods, clippy::disallowed_types)]
 

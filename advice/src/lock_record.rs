@@ -1,4 +1,4 @@
-//! What a node knows of one lock that is used much.
+//! Statistics of one frequently used lock.
 
 use std::collections::VecDeque;
 
@@ -11,36 +11,35 @@ use evermind_lock::outcome::HeldReason;
 use crate::arrivals::{ArrivalEnd, Arrivals};
 use crate::period::{PERIOD_MS, Period};
 
-/// Grants of one lock whose ends are awaited. More holders of a semaphore are not measured.
+/// Maximum number of tracked grants per lock. Further holders of a semaphore are not measured.
 const OPEN_MAX: usize = 32;
-/// Grants that have expired, and whose clients may still work.
+/// Maximum number of tracked expired grants, whose clients may still be working.
 const EXPIRED_MAX: usize = 8;
-/// A client that has not come back after this many leases has probably failed.
+/// A client that has not returned after this many lease lengths has probably failed.
 const LATE_LEASES: u64 = 10;
 
-/// A grant that has not ended.
+/// A grant that is still held.
 #[derive(Debug)]
 struct Open {
     fencing_token: u64,
     granted_ms: u64,
-    /// When it was granted or last extended.
+    /// Time of the grant or of its last extension.
     renewed_ms: u64,
     is_extended: bool,
-    /// Its number in the arrivals.
+    /// Sequence number in the recorded arrivals.
     arrival: Option<u32>,
 }
 
 #[derive(Debug)]
 pub(super) struct LockRecord {
     pub(super) resource: Resource,
-    /// The newest settings with which it was acquired.
+    /// Parameters of the most recent acquire.
     pub(super) asked: Asked,
-    /// The number of the present period.
     period: u64,
     present: Period,
     last: Period,
     open: Vec<Open>,
-    /// The newest that have expired, the oldest first.
+    /// Recently expired grants, oldest first.
     expired: VecDeque<Open>,
     busy_since_ms: u64,
     queue: u32,
@@ -63,7 +62,7 @@ impl LockRecord {
         }
     }
 
-    /// How often clients had to wait or were refused lately.
+    /// Returns the number of recent waits and refusals.
     pub(super) fn contention(&self, now_ms: u64) -> u32 {
         if self.period + 1 < now_ms / PERIOD_MS {
             return 0;
@@ -72,7 +71,7 @@ impl LockRecord {
         counts.waited + counts.refused + counts.refused_at_once
     }
 
-    /// The sum of the present period and the last one.
+    /// Returns the sum of the current and the previous period.
     pub(super) fn recent(&mut self, now_ms: u64) -> Period {
         self.turn(now_ms);
         self.count_busy(now_ms);
@@ -84,7 +83,7 @@ impl LockRecord {
         while self.period < period {
             self.count_busy((self.period + 1) * PERIOD_MS);
             self.last = std::mem::take(&mut self.present);
-            // Before the last period there is nothing to keep.
+            // Periods before the previous one are discarded.
             self.period = (self.period + 1).max(period - 1);
             self.busy_since_ms = self.busy_since_ms.max(self.period * PERIOD_MS);
         }
@@ -218,8 +217,8 @@ impl LockRecord {
         }
     }
 
-    /// A client has worked for longer than its lease. Which one is not known, but the sum of their holds is right whichever
-    /// it was.
+    /// Records that a client outlived its lease. It is unknown which client, but the total hold
+    /// time is correct either way.
     fn came_too_late(&mut self, now_ms: u64) {
         let lease_ms = u64::from(self.asked.lease_ms);
         while let Some(open) = self.expired.pop_front() {
@@ -229,8 +228,8 @@ impl LockRecord {
                 self.held(&open, now_ms, ArrivalEnd::ReleasedLate);
                 return;
             }
-            // The lease may be far too short. But this may also be a repeated release after the failure of another
-            // client, so its time is not taken for work.
+            // The lease may be far too short, or this may be a retried release. So count the event,
+            // but not its time as a hold.
             self.present.counts.too_late +=
                 u32::from(self.expired.is_empty() && after_ms <= PERIOD_MS);
         }
@@ -238,7 +237,7 @@ impl LockRecord {
 
     #[cfg(test)]
     pub(super) fn heap_bytes(&self) -> usize {
-        // The longest names, and what counts their users.
+        // The longest identity and key, plus their reference counts.
         let name = KEY_BYTES_MAX + IDENTITY_BYTES_MAX + 64;
         let arrivals = self.arrivals.as_ref();
         name + self.present.heap_bytes()

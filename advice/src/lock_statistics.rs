@@ -1,4 +1,4 @@
-//! The locks that are used most, and what is known of them.
+//! Statistics of the most frequently used locks.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
@@ -14,25 +14,25 @@ use crate::lock_record::LockRecord;
 use crate::period::PERIOD_MS;
 use crate::summary::LockSummary;
 
-/// The locks that are used most have a record each.
+/// Maximum number of locks with statistics. The most frequently used locks are kept.
 pub const RECORDS_MAX: usize = 1_024;
-/// Of these, the ones that clients wait for most keep their newest acquires.
+/// Maximum number of locks whose recent acquires are kept for replay. The most contended are
+/// chosen.
 pub const ARRIVALS_OF_MAX: usize = 64;
-/// Uses between two searches for a record that another lock needs more.
+/// Number of uses between two searches for a record to evict.
 const SEARCH_EVERY: u32 = 64;
 
-/// How much the lock of a record is used.
 #[derive(Debug, Clone, Copy)]
 struct Usage {
-    /// The hash of its name.
+    /// Hash of the lock's name.
     lock: u64,
-    /// The hash of its identity.
+    /// Hash of the lock's identity.
     identity: u64,
     /// Halved in each period.
     uses: u32,
 }
 
-/// The hash of a hash is itself.
+/// An identity hasher, for keys that are hashes already.
 #[derive(Default)]
 struct HashedAlready(u64);
 
@@ -50,7 +50,7 @@ impl Hasher for HashedAlready {
     }
 }
 
-/// See the module's text.
+/// Usage statistics of the [`RECORDS_MAX`] most frequently used locks.
 #[derive(Debug)]
 pub struct LockStatistics {
     hasher: ahash::RandomState,
@@ -58,20 +58,20 @@ pub struct LockStatistics {
     pub(super) failovers: Failovers,
     period: u64,
     hot: HotKeys,
-    /// The places of the records, by the hashes of the names.
+    /// Index into `records`, by hash of the lock's name.
     places: HashMap<u64, usize, BuildHasherDefault<HashedAlready>>,
     records: Vec<LockRecord>,
     /// In the order of `records`.
     uses: Vec<Usage>,
     /// The number of records, by the hash of their identity.
     shares: BTreeMap<u64, usize>,
-    /// The places of records with arrivals.
+    /// Indexes of the records that keep arrivals.
     with_arrivals: Vec<usize>,
     until_search: u32,
 }
 
 impl LockStatistics {
-    /// Counts from this cluster time on.
+    /// Creates empty statistics that start at cluster time `since_ms`.
     pub fn new(since_ms: u64) -> Self {
         // Random, so that no client can make two names collide.
         let [a, b, c, d] = [0, 1, 2, 3].map(|part| RandomState::new().hash_one(part));
@@ -90,13 +90,13 @@ impl LockStatistics {
         }
     }
 
-    /// How far the counts go back, in ms: up to two periods of 15 minutes.
+    /// Returns the time span that the counts cover, in ms: at most two periods of 15 minutes.
     pub fn reach_ms(&self, now_ms: u64) -> u64 {
         let last_ms = (now_ms / PERIOD_MS).saturating_sub(1) * PERIOD_MS;
         now_ms.saturating_sub(self.since_ms.max(last_ms))
     }
 
-    /// Counts what happened to a lock.
+    /// Counts a lock event.
     pub fn note(&mut self, event: &LockEvent) {
         let hash = self.hasher.hash_one(&event.resource);
         let known = self.places.get(&hash).copied();
@@ -135,7 +135,7 @@ impl LockStatistics {
         }
     }
 
-    /// Makes a record for a lock: a new one, or that of another lock.
+    /// Allocates a record for a lock, evicting another lock's record if necessary.
     fn admit(&mut self, lock: u64, uses: u32, event: &LockEvent) -> Option<usize> {
         let is_full = self.records.len() == RECORDS_MAX;
         if is_full && (self.until_search > 0 || uses < 2) {
@@ -170,8 +170,8 @@ impl LockStatistics {
         Some(place)
     }
 
-    /// The place of the record that makes room for `new`. The identity with the most records gives one up, so a busy team
-    /// cannot erase the advice of the others.
+    /// Returns the index of the record to evict for `new`. The identity with the most records loses
+    /// one, so a busy tenant cannot erase the statistics of the others.
     fn victim(&self, new: Usage) -> Option<usize> {
         let own = self.shares.get(&new.identity).copied().unwrap_or(0);
         let (largest, most) = self.shares.iter().max_by_key(|(_, share)| **share)?;
@@ -189,14 +189,16 @@ impl LockStatistics {
             .map(|(place, _)| place)
     }
 
-    /// Lets a record keep its arrivals if there is room, or if it needs that more than another.
+    /// Starts recording a lock's arrivals if there is capacity, or if a less contended lock can be
+    /// evicted.
     fn keep_arrivals(&mut self, place: usize, now_ms: u64) {
         if self.records[place].arrivals.is_some() {
             return;
         }
         if self.with_arrivals.len() == ARRIVALS_OF_MAX {
             let contention = self.records[place].contention(now_ms);
-            // A search costs as much as counting a few events. It comes after 64 waits, 128, 256…
+            // A search costs as much as counting a few events, so search only after 64, 128, 256…
+            // waits.
             if contention < SEARCH_EVERY || !contention.is_power_of_two() {
                 return;
             }
@@ -214,17 +216,18 @@ impl LockStatistics {
         self.records[place].arrivals = Some(Box::default());
     }
 
-    /// How many records there are. Each is read by its place, so that a reader can let others in between.
+    /// Returns the number of records. [`Self::summary`] reads them by index.
     pub fn len(&self) -> usize {
         self.records.len()
     }
 
-    /// Whether nothing was counted yet.
+    /// Returns `true` if nothing was counted yet.
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
-    /// What is known of the lock with the record at `place`, if it belongs to `identity` and its key starts with `prefix`.
+    /// Returns the summary of the record at index `place`, if its lock belongs to `identity` and
+    /// its key starts with `prefix`.
     pub fn summary(
         &mut self,
         place: usize,
@@ -240,7 +243,7 @@ impl LockStatistics {
             .then(|| LockSummary::new(record, now_ms, reach_ms, self.failovers.longest_ms(now_ms)))
     }
 
-    /// The lease that [`advise`] recommends for a lock, in ms.
+    /// Returns the lease that [`advise`] recommends for a lock, in ms.
     pub fn better_lease_ms(&mut self, resource: &Resource, now_ms: u64) -> Option<u64> {
         let reach_ms = self.reach_ms(now_ms);
         let place = *self.places.get(&self.hasher.hash_one(resource))?;
@@ -256,7 +259,8 @@ impl LockStatistics {
         })
     }
 
-    /// The newest acquires of a lock, in the order in which they came, up to 4,096. Empty if they are not kept.
+    /// Returns up to 4,096 recent acquires of a lock in arrival order. Empty if they are not
+    /// recorded.
     pub fn arrivals(&self, resource: &Resource) -> Vec<Arrival> {
         let place = self.places.get(&self.hasher.hash_one(resource));
         let record = place.map(|place| &self.records[*place]);
@@ -277,7 +281,7 @@ impl LockStatistics {
             + self.records.capacity() * size_of::<LockRecord>()
             + self.uses.capacity() * size_of::<Usage>()
             + self.shares.len() * 2 * size_of::<(u64, usize)>()
-            // A byte of control for each place, and some stay empty.
+            // One control byte per bucket, and some buckets stay empty.
             + self.places.capacity() * 2 * (size_of::<(u64, usize)>() + 1)
             + self.hot.heap_bytes()
     }

@@ -1,50 +1,50 @@
-//! What happened to one lock in a quarter of an hour.
+//! Counters and histograms of one lock for one 15-minute period.
 
 use crate::histogram::Histogram;
 
-/// In cluster time, in ms.
+/// Length of a period, in ms of cluster time.
 pub(super) const PERIOD_MS: u64 = 15 * 60 * 1_000;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Period {
     pub(super) counts: Counts,
-    /// Of grants that their clients released and had never extended.
+    /// Hold times of grants that were released without an extension.
     pub(super) holds: Histogram,
     /// From the first request to the grant; 0 if it was granted at once.
     pub(super) waits: Histogram,
-    /// Of those that ended without the lock.
+    /// Waits that finished without a grant.
     pub(super) cut_waits: Histogram,
     /// From a grant or an extension to the next extension, and from the last one to the release.
     pub(super) gaps: Histogram,
 }
 
-/// How often something happened to a lock.
+/// Event counts of one lock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Grants.
+    /// Number of grants.
     pub grants: u32,
-    /// Those of them that had to wait.
+    /// Grants that had to wait.
     pub waited: u32,
-    /// Acquires whose window passed without the lock.
+    /// Acquires whose wait timed out.
     pub refused: u32,
-    /// Acquires that did not want to wait, and did not get the lock.
+    /// Non-waiting acquires that were refused.
     pub refused_at_once: u32,
-    /// Waits whose clients went away, or that someone else ended.
+    /// Waits that were cancelled by a client disconnect or by someone else.
     pub gave_up: u32,
     /// Grants whose lease has expired.
     pub expired: u32,
-    /// Extensions and releases that came after their grant had ended. Most are from a client that worked for longer than its
-    /// lease.
+    /// Extensions and releases of a grant that was no longer held, usually because its lease had
+    /// expired.
     pub too_late: u32,
-    /// Grants that someone else released.
+    /// Grants that were force-released.
     pub forced: u32,
-    /// Extensions.
+    /// Number of lease extensions.
     pub extended: u32,
-    /// The most clients that waited at the same time.
+    /// Maximum number of simultaneous waiters.
     pub longest_queue: u32,
     /// The longest hold of a grant that was released and never extended, in ms.
     pub longest_hold_ms: u32,
-    /// How long somebody held it, in ms.
+    /// Total time that the lock was held, in ms.
     pub busy_ms: u32,
 }
 

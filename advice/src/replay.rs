@@ -1,4 +1,4 @@
-//! The acquires of one lock, run through the real rules on a simulated clock.
+//! Replays the recorded acquires of one lock through the real lock rules, on a simulated clock.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -14,67 +14,69 @@ use evermind_lock::table::{EntryContext, LockTable};
 
 use crate::arrivals::{Arrival, ArrivalEnd};
 
-/// Fewer acquires would say little.
+/// Minimum number of acquires for a meaningful replay.
 pub const ARRIVALS_MIN: usize = 1_000;
-/// A prime: with it, neighbours get the work of clients that were far apart.
+/// A prime stride, so that neighbouring jobs borrow the hold times of distant clients.
 const STRIDE: usize = 7_919;
-/// Outcomes that the table keeps: too many for debug builds to check all invariants at each step.
+/// Number of outcomes that the table keeps: enough that debug builds skip the full invariant check.
 const UNANSWERED: u64 = 1_024;
 /// Longer than any replay. A client that failed never releases.
 const NEVER_MS: u64 = u64::MAX / 4;
 
-/// Something that a client wants to do with the lock.
+/// One client's need for the lock: arrival time, hold time and retry behaviour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Job {
-    /// When it asks for the lock, in ms.
+    /// Time of the first acquire, in ms.
     pub at_ms: u64,
-    /// How long it needs the lock, in ms.
+    /// Time for which the client needs the lock, in ms.
     pub work_ms: u64,
-    /// How long it waits before it goes away, in ms, whatever its window. 0 if it does not want to wait.
+    /// Time after which the client disconnects, in ms, regardless of its wait window. 0 if it does
+    /// not wait.
     pub patience_ms: u64,
-    /// Whether it extends its lease for as long as it works.
+    /// True if the client keeps extending its lease while it works.
     pub extends: bool,
-    /// How often it asks again after a refusal, at most.
+    /// Maximum number of retries after refusals.
     pub repeats: u16,
-    /// The time from a refusal to the next try, in ms.
+    /// Time from a refusal to the next retry, in ms.
     pub pause_ms: u64,
 }
 
-/// What became of all jobs.
+/// Results of a replay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Replay {
-    /// Those that got the lock.
+    /// Jobs that got the lock.
     pub granted: u64,
-    /// Refusals, also those after which the client asked again.
+    /// Refusals, including those that were retried.
     pub refused: u64,
-    /// The attempts that they were charged.
+    /// Total billed attempts.
     pub attempts: u64,
-    /// Leases that expired, also those of clients that had failed.
+    /// Expired leases, including leases of failed clients.
     pub expired: u64,
-    /// Those of them whose clients still worked.
+    /// Leases that expired while their client was still working.
     pub expired_at_work: u64,
-    /// The time from the first try to the grant of each, in ms, the shortest first.
+    /// Time from first acquire to grant for each granted job, in ms, ascending.
     pub waits_ms: Vec<u64>,
 }
 
 impl Replay {
-    /// The mean of the waits, in ms.
+    /// Returns the mean wait, in ms.
     pub fn mean_wait_ms(&self) -> u64 {
         self.waits_ms.iter().sum::<u64>() / (self.waits_ms.len() as u64).max(1)
     }
 
-    /// 99 % of the waits were no longer, in ms.
+    /// Returns the 99th percentile of the waits, in ms.
     pub fn p99_wait_ms(&self) -> u64 {
         let place = (self.waits_ms.len() * 99).div_ceil(100).saturating_sub(1);
         self.waits_ms.get(place).copied().unwrap_or(0)
     }
 }
 
-/// The jobs behind recorded acquires. What a refused client would have done is not known: it is taken to need the lock for as
-/// long as some client that had it. Not the one before it, whose work was often so long that others were refused.
+/// Converts recorded acquires to jobs, and fills in what was not observed.
 ///
-/// Likewise, a client that was never refused reacts to a refusal as some client did that was. One that asked until it got
-/// the lock asks up to twice as often as any did.
+/// A refused client gets the hold time of a distant successful client. Its predecessor would bias
+/// the result, because a long hold is often the cause of the refusal. A client that was never
+/// refused gets the retry behaviour of one that was. A client that retried until it succeeded may
+/// retry up to twice the observed maximum.
 pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
     let known_ms = |arrival: &Arrival| match arrival.end {
         ArrivalEnd::Released | ArrivalEnd::ReleasedOtherwise | ArrivalEnd::ReleasedLate => {
@@ -123,7 +125,7 @@ pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
     arrivals.iter().enumerate().map(job).collect()
 }
 
-/// Runs the jobs, which must be in the order of their times. `watch` gets what happens to the lock.
+/// Replays `jobs`, which must be sorted by time. `watch` receives each lock event.
 pub fn run(jobs: &[Job], asked: Asked, watch: &mut dyn FnMut(&LockEvent)) -> Replay {
     let mut run = Run {
         table: LockTable::new(),
@@ -149,11 +151,11 @@ pub fn run(jobs: &[Job], asked: Asked, watch: &mut dyn FnMut(&LockEvent)) -> Rep
     run.replay
 }
 
-/// What a client does when its time has come.
+/// A scheduled action of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Release,
-    /// Ends the wait of the operation with this sequence, if it still waits.
+    /// Cancels the wait of the operation with this sequence number, if it is still waiting.
     GiveUp(u64),
     Acquire,
 }
@@ -163,13 +165,12 @@ struct Run<'a> {
     log_index: u64,
     now_ms: u64,
     replay: Replay,
-    /// When, and for which job.
+    /// Due time, job index and action.
     timers: BinaryHeap<Reverse<(u64, usize, Step)>>,
-    /// Of the newest operation.
     sequence: u64,
     /// The job of each operation that waits.
     waiting: HashMap<u64, usize>,
-    /// How often each job has asked again.
+    /// Number of retries so far, by job.
     repeated: Vec<u16>,
     asked: Asked,
     jobs: &'a [Job],
@@ -177,7 +178,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Lets everything happen that is due before `until_ms`.
+    /// Runs everything that is due before `until_ms`.
     fn advance(&mut self, until_ms: u64) {
         loop {
             let end_ms = self.timers.peek().map_or(u64::MAX, |Reverse((ms, ..))| *ms);
@@ -236,7 +237,7 @@ impl Run<'_> {
         }
     }
 
-    /// The client has the lock, or does not get it.
+    /// Handles the outcome of an acquire.
     fn answered(&mut self, number: usize, outcome: &Outcome) {
         let job = self.jobs[number];
         match outcome {

@@ -1,7 +1,7 @@
-//! What waiting for locks has cost, and what the same waits would have cost with other settings.
+//! The billed cost of waiting for locks, and what the same waits would cost with other retry
+//! settings.
 //!
-//! Only waits are counted, so a lock without contention costs nothing here. Each node knows the requests that it has
-//! answered, and forgets them when it stops.
+//! Only waits are counted. Each node counts the requests that it served, in memory.
 
 mod by_prefix;
 mod settings;
@@ -17,18 +17,18 @@ use self::by_prefix::CostsByPrefix;
 use self::settings::advised_attempts;
 pub use self::settings::{Cost, RetrySettings};
 
-/// The counts go back for one to two periods.
+/// The counts cover one to two periods.
 const PERIOD: Duration = Duration::from_hours(1);
-/// Others are not counted until the next period.
+/// Further identities are not counted until the next period.
 const IDENTITIES_MAX: usize = 1_024;
 
-/// One wait that has ended.
+/// A finished wait.
 pub struct Wait<'a> {
     /// Identity that owns the lock.
     pub identity: &'a IdentityId,
     /// Key of the lock; the first key of a multi-key request.
     pub key: &'a Key,
-    /// How many locks the request waited for. Each is charged.
+    /// Number of keys in the request. Each key is billed.
     pub width: u32,
     /// Retry settings of the request.
     pub settings: RetrySettings,
@@ -36,19 +36,19 @@ pub struct Wait<'a> {
     pub window_ms: u64,
     /// `None` if the lock was not granted within the window.
     pub waited_ms: Option<u64>,
-    /// What was charged.
+    /// Attempts that were billed.
     pub attempts: u32,
 }
 
 type Costs = HashMap<IdentityId, CostsByPrefix>;
 
-/// See the module's text.
+/// The costs of the waits of the last one to two hours, by identity, key prefix and retry settings.
 pub struct RetryCosts(Mutex<Periods>);
 
 struct Periods {
     began: Instant,
     present: Costs,
-    /// When the last one began, and its costs.
+    /// Start and costs of the previous period.
     last: Option<(Instant, Costs)>,
 }
 
@@ -70,7 +70,7 @@ impl RetryCosts {
             wait.width * (1 + retries(waited_ms, attempts, window_ms))
         };
         if wait.attempts != charged(attempts) {
-            // Part of a longer wait, whose other requests were charged too: nothing follows from this part alone.
+            // This request is one part of a longer wait, so its cost cannot be compared.
             return;
         }
         let mut periods = self.0.lock();
@@ -90,7 +90,8 @@ impl RetryCosts {
         known.add(wait.settings, cost);
     }
 
-    /// The costs of an identity's locks that start with `prefix`, and how far they go back.
+    /// Returns the time span covered, and the costs of an identity's locks that start with
+    /// `prefix`.
     pub fn of(
         &self,
         identity: &IdentityId,
@@ -121,13 +122,13 @@ impl RetryCosts {
 }
 
 impl Periods {
-    /// Begins another period if the present one is over.
+    /// Starts a new period if the current one has elapsed.
     fn turn(&mut self, now: Instant) {
         let since = now.duration_since(self.began);
         if since < PERIOD {
             return;
         }
-        // What was counted belongs to the first hour: later waits would have begun another.
+        // All counts belong to the first hour: a later wait would have started a new period.
         let present = std::mem::take(&mut self.present);
         self.last = (since < 2 * PERIOD).then_some((self.began, present));
         self.began += PERIOD * u32::try_from(since.as_secs() / PERIOD.as_secs()).unwrap_or(1);

@@ -1,4 +1,4 @@
-//! The statistics of a node, for those who count and those who read.
+//! Thread-safe access to a node's lock statistics.
 
 use std::time::Duration;
 
@@ -10,27 +10,27 @@ use crate::arrivals::Arrival;
 use crate::lock_statistics::LockStatistics;
 use crate::summary::LockSummary;
 
-/// [`LockStatistics`] behind a lock.
+/// [`LockStatistics`] protected by a mutex.
 #[derive(Debug)]
 pub struct SharedStatistics {
     statistics: Mutex<LockStatistics>,
 }
 
 impl SharedStatistics {
-    /// Counts from this cluster time on.
+    /// Creates empty statistics that start at cluster time `since_ms`.
     pub fn new(since_ms: u64) -> Self {
         Self {
             statistics: Mutex::new(LockStatistics::new(since_ms)),
         }
     }
 
-    /// Sets how long the cluster is expected to take to replace its leader.
+    /// Sets the expected duration of a leader failover.
     pub fn expect_failover(&self, failover: Duration) {
         self.statistics.lock().failovers.expected_ms =
             u64::try_from(failover.as_millis()).unwrap_or(0);
     }
 
-    /// Notes how long the cluster had no leader. `now_ms` is cluster time.
+    /// Records the duration of a failover. `now_ms` is cluster time.
     pub fn note_failover(&self, lasted: Duration, now_ms: u64) {
         let lasted_ms = u64::try_from(lasted.as_millis()).unwrap_or(u64::MAX);
         self.statistics.lock().failovers.note(lasted_ms, now_ms);
@@ -46,21 +46,22 @@ impl SharedStatistics {
         }
     }
 
-    /// Begins again: a snapshot has replaced the table, and what happened in between is not known.
+    /// Resets the counts after a snapshot has replaced the lock table.
     pub fn restart(&self, since_ms: u64) {
         let mut statistics = self.statistics.lock();
         let old = std::mem::replace(&mut *statistics, LockStatistics::new(since_ms));
         statistics.failovers = old.failovers;
     }
 
-    /// How far the counts go back, in ms, and how many locks have a summary: up to 1,024, those that are used most in the
-    /// cluster.
+    /// Returns the time span that the counts cover, in ms, and the number of locks with a summary
+    /// (at most 1,024).
     pub fn reach(&self, now_ms: u64) -> (u64, usize) {
         let statistics = self.statistics.lock();
         (statistics.reach_ms(now_ms), statistics.len())
     }
 
-    /// See [`LockStatistics::summary`]. One at a time, so that entries which are applied meanwhile hardly wait.
+    /// See [`LockStatistics::summary`]. Reads one record per call, so that log application is not
+    /// blocked for long.
     pub fn summary(
         &self,
         place: usize,

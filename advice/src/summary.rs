@@ -1,4 +1,4 @@
-//! What is known of one lock, as plain numbers.
+//! Summary statistics of one lock.
 
 use evermind_lock::lock_event::Asked;
 use evermind_lock::names::Resource;
@@ -7,21 +7,21 @@ use crate::histogram::Histogram;
 use crate::lock_record::LockRecord;
 use crate::period::Counts;
 
-/// How long something took, in ms, rounded up by at most 12.5 %. `None` where that is not known.
+/// Percentiles of a duration, in ms, rounded up by at most 12.5 %. `None` if there is no estimate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Times {
-    /// How many there were.
+    /// Number of samples.
     pub count: u64,
-    /// Half of them took no longer.
+    /// The median.
     pub p50_ms: Option<u64>,
-    /// 99 % took no longer.
+    /// The 99th percentile.
     pub p99_ms: Option<u64>,
-    /// 99.9 % took no longer.
+    /// The 99.9th percentile.
     pub p999_ms: Option<u64>,
 }
 
 impl Times {
-    /// `cut`: those of which only the beginning was seen.
+    /// `cut` contains the right-censored samples.
     fn new(all: &Histogram, cut: &Histogram) -> Self {
         let quantile = |per_mille| all.quantile(cut, per_mille);
         Self {
@@ -33,24 +33,25 @@ impl Times {
     }
 }
 
-/// See the module's text.
+/// Usage statistics of one lock over the last 15 to 30 minutes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockSummary {
-    /// The lock.
+    /// Identity and key of the lock.
     pub resource: Resource,
-    /// How far the counts go back, in ms.
+    /// Time span that the counts cover, in ms.
     pub reach_ms: u64,
-    /// How long the cluster takes to replace its leader, in ms: the longest recent failover, or the expected one.
+    /// The longest recent failover, or the expected failover time, in ms.
     pub failover_ms: u64,
-    /// The newest settings with which it was acquired.
+    /// Parameters of the most recent acquire.
     pub asked: Asked,
-    /// How often something happened.
+    /// Event counts.
     pub counts: Counts,
-    /// How long clients held the lock that released it and never extended their lease.
+    /// Hold times of grants that were released without an extension.
     pub holds: Times,
-    /// How long acquires waited for it, 0 if it was free. For those that were refused only the least is known.
+    /// Wait times; 0 if the lock was free. A refused acquire contributes only a lower bound.
     pub waits: Times,
-    /// The time from a grant or an extension to the next extension, and from the last one to the release.
+    /// The time from a grant or an extension to the next extension, and from the last one to the
+    /// release.
     pub gaps: Times,
 }
 
@@ -75,7 +76,7 @@ impl LockSummary {
         }
     }
 
-    /// How much of the time somebody held the lock, in percent.
+    /// Returns the share of time that the lock was held, in percent.
     pub fn busy_percent(&self) -> u64 {
         (u64::from(self.counts.busy_ms) * 100 / self.reach_ms.max(1)).min(100)
     }

@@ -8,9 +8,9 @@ pub use evermind_lock::member::Role as WantedRole;
 /// The consistency of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consistency {
-    /// Sees every operation that was answered before the read began (`ReadIndex`).
+    /// Sees every operation that completed before the read began (`ReadIndex`).
     Linearizable,
-    /// Local applied state, however old.
+    /// Reads the local state, which may be arbitrarily stale.
     Stale,
 }
 
@@ -27,7 +27,7 @@ pub enum Role {
     Candidate,
 }
 
-/// One member, as this node knows it.
+/// The status of one member, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberStatus {
     /// The id of the node.
@@ -36,28 +36,28 @@ pub struct MemberStatus {
     pub http: String,
     /// `host:port` for peers.
     pub peer: String,
-    /// Whether it votes.
+    /// True if the member is a voter.
     pub voter: bool,
-    /// What it is to be; `None` before the cluster is bootstrapped.
+    /// The member's target role; `None` before the cluster is bootstrapped.
     pub wanted: Option<WantedRole>,
-    /// The member whose place it is to take.
+    /// The member that this one replaces.
     pub replaces: Option<NodeId>,
-    /// The highest level that its program knows; 0 until it was met.
+    /// The highest cluster version that the member supports; 0 before first contact.
     pub level: u8,
-    /// The operator's label for its place.
+    /// The member's region label.
     pub region: String,
-    /// The version of its program; empty until it was met.
+    /// The version of the member's binary; empty before first contact.
     pub version: String,
-    /// How many entries it lacks. Only a leader knows.
+    /// Replication lag in log entries. `None` unless this node is the leader.
     pub lag: Option<u64>,
-    /// The time since it last answered the leader. Only a leader knows.
+    /// Time since the member last responded. `None` unless this node is the leader.
     pub silence: Option<Duration>,
 }
 
-/// The cluster, as one node knows it.
+/// The status of the cluster, as seen by one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterStatus {
-    /// This node.
+    /// The id of the reporting node.
     pub id: NodeId,
     /// The role of this node.
     pub role: Role,
@@ -71,26 +71,26 @@ pub struct ClusterStatus {
     pub applied_index: u64,
     /// The prefix of displayed lock names.
     pub global_prefix: String,
-    /// The level of the cluster: see [`evermind_lock::level`].
+    /// The cluster version: see [`evermind_lock::level`].
     pub level: u8,
-    /// Whether the voters are changing: until that is done, a majority of the old ones and one of the new ones
-    /// are needed (Raft dissertation, section 4.3).
+    /// True during joint consensus, when commits need a majority of both the old and the new voters
+    /// (Raft dissertation, section 4.3).
     pub joint: bool,
     /// The timing profile of this node: `lan` or `wan`.
     pub timing: &'static str,
-    /// How long, after a restore, no new lock is granted.
+    /// Remaining time after a restore during which no new lock is granted.
     pub hold_off: Duration,
     /// True if a write to this node's data directory has been pending for 3 s or longer.
     pub disk_stalled: bool,
 }
 
-/// A member that has not answered the leader for so long counts as failed.
+/// A member that has not responded to the leader for this long counts as failed.
 pub const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// A member that lacks more entries counts as failed: if the majority needed it, commits would wait for it.
+/// A member that lags by more entries counts as failed, because it would delay commits.
 pub const LAG_MAX: u64 = 10_000;
 
 impl ClusterStatus {
-    /// The voter that would leave without a successor if `node` were no longer to vote.
+    /// Returns the voter that would leave without a replacement if `node` stopped being a voter.
     pub fn left_without(&self, node: NodeId) -> Option<NodeId> {
         let joining = || {
             self.members
@@ -104,7 +104,8 @@ impl ClusterStatus {
         (is_only_successor && self.members.iter().any(leaves)).then_some(old)
     }
 
-    /// How many more voters can fail before the cluster stops; 0 while the voters change. Only a leader knows.
+    /// Returns how many more voters can fail without loss of quorum; 0 during a membership change.
+    /// `None` unless this node is the leader.
     pub fn failure_tolerance(&self) -> Option<u64> {
         let voters = || self.members.iter().filter(|member| member.voter);
         let up = voters().filter(|voter| self.is_up(voter)).count();
@@ -112,8 +113,8 @@ impl ClusterStatus {
         (self.leader == Some(self.id)).then_some(if self.joint { 0 } else { spare as u64 })
     }
 
-    /// Whether there is a leader, and every member is up and has its role. `None` if another node leads: only that
-    /// one knows.
+    /// Returns `true` if there is a leader and every member is up and has its target role. `None`
+    /// if another node is the leader.
     pub fn is_healthy(&self) -> Option<bool> {
         let is_well = |member: &MemberStatus| {
             let role = if member.voter {
@@ -134,16 +135,16 @@ impl ClusterStatus {
     }
 }
 
-/// Why a node cannot answer. Refusals are not errors: see `Outcome::Refused`.
+/// A failure to reach a decision. A refusal is not an error: see `Outcome::Refused`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
-    /// There was no leader for as long as a request waits. Nothing was proposed.
+    /// No leader was available before the timeout. Nothing was proposed.
     #[error("the cluster has no leader right now; nothing was done")]
     NoLeader {
-        /// The time after which to try again.
+        /// Suggested delay before a retry.
         retry_after: Duration,
     },
-    /// It was proposed, and there is no decision.
+    /// The operation was proposed, but its outcome is unknown.
     #[error("the request was forwarded; its outcome is unknown")]
     Unknown,
     /// [`evermind_lock::limits::OPEN_OPERATIONS_MAX`] operations of this node are open. Nothing was
@@ -155,10 +156,10 @@ pub enum NodeError {
         "16 listings of this identity are waiting on this node, and one runs at a time: send fewer at once"
     )]
     TooManyListings,
-    /// The leadership was not transferred, for this reason.
+    /// The leadership transfer failed; contains the reason.
     #[error("the leadership was not transferred: {0}")]
     NotTransferred(String),
-    /// The cluster is at a lower level than the action needs: an older version could not apply it.
+    /// The action needs a higher cluster version.
     #[error(
         "this needs every node to run the new version: upgrade them, then run `evermind cluster upgrade`"
     )]
@@ -169,7 +170,7 @@ pub enum NodeError {
 }
 
 impl NodeError {
-    /// No leader. An election takes less than a second.
+    /// The retry delay covers an election, which takes less than a second.
     pub(crate) fn no_leader() -> Self {
         Self::NoLeader {
             retry_after: Duration::from_secs(1),

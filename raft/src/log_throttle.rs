@@ -84,8 +84,8 @@ impl PeerLogThrottle {
         self.due((node, kind)).is_some()
     }
 
-    /// Notes that the cause no longer exists. Returns whether a warning about it was logged, so
-    /// that the end is worth a message too.
+    /// Marks a warning as resolved. Returns `true` if it was active, so the recovery should be
+    /// logged.
     pub(crate) fn resolve(&self, node: NodeId, kind: &'static str) -> bool {
         let mut warnings = self.warnings.lock();
         let warning = warnings.get_mut(&(node, kind));

@@ -1,15 +1,13 @@
 //! One node: consensus, cluster time, and the operations of its clients.
 //!
-//! An operation takes this way:
+//! The path of an operation:
 //!
-//! 1. [`Node`] submits it to the `operation_tracker`, which gives it an id.
-//! 2. The `proposer` sends it to the leader: to this node's own consensus, or over the peer
-//!    transport.
-//! 3. The leader's `cluster_clock` adds the time, and consensus replicates the entry.
-//! 4. Each node applies the entry. The node that the client is connected to answers it then.
+//! 1. [`Node`] submits it to the `operation_tracker`, which assigns an id.
+//! 2. The `proposer` sends it to the leader, locally or over the peer transport.
+//! 3. The leader's `cluster_clock` adds a timestamp, and consensus replicates the entry.
+//! 4. Every node applies the entry. The node that has the client's connection then responds.
 //!
-//! `leadership` follows who leads, `leader_tasks` does what only the leader does, and `tasks` has
-//! the rest. All of them share the `state`.
+//! All parts share the `state`.
 
 mod consensus;
 mod leader;
@@ -63,10 +61,10 @@ use self::writes::operation_handle::OperationHandle;
 use crate::api::{Consistency, NodeError};
 use crate::peer::{JoinToken, PeerClient, Replaces};
 
-/// How long a stopping node tries to detach its waiting clients.
+/// Timeout for detaching waiting clients during shutdown.
 const DETACH_MAX: Duration = Duration::from_secs(1);
 
-/// One node. Cheap to clone.
+/// A handle to a running Raft node. Cheap to clone.
 #[derive(Clone)]
 pub struct Node {
     inner: Arc<Inner>,
@@ -79,9 +77,8 @@ struct Inner {
     witness: Arc<PeerWitness>,
     read_barrier: ReadBarrier,
     keep_alives: KeepAlives,
-    /// A linearizable read has succeeded: everything that was committed at the start is applied.
+    /// True once a linearizable read has succeeded since the start.
     is_caught_up: Arc<AtomicBool>,
-    /// The name of the timing profile.
     timing: &'static str,
     executor: Arc<dyn BlockingExecutor>,
     listings: Arc<ListingQueue>,
@@ -104,8 +101,8 @@ impl Node {
         Acquisition::start(&self.inner.state, acquire, resource, details)
     }
 
-    /// Proposes an action of a client other than an acquire, and returns its decision. Once it is
-    /// proposed, it takes effect even if the client disconnects.
+    /// Proposes a client action other than an acquire, and returns its decision. Once proposed, it
+    /// takes effect even if the client disconnects.
     ///
     /// # Errors
     /// [`NodeError::NoLeader`] after 5 s, [`NodeError::Unknown`] after 10 s.
@@ -132,8 +129,8 @@ impl Node {
         OperationHandle::decide(state, action).await
     }
 
-    /// Whether clients should send their keep-alives to another node. Serving one costs several times as much as
-    /// applying it, so a busy leader of a healthy cluster leaves that to its followers.
+    /// Returns `true` if clients should send their keep-alives to another node. Serving one costs
+    /// several times as much as applying it, so a busy leader of a healthy cluster sheds them.
     pub fn sheds_keep_alives(&self) -> bool {
         self.inner.keep_alives.is_busy() && self.leader() == Some(self.id()) && {
             let status = self.status();
@@ -141,8 +138,8 @@ impl Node {
         }
     }
 
-    /// The date that licences are judged by, in ms since 1970: this machine's, unless it is far ahead
-    /// of the cluster's.
+    /// Returns the wall-clock time for licence checks, in ms since 1970. This is the machine's
+    /// time, unless that is far ahead of the cluster's.
     pub fn wall_ms(&self) -> u64 {
         self.inner.state.clock.wall_ms()
     }
@@ -154,7 +151,7 @@ impl Node {
         self.inner.state.table.read(read)
     }
 
-    /// Runs a listing for this identity, not on the threads that serve consensus.
+    /// Runs a listing for this identity on a background thread.
     async fn run_listing<T: Send + 'static>(
         &self,
         identity: &IdentityId,
@@ -171,7 +168,7 @@ impl Node {
             drop(permit);
         };
         self.inner.executor.spawn("listing", Box::new(list));
-        // Dropped only if the process ends.
+        // The sender is dropped only when the process exits.
         page.await.map_err(|_| NodeError::Stopping)
     }
 
@@ -186,11 +183,11 @@ impl Node {
         }
     }
 
-    /// Keeps the next id for the node that joins with a token, so that its certificate can be made before it starts.
-    /// Returns `None` if the cluster was not upgraded to the level that can do so.
+    /// Reserves the next node id for a join token, so that the node's certificate can be issued
+    /// before it starts. Returns `None` if the cluster version is too low for reservations.
     ///
     /// # Errors
-    /// As [`decide`](Self::decide).
+    /// See [`decide`](Self::decide).
     pub async fn reserve_id(&self, token: &JoinToken) -> Result<Option<NodeId>, NodeError> {
         let reserve = Action::ReserveNode { token: token.id() };
         match self.decide(reserve).await {
@@ -203,7 +200,7 @@ impl Node {
         }
     }
 
-    /// Makes a token with which `uses` nodes can join within `ttl`. Returns it with its expiry, in ms
+    /// Creates a token that lets `uses` nodes join within `ttl`. Also returns its expiry, in ms
     /// since 1970.
     pub fn join_token(&self, uses: u32, ttl: Duration, replaces: Replaces) -> (JoinToken, u64) {
         let endpoint = self.inner.peers.endpoint();
@@ -212,8 +209,8 @@ impl Node {
         (endpoint.join_token(uses, expires_ms, replaces), expires_ms)
     }
 
-    /// Returns whether this node can serve clients: it knows a leader, has applied everything
-    /// that was committed when it started, and its disk is not stalled.
+    /// Returns `true` if this node can serve clients: it has a leader, has applied everything that
+    /// was committed when it started, and its disk is not stalled.
     pub fn is_ready(&self) -> bool {
         let state = &self.inner.state;
         !state.shutdown.has_begun()
@@ -221,21 +218,20 @@ impl Node {
             && state.leader().leader(state.id).is_some()
     }
 
-    /// The cluster time up to which this node has applied the log, in ms.
+    /// Returns the cluster time of the last applied entry, in ms.
     pub fn cluster_ms(&self) -> u64 {
         self.inner.state.clock.applied_ms()
     }
 
-    /// Waits until the node cannot continue, because a disk failed or its peers refuse it. The
-    /// process should then end with an error.
+    /// Waits for a fatal error, such as a disk failure or rejection by the peers. The caller should
+    /// then exit with an error.
     pub async fn stopped(&self) -> StopReason {
         self.inner.state.shutdown.requested().await
     }
 
-    /// Stops the node. Everything that was acknowledged is on disk already. Open operations end
-    /// with an unknown outcome. Waiting clients are detached, which takes 1 s at most: they are
-    /// skipped in the queues and keep their position for a while, in case they connect to another
-    /// node.
+    /// Stops the node. Acknowledged writes are already durable; pending operations fail with an
+    /// unknown outcome. Waiting clients are detached, which takes at most 1 s: they keep their
+    /// queue position for a while, in case they reconnect to another node.
     pub async fn shutdown(&self) {
         let inner = &self.inner;
         self.detach_waiting().await;
@@ -253,8 +249,7 @@ impl Node {
             node: state.id,
             incarnation: state.incarnation,
         };
-        // It comes behind everything that this node has sent, such as the disconnects of its last
-        // clients.
+        // Ordered after everything that this node has sent, including its last client disconnects.
         let _ = timeout(DETACH_MAX, OperationHandle::decide(state, action)).await;
     }
 }

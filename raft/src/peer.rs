@@ -1,27 +1,23 @@
-//! How nodes talk to each other: authenticated TCP connections that stay open, one for each
-//! purpose.
+//! The peer transport: persistent, authenticated TCP connections between nodes.
 //!
 //! A [`PeerEndpoint`] is shared by both directions: it has this node's identity, its [`Admission`]
-//! of peers and the time limits. A [`PeerClient`] connects to the others, and [`serve`] accepts
-//! their connections. [`PeerNetworkFactory`] is the client as openraft sees it. [`PeerHandler`] is
-//! the node as its peers see it.
+//! of peers and the timeouts. A [`PeerClient`] connects to the peers, and [`serve`] accepts their
+//! connections. [`PeerNetworkFactory`] adapts the client to openraft. A [`PeerHandler`] serves the
+//! peers' requests.
 //!
-//! A connection has one [`Purpose`], so that nothing small waits behind something large:
+//! Each connection has one [`Purpose`], to avoid head-of-line blocking:
 //!
 //! | purpose | carries | order |
 //! | --- | --- | --- |
 //! | append | log entries, pipelined | one reply per request, in order |
-//! | control | heartbeats, votes, pre-votes, leader transfer, read index | none: matched by request id |
+//! | control | heartbeats, votes, pre-votes, leader transfer, read index | matched by request id |
 //! | forward | commands for the leader | in order |
 //! | snapshot | one snapshot, then it is closed | in order |
-//! | enrol | one question of a node without a cluster, or to it | |
+//! | enrol | one bootstrap or join request | |
 //!
-//! A frame is a `u32` length (little endian), a byte with its kind, and a body: see `codec`. A peer
-//! speaks only for itself: see `origin`. The handshake authenticates the opening of a connection,
-//! not its later bytes. TLS does, and [`Wrap`] is the place for it.
-//!
-//! The files depend on each other in one direction: `inbound` and `outbound` on `handshake`, that
-//! on `codec`, and all of them on the files of this folder.
+//! A frame is a `u32` length (little endian), a kind byte, and a body: see `codec`. A peer may send
+//! messages only in its own name: see `auth::origin`. The handshake authenticates the peer, but not
+//! the later bytes; that needs TLS, through [`Wrap`].
 //!
 //! Absent by design: threads, wall clocks and socket types. Streams come from [`Connect`] and
 //! [`Listen`], and time from `tokio::time`, so that a simulator can replace both.

@@ -12,7 +12,7 @@ fn resource(identity: &str, key: &str) -> Resource {
     }
 }
 
-/// Notes a change of the lock `k` of an acquire that came at `since_ms`.
+/// Records a change of lock `k`, for an acquire that arrived at `since_ms`.
 fn happens(statistics: &mut LockStatistics, at_ms: u64, since_ms: u64, change: LockChange) {
     statistics.note(&LockEvent {
         resource: resource("a", "k"),
@@ -125,7 +125,7 @@ fn work_counts_after_the_last_extension_and_long_after_the_lease() {
     assert_eq!((lock.counts.too_late, lock.counts.longest_hold_ms), (1, 0));
 }
 
-/// Each of `keys` locks refuses a client, `times` over.
+/// Records `times` refusals on each of `keys` locks.
 fn contend(statistics: &mut LockStatistics, identity: &str, keys: usize, times: usize, at_ms: u64) {
     for number in 0..keys * times {
         statistics.note(&LockEvent {
@@ -160,7 +160,7 @@ fn idle_locks_give_up_their_arrivals() {
     assert!(!known.arrivals(&resource("today", "0")).is_empty());
 }
 
-/// Numbers from a Zipf distribution with exponent 1.1, by the inverse of its sums.
+/// Samples a Zipf distribution with exponent 1.1, by inverting its CDF.
 struct Zipf {
     sums: Vec<f64>,
     state: u64,
@@ -215,7 +215,7 @@ fn the_hottest_of_a_million_locks_are_known_in_12_mib() {
     for number in (0..1_000_000).rev() {
         use_lock(number, 0, &[LockChange::Granted(0, None)]);
     }
-    // 2. As often as in a Zipf distribution, over two periods. Everything that can be measured is.
+    // 2. Zipf-distributed uses over two periods, with every kind of event.
     let mut zipf = Zipf::new(7);
     let mut uses = vec![0_u32; 1_000_000];
     for round in 0..ROUNDS {
@@ -250,7 +250,7 @@ fn the_hottest_of_a_million_locks_are_known_in_12_mib() {
         })
         .collect();
     all.sort_unstable_by(|one, other| other.cmp(one));
-    // 3. The first 100 are compared with those that were really used most.
+    // 3. Compare the top 100 with the true top 100.
     let mut sorted = uses.clone();
     sorted.sort_unstable_by(|one, other| other.cmp(one));
     let hottest = all

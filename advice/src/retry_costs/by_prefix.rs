@@ -2,15 +2,16 @@
 
 use super::settings::{Cost, RetrySettings};
 
-/// With one more, the two most similar rows become one.
+/// Above this limit, the two most similar rows are merged.
 const ROWS_MAX: usize = 32;
-/// Fewer than rows, so that there are always two rows to merge. Waits with other settings are not counted.
+/// Fewer than rows, so that there are always two rows to merge. Waits with other settings are not
+/// counted.
 const SETTINGS_MAX: usize = 16;
 
-/// The waits with the same settings for some locks.
+/// Waits with equal settings, for locks with a common key prefix.
 struct Row {
     settings: RetrySettings,
-    /// How many leading bytes the keys of all these locks share with the key in `cost`.
+    /// Length of the prefix that all these keys share with the key in `cost`.
     prefix_bytes: usize,
     cost: Cost,
 }
@@ -26,7 +27,8 @@ impl Row {
     }
 }
 
-/// Rows ordered by settings and prefix. `jobs/1` to `jobs/9999` share a few, and `mail` keeps its own.
+/// Rows ordered by settings and prefix. `jobs/1` to `jobs/9999` share a few, and `mail` keeps its
+/// own.
 #[derive(Default)]
 pub(super) struct CostsByPrefix(Vec<Row>);
 
@@ -65,7 +67,7 @@ impl CostsByPrefix {
         }
     }
 
-    /// The rows whose locks all start with `prefix`.
+    /// Returns the rows whose locks all start with `prefix`.
     pub(super) fn under(&self, prefix: &str) -> impl Iterator<Item = (RetrySettings, &Cost)> {
         let rows = self
             .0

@@ -3,7 +3,7 @@
 use evermind_lock::metering::fewest_retries;
 use evermind_lock::names::Key;
 
-/// How a request waits.
+/// The retry settings of an acquire request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RetrySettings {
     /// Maximum number of retries.
@@ -15,8 +15,8 @@ pub struct RetrySettings {
 }
 
 impl RetrySettings {
-    /// The settings that wait as long for the fewest attempts. A lock is handed over at once in either case, so more
-    /// retries gain nothing.
+    /// Returns settings with the same maximum wait and the fewest billed attempts. A released lock
+    /// is granted to the next waiter immediately, so extra retries gain nothing.
     #[must_use]
     pub fn advised(self) -> Self {
         let window_ms = u64::from(self.attempts) * (2 * self.delay_ms + self.jitter_ms) / 2;
@@ -29,23 +29,23 @@ impl RetrySettings {
     }
 }
 
-/// The fewest retries that fill the window of a request that waits.
+/// Returns the fewest retries that cover a wait window.
 pub(crate) fn advised_attempts(window_ms: u64) -> u32 {
     fewest_retries(window_ms).max(1)
 }
 
-/// All waits with the same settings.
+/// Totals of the waits that used the same retry settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cost {
     /// Number of requests that waited.
     pub waits: u64,
-    /// Those of them that ended without the lock.
+    /// Waits that timed out.
     pub refused: u64,
     /// Attempts that these requests were charged.
     pub attempts: u64,
-    /// With [`RetrySettings::advised`].
+    /// Attempts that would have been billed with [`RetrySettings::advised`].
     pub advised_attempts: u64,
-    /// One of the locks.
+    /// Key of one of the locks, as an example.
     pub key: Key,
 }
 

@@ -1,5 +1,5 @@
-//! Runs the protocol of `raft/src/node/leader/deadline_waker.rs` through every interleaving of its two
-//! threads.
+//! Runs the protocol of `raft/src/node/leader/deadline_waker.rs` through every interleaving of its
+//! two threads.
 #![cfg(test)]
 #![allow(
     dead_code,
@@ -20,7 +20,7 @@ mod sync {
     use loom::sync::atomic::AtomicBool;
     pub(super) use loom::sync::atomic::{AtomicU64, Ordering, fence};
 
-    /// As tokio's: a notification without a waiter is kept.
+    /// Like tokio's `Notify`, stores a notification that has no waiter.
     pub(super) struct Notify {
         notified: AtomicBool,
         waker: AtomicWaker,
@@ -54,8 +54,8 @@ mod sync {
     }
 }
 
-/// The loop goes to sleep until 100 while an entry brings a lease that ends at 50. If its wake-up
-/// were lost, the loop would sleep for ever, which loom reports.
+/// The loop goes to sleep until 100 while an entry adds a lease that expires at 50. If the wake-up
+/// were lost, loom would report a deadlock.
 #[test]
 fn an_earlier_deadline_is_never_slept_through() {
     loom::model(|| {

@@ -12,16 +12,14 @@ use openraft::{Config, ConfigError, EmptyNode, SnapshotPolicy};
 
 use super::lifecycle::config::{StartError, Timing};
 
-/// openraft with our types.
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
-/// openraft's configuration. docs/adr has the reasons.
+/// Builds openraft's configuration. ADR 1 has the reasons.
 pub(super) fn config(timing: Timing, entries_kept: u64) -> Result<Config, ConfigError> {
     let config = Config {
         cluster_name: "evermind".to_owned(),
-        // `tasks::heartbeats` sends the heartbeats. This is the time in which one must be answered:
-        // three quarters of it, and openraft allows no more. openraft's clock ticks every 13/64 of
-        // it, while `elections` lets it.
+        // `tasks::heartbeats` sends the heartbeats. openraft derives two times from this value: the
+        // heartbeat timeout (3/4 of it), and its tick interval (13/64 of it; see `elections`).
         heartbeat_interval: millis(timing.election_min).saturating_sub(1),
         enable_heartbeat: false,
         election_timeout_min: millis(timing.election_min),
@@ -31,8 +29,8 @@ pub(super) fn config(timing: Timing, entries_kept: u64) -> Result<Config, Config
         // A restarted leader must be elected again: it has lost the state of its lease.
         enable_leader_restore: Some(false),
         allow_log_reversion: Some(false),
-        // A leader that hears no majority pauses its heartbeats now and then. Otherwise they would
-        // prevent an election for ever if they arrive and the replies do not.
+        // A leader without a quorum pauses its heartbeats periodically. Otherwise a one-way
+        // partition would prevent elections for ever.
         quorum_loss_probe_interval: Some(3 * millis(timing.election_max)),
         max_payload_entries: 2048,
         // `tasks::compaction` requests snapshots by the size of the log.
@@ -52,8 +50,8 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Writes the first entry of a new cluster: its members. Only the founder does that. If it did before a
-/// restart, this changes nothing. Returns once the entry is on disk.
+/// Writes the first entry of a new cluster, its membership, and waits until it is durable. Only the
+/// bootstrapping node calls this. Idempotent.
 pub(super) async fn initialize(
     raft: &Raft,
     log: &LogStore,
@@ -93,7 +91,7 @@ mod tests {
             let round_trip = Duration::from_millis(round_trip_ms);
             let name = timing.profile;
             let config = config(timing, 10_000).unwrap_or_else(|error| panic!("{name}: {error}"));
-            // openraft waits so long for the answer to a heartbeat.
+            // openraft's heartbeat timeout.
             assert!(3 * timing.election_min / 4 > 2 * round_trip, "{name}");
             assert!(
                 timing.heartbeat < timing.silence_min() / 2,

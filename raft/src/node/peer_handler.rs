@@ -37,7 +37,6 @@ use crate::peer::{
     NotLeader, PeerEndpoint, PeerHandler, SnapshotSink, SnapshotSource,
 };
 
-/// The node as its peers see it.
 pub(crate) struct Handler {
     pub(crate) state: Arc<NodeState>,
     pub(crate) raft: Raft,
@@ -52,8 +51,7 @@ impl Handler {
     }
 }
 
-/// Rejects terms far above the known one: a single message must not use up the terms of later
-/// elections.
+/// Rejects terms far above the current one, so that a single message cannot exhaust the term space.
 fn check_term(raft: &Raft, vote: &Vote) -> Result<(), HandlerError> {
     let known = raft.server_metrics().borrow_watched().vote.leader_id.term;
     if is_plausible(vote.leader_id.term, known) {
@@ -67,7 +65,6 @@ fn unable(error: impl std::fmt::Display) -> HandlerError {
     HandlerError(error.to_string())
 }
 
-/// Records that a leader was heard.
 fn record_append(state: &NodeState, leader: NodeId, request: &AppendEntriesRequest<TypeConfig>) {
     let append = Append {
         leader,
@@ -213,7 +210,8 @@ impl PeerHandler for Handler {
 
     fn read_index(&self, from: NodeId) -> BoxFuture<'_, Result<LogId, NotLeader>> {
         Box::pin(async move {
-            // `Node::responds` takes any reply as evidence that this node can be part of a majority.
+            // `Node::responds` takes any reply as evidence that this node can be part of a
+            // majority.
             let mut stalled = self.state.disk_stalled.subscribe();
             let _ = stalled.wait_for(|is_stalled| !is_stalled).await;
             let endpoint = &self.endpoint;
@@ -250,7 +248,7 @@ impl PeerHandler for Handler {
         let from = from.clone();
         Box::pin(async move {
             match request {
-                // The founder has restarted before it knew that this node has its cluster.
+                // The bootstrapping node restarted before it received this node's confirmation.
                 EnrolRequest::Propose { cluster, node } | EnrolRequest::Found { cluster, node }
                     if Some(cluster) == self.endpoint.identity.cluster && node == self.state.id =>
                 {
@@ -298,8 +296,8 @@ struct Incoming {
     table: StateMachineHandle,
 }
 
-/// The longest wait for the entries of a skipped snapshot to reach the disk. The leader then sends the
-/// snapshot again.
+/// The longest wait for the entries of a skipped snapshot to reach the disk. The leader then sends
+/// the snapshot again.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
 
 impl SnapshotSink for Incoming {
@@ -314,7 +312,7 @@ impl SnapshotSink for Incoming {
     ) -> BoxFuture<'static, Result<SnapshotResponse<TypeConfig>, HandlerError>> {
         Box::pin(async move {
             check_term(&self.raft, &vote)?;
-            // Checks the checksums and syncs the file, before anything of it is used.
+            // Verifies the checksums and syncs the file before it is used.
             let file = self.receiver.finish().await.map_err(unable)?;
             // The file's own metadata is covered by its checksums. The sender's must agree with it.
             if file.snapshot_meta() != meta {
@@ -329,8 +327,9 @@ impl SnapshotSink for Incoming {
             };
             let installed = self.raft.install_full_snapshot(vote, snapshot).await;
             let response = installed.map_err(unable)?;
-            // openraft skips a snapshot whose entries are committed here. Before 0.10.2 it then responds
-            // before they are flushed, and the leader would take a crash for an older copy of the disk.
+            // openraft skips a snapshot whose entries are committed here. Before 0.10.2 it then
+            // responds before they are flushed, and after a crash the leader would treat this disk
+            // as an older copy.
             if response.vote == vote
                 && timeout(FLUSH_MAX, self.table.durable(upto)).await != Ok(true)
             {

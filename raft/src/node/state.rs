@@ -24,10 +24,10 @@ use super::writes::operation_tracker::{OperationTracker, ProposerQueue};
 use crate::log_throttle::PeerLogThrottle;
 use crate::peer::{AddressBook, CommitNotices};
 
-/// See the module's text. Each part has its own type, with its own lock if it needs one.
+/// Each field has its own lock, if it needs one.
 pub(crate) struct NodeState {
     pub(crate) id: NodeId,
-    /// How often the data directory has been started.
+    /// Number of times that a node has started on this data directory.
     pub(crate) incarnation: u64,
     pub(crate) table: StateMachineHandle,
     pub(crate) clock: ClusterClock,
@@ -47,10 +47,9 @@ pub(crate) struct NodeState {
     pub(crate) snapshot_failed: Notify,
     /// The index of the newest applied entry.
     pub(crate) applied: watch::Sender<u64>,
-    /// How often the members have changed: see [`LockTable::member_changes`].
+    /// Number of membership changes: see [`LockTable::member_changes`].
     pub(crate) members: watch::Sender<u64>,
     pub(crate) log_throttle: PeerLogThrottle,
-    /// What happened to locks, for those who watch them.
     pub(crate) lock_events: Arc<LockEventLog>,
     pub(crate) statistics: Arc<SharedStatistics>,
     pub(crate) counters: Counters,
@@ -99,8 +98,8 @@ impl NodeState {
         *self.disk_stalled.borrow()
     }
 
-    /// Notes how long the cluster has had no leader, for the advice on leases. Only a node that takes part in the election
-    /// of `term` can tell that from its own absence.
+    /// Records the duration of a failover, for lease advice. Only a node that takes part in the
+    /// election of `term` can distinguish a failover from its own absence.
     pub(crate) fn note_election(&self, term: u64) {
         if let Some(silence) = self
             .leader_liveness
@@ -124,7 +123,7 @@ impl NodeState {
         })
     }
 
-    /// Notes that this node has replayed its log: see [`ClusterClock::caught_up`].
+    /// Records that this node has replayed its log: see [`ClusterClock::caught_up`].
     pub(crate) fn caught_up(&self) {
         self.clock.caught_up(self.table.read(LockTable::wall_ms));
     }
@@ -143,7 +142,8 @@ pub(super) fn applied_index(progress: &Progress) -> u64 {
     progress.last_applied.map_or(0, |log_id| log_id.index)
 }
 
-/// Whether a follower needs an entry at once. Another node's routine use of a lock or a session can wait.
+/// Returns `true` if a follower needs an entry's commit immediately. Routine lock and session
+/// operations of other nodes can wait.
 fn concerns(entry: &Applied, follower: NodeId) -> bool {
     let is_routine = matches!(
         entry.decision.outcome,
@@ -166,7 +166,7 @@ impl Observer for NodeState {
             .applied(batch, events, applied_index(&progress));
         self.commit_notices
             .hurry(applied_index(&progress), |follower| {
-                // An event may end a wait at any node.
+                // An event may complete a wait on any node.
                 !events.is_empty()
                     || batch.is_empty()
                     || batch.iter().any(|entry| concerns(entry, follower))

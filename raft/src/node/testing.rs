@@ -21,15 +21,13 @@ use super::time::clock::SystemClocks;
 use super::writes::operation_tracker::ProposerQueue;
 use crate::peer::{AddressBook, Identity};
 
-/// Node 1 in its first incarnation, with an empty table. Nothing takes its operations out of the
-/// queue.
+/// Returns node 1 in its first incarnation, with an empty table and no proposer.
 pub(super) fn state() -> (Arc<NodeState>, ProposerQueue) {
     let dir = tempfile::tempdir().expect("a directory");
     let table = state_machine(dir.path()).handle();
     NodeState::new(1, 1, Arc::new(SystemClocks), table, AddressBook::default())
 }
 
-/// An empty state machine.
 pub(super) fn state_machine(dir: &Path) -> StateMachine {
     let (state_machine, _) = StateMachine::open(StateMachineOptions {
         disk: Arc::new(RealDisk),
@@ -46,7 +44,7 @@ pub(super) fn state_machine(dir: &Path) -> StateMachine {
     state_machine
 }
 
-/// The same node, as its peers know it.
+/// Returns the identity of the node in [`state`].
 pub(super) fn identity() -> Identity {
     Identity {
         cluster: Some([7; 16]),

@@ -1,8 +1,8 @@
-//! The newest changes of locks, for clients that watch them.
+//! An in-memory log of recent lock events, for watchers.
 //!
-//! Every node applies the same entries, so a position in this log means the same on every node: a client goes on at
-//! another one without a gap. The log is in memory. It is cleared when a snapshot replaces the table, and starts behind the last
-//! checkpoint when the node starts.
+//! Every node applies the same entries, so a position in this log is valid on every node, and a
+//! client can resume on another node without a gap. The log starts after the last checkpoint, and
+//! is cleared when a snapshot replaces the table.
 
 mod grant_times;
 mod lock_snapshot;
@@ -20,7 +20,7 @@ use self::subscribers::Subscribers;
 pub use self::subscribers::{SUBSCRIBERS_MAX, SUBSCRIBERS_PER_IDENTITY_MAX};
 pub use self::subscription::{EventBatch, EventFilter, EventsLost, Subscription};
 
-/// The newest events of one node, and those who watch them.
+/// The recent lock events of one node, and their subscribers.
 #[derive(Debug)]
 pub struct LockEventLog(Mutex<State>);
 
@@ -28,16 +28,17 @@ pub struct LockEventLog(Mutex<State>);
 struct State {
     /// Changes of holders and queues.
     changes: Ring,
-    /// See [`EventFilter::has_optional`]. Apart, because the extensions of 100,000 leases would displace all changes in seconds.
+    /// See [`EventFilter::has_optional`]. Kept separately, because the extensions of 100,000 leases
+    /// would evict all other events in seconds.
     optional: Ring,
     grant_times: GrantTimes,
-    /// The newest entry whose events are here.
+    /// Index of the last entry whose events were appended.
     upto: u64,
     subscribers: Subscribers,
 }
 
 impl LockEventLog {
-    /// An empty log behind the entry `upto`.
+    /// Creates an empty log that starts after the entry `upto`.
     pub fn new(upto: u64) -> Self {
         Self(Mutex::new(State {
             changes: Ring::new(upto),
@@ -48,8 +49,8 @@ impl LockEventLog {
         }))
     }
 
-    /// Adds the events of the entries up to `upto`, and wakes those who wait for them. [`LockChange::Used`] is left out: it is
-    /// not for clients, and positions must not count it.
+    /// Appends the events of the entries up to `upto`, and wakes their subscribers. Skips
+    /// [`LockChange::Used`], which is internal and must not affect positions.
     pub fn append(&self, events: &mut Vec<(u64, LockEvent)>, upto: u64) {
         let mut state = self.0.lock();
         let state = &mut *state;
@@ -86,8 +87,8 @@ impl LockEventLog {
         state.upto = upto.max(state.upto);
     }
 
-    /// The time from a grant to the event that ends it, in ms. `None` for other events, and if this node does not remember
-    /// the grant.
+    /// Returns the hold time, in ms, of the grant that `event` releases or expires. `None` for
+    /// other events, and if the grant time is no longer stored.
     pub fn held_ms(&self, event: &LockEvent) -> Option<u64> {
         let (LockChange::Released(token)
         | LockChange::Expired(token)
@@ -100,7 +101,7 @@ impl LockEventLog {
             .checked_sub(self.0.lock().grant_times.granted_ms(token)?)
     }
 
-    /// A snapshot replaced the table: the events in between are unknown here.
+    /// Clears the log after a snapshot has replaced the table.
     pub(crate) fn restart(&self, upto: u64) {
         let mut state = self.0.lock();
         evermind_lock::mutant!(EventsLostOverSnapshot: state.upto = upto; return);

@@ -27,27 +27,27 @@ use super::auth::join_token::{JoinTerms, JoinToken, Replaces};
 use super::transport::{Connect, Plain, Tcp, Wrap};
 use crate::log_throttle::PeerLogThrottle;
 
-/// Fills a nonce with bytes that never repeat.
+/// Fills a nonce with random bytes.
 pub type Nonces = Arc<dyn Fn(&mut [u8; 32]) + Send + Sync>;
 
-/// The preference of a node that says none: see [`PeerEndpoint::leader_preference`].
+/// The default leader priority: see [`PeerEndpoint::leader_preference`].
 pub const LEADER_PREFERENCE_DEFAULT: u8 = 50;
 
 /// One node's end of its connections. Set the public fields before it is shared.
 pub struct PeerEndpoint {
-    /// This node.
+    /// The identity of this node.
     pub identity: Identity,
-    /// How much this node is to lead, from 0 to 100. Its peers are told.
+    /// This node's leader priority, from 0 to 100, which is sent to its peers.
     pub leader_preference: u8,
-    /// The time limits.
+    /// Connection timeouts.
     pub config: PeerConfig,
     /// The addresses of the peers. A node without an address is not a member.
     pub addresses: AddressBook,
-    /// Decides about peers.
+    /// Admits or rejects peers.
     pub admission: Arc<dyn Admission>,
     /// Opens streams.
     pub connector: Arc<dyn Connect>,
-    /// Wraps each stream.
+    /// Wraps each stream, for example in TLS.
     pub wrap: Arc<dyn Wrap>,
     /// The source of nonces: the system, or the seed of a simulation.
     pub nonces: Nonces,
@@ -76,7 +76,7 @@ impl PeerEndpoint {
             connector: Arc::new(Tcp),
             wrap: Arc::new(Plain),
             nonces: Arc::new(|nonce| {
-                // Without randomness no proof would mean anything.
+                // Handshake proofs are worthless without randomness.
                 getrandom::fill(nonce).expect("the system provides randomness");
             }),
             log_throttle: PeerLogThrottle::default(),
@@ -94,13 +94,13 @@ impl PeerEndpoint {
         self.liveness.last_heard(node)
     }
 
-    /// Closes the connections that a removed node has opened, and forgets when it was heard.
+    /// Closes a removed node's inbound connections, and forgets its last contact.
     pub(super) fn forget(&self, node: NodeId) {
         self.accepted.close(node);
         self.liveness.forget(node);
     }
 
-    /// The counters of this endpoint.
+    /// Returns the connection counters.
     pub fn stats(&self) -> &PeerStats {
         &self.stats
     }
@@ -109,7 +109,6 @@ impl PeerEndpoint {
         self.liveness.recorder(node)
     }
 
-    /// Makes a token for this cluster.
     pub(crate) fn join_token(&self, uses: u32, expires_ms: u64, replaces: Replaces) -> JoinToken {
         let nonce = self.nonce();
         let (id, _) = nonce.split_first_chunk().expect("it is longer");

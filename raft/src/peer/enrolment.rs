@@ -1,7 +1,7 @@
-//! How a node without a cluster gets one: it asks a member to let it join, or a founder asks it.
+//! The transport for bootstrap and join requests.
 //!
-//! Each question has a connection of its own, with the usual handshake. Both sides have proved the cluster
-//! secret, and that is all: the node may not have an id yet.
+//! Each request has its own connection, with the usual handshake. That proves only the cluster
+//! secret: the node may not have an id yet.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ use super::outbound::{ConnectionError, dial};
 use super::purpose::Purpose;
 use super::transport::{Listen, PeerStream, Side};
 
-/// Asks the node at `address`, whatever its id. After the handshake, it must reply `within` this time.
+/// Sends a request to the node at `address`, whatever its id. `within` is the timeout after the
+/// handshake.
 pub(crate) async fn ask(
     endpoint: &PeerEndpoint,
     address: &str,
@@ -48,7 +49,7 @@ pub(crate) async fn ask(
     answered.map_err(|_| ConnectionError::TooSlow(within))?
 }
 
-/// Returns whether this node completes a handshake at `address` in time.
+/// Returns `true` if `node` completes a handshake at `address` in time.
 pub(crate) async fn answers_at(endpoint: &PeerEndpoint, node: NodeId, address: &str) -> bool {
     let limit = endpoint.config.dial;
     dial(endpoint, address, node, Purpose::Enrol, limit)
@@ -56,7 +57,7 @@ pub(crate) async fn answers_at(endpoint: &PeerEndpoint, node: NodeId, address: &
         .is_ok()
 }
 
-/// Answers the one question of a connection.
+/// Serves the single request of a connection.
 pub(super) async fn answer<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     reader: &mut FrameReader<R>,
     writer: &mut W,
@@ -79,7 +80,6 @@ pub(super) async fn answer<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         .map_err(|error| AnswerError::Frame(error.into()))
 }
 
-/// Why a question has no answer.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AnswerError {
     #[error(transparent)]
@@ -88,8 +88,8 @@ pub(super) enum AnswerError {
     Message(#[from] MessageError),
 }
 
-/// Answers the questions to a node that belongs to no cluster, until `is_done`. No other connection is
-/// accepted meanwhile.
+/// Serves bootstrap requests on a node without a cluster until `is_done`. Accepts no other
+/// connections.
 pub(crate) async fn serve_questions(
     endpoint: &PeerEndpoint,
     listener: &mut dyn Listen,

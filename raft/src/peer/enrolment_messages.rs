@@ -1,4 +1,4 @@
-//! What a node without a cluster and a member or founder say to each other: see [`super::enrolment`].
+//! Bootstrap and join messages: see [`super::enrolment`].
 
 use evermind_lock::command::NodeId;
 use evermind_lock::member::Role;
@@ -7,37 +7,37 @@ use serde::{Deserialize, Serialize};
 
 use super::auth::join_token::{JoinToken, Replaces};
 
-/// A question to a node.
+/// A bootstrap or join request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EnrolRequest {
-    /// A founder proposes a cluster to a node that belongs to none.
+    /// The bootstrapping node proposes a cluster id to an initial member.
     Propose {
-        /// The random number of the cluster.
+        /// The random cluster id.
         cluster: ClusterId,
-        /// The id of the node that is asked.
+        /// The id of the receiving node.
         node: NodeId,
     },
-    /// Every founding node has accepted the proposal: the node is a member from now on.
+    /// Every initial member has accepted the proposal, so the receiver is now a member.
     Found {
-        /// The random number of the cluster.
+        /// The random cluster id.
         cluster: ClusterId,
-        /// The id of the node that is asked.
+        /// The id of the receiving node.
         node: NodeId,
     },
-    /// A node asks to join.
+    /// A node requests to join the cluster.
     Join {
-        /// The operator's consent.
+        /// The join token that authorises the node.
         token: JoinToken,
-        /// What the node is to be.
+        /// The role that the node joins in.
         role: Role,
     },
-    /// The same with a token that says whom the node replaces. Such tokens exist from level 2 on.
+    /// A join request whose token specifies the member to replace. Needs cluster version 2.
     JoinReplacing {
-        /// The operator's consent.
+        /// The join token that authorises the node.
         token: JoinToken,
-        /// What the node is to be.
+        /// The role that the node joins in.
         role: Role,
-        /// The part of the token that its encoding leaves out.
+        /// The member to replace, which the token's encoding omits.
         replaces: Replaces,
     },
 }
@@ -45,21 +45,21 @@ pub enum EnrolRequest {
 /// The reply to an [`EnrolRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EnrolReply {
-    /// The node agrees.
+    /// The node accepts the bootstrap request.
     Accepted,
     /// The node belongs to a cluster, or was started as another node.
     Refused(String),
-    /// Another founder proposed a cluster to the node. That one wins.
+    /// The node has accepted a competing bootstrap proposal, which wins.
     Outbid,
     /// The node is a member now.
     Joined {
-        /// The random number of the cluster.
+        /// The random cluster id.
         cluster: ClusterId,
         /// The id of the new member.
         node: NodeId,
-        /// The addresses of the others.
+        /// The peer addresses of the other members.
         peers: Vec<(NodeId, String)>,
     },
-    /// Nothing was decided, for example because there is no leader. Ask again.
+    /// A temporary failure, such as no leader. The sender should retry.
     NotNow(String),
 }

@@ -27,7 +27,7 @@ use super::inbound::{Piece, read_piece};
 use super::limits::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX};
 use super::purpose::Purpose;
 
-/// How a stream of frames ended.
+/// The way in which a stream of frames finished.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
     /// Between two frames.
@@ -38,8 +38,8 @@ pub enum End {
     Length,
 }
 
-/// Reads frames as the accepting side does: the first `handshake` frames with the limit of the
-/// handshake, the others with that of peers.
+/// Reads frames as the accepting side does: the first `handshake` frames with the handshake's size
+/// limit, and the rest with the normal limit.
 pub async fn frames(
     stream: impl AsyncRead + Unpin,
     handshake: usize,
@@ -61,7 +61,7 @@ pub async fn frames(
     unreachable!("a stream has an end")
 }
 
-/// A frame around a body.
+/// Wraps a body in a frame.
 pub fn framed(body: &[u8]) -> Vec<u8> {
     frame(|out| out.extend_from_slice(body))
 }

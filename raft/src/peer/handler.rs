@@ -20,13 +20,13 @@ pub type AppendRequests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
 /// One reply per request, in order. Ends with the first that is not `Ok(Ok(_))`.
 pub type AppendReplies = BoxStream<'static, Result<StreamAppendResult<TypeConfig>, HandlerError>>;
 
-/// This node cannot handle the request, because it is stopping or its disk failed. The peer treats
-/// it as unreachable.
+/// This node cannot handle a request, because it is stopping or its disk failed. The peer treats
+/// the node as unreachable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct HandlerError(pub String);
 
-/// This node does not lead.
+/// The error of a node that is not the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this node does not lead")]
 pub struct NotLeader {
@@ -37,9 +37,9 @@ pub struct NotLeader {
 /// The reply to a forwarded command. The origin learns its outcome by applying the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForwardReply {
-    /// It is in the leader's queue, in the order of sending.
+    /// The command was queued on the leader, in sending order.
     Accepted,
-    /// It was rejected.
+    /// The command was rejected, because this node is not the leader.
     NotLeader {
         /// The leader, if it is known.
         leader: Option<NodeId>,
@@ -92,18 +92,19 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Returns the entry that a linearizable read has to wait for.
     fn read_index(&self, from: NodeId) -> BoxFuture<'_, Result<LogId, NotLeader>>;
 
-    /// Transfers the leadership to a node, or to any that is fit. Returns once another node leads.
+    /// Transfers leadership to a node, or to any suitable voter. Returns once another node is
+    /// elected.
     fn hand_over(&self, _to: Option<NodeId>) -> BoxFuture<'_, Result<(), NotLeader>> {
         Box::pin(std::future::ready(Err(NotLeader { leader: None })))
     }
 
-    /// A committed entry is on the disk of `from`.
+    /// Called when `from` reports that a committed entry is durable on its disk.
     fn synced(&self, _from: NodeId, _entry: LogIdRecord) {}
 
-    /// `from` says how much it is to lead, from 0 to 100.
+    /// Called when `from` reports its leader priority, from 0 to 100.
     fn leader_preference(&self, _from: NodeId, _preference: u8) {}
 
-    /// Answers a node that joins, or a founder.
+    /// Handles a bootstrap or join request.
     fn enrol(&self, _from: &Contact, _request: EnrolRequest) -> BoxFuture<'_, EnrolReply> {
         Box::pin(std::future::ready(EnrolReply::NotNow(String::new())))
     }

@@ -37,7 +37,6 @@ use super::endpoint::PeerEndpoint;
 use super::purpose::Purpose;
 use super::transport::SecureSession;
 
-/// Why a handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
     /// The peer refused this node.
@@ -46,13 +45,11 @@ pub(crate) enum HandshakeError {
     /// This node refused the peer.
     #[error("refused: {0}")]
     Refused(PeerRejection),
-    /// It is not a peer, or one that violated the protocol.
+    /// The other side is not a peer, or violated the protocol.
     #[error("handshake failed: {0}")]
     Garbage(String),
-    /// It took longer than allowed.
     #[error("the handshake took too long")]
     TooSlow,
-    /// The stream ended or failed.
     #[error("the connection failed during the handshake: {0}")]
     Io(#[from] io::Error),
 }
@@ -140,7 +137,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
             _ => return Err(unexpected()),
         }
 
-        // 5. Decide about the acceptor.
+        // 5. Admit or reject the acceptor.
         let refusal = decide(self.endpoint, &theirs).await;
         let proof = transcript.prove(first, Role::DialerConfirms, refusal);
         self.send(&HandshakeMessage::Verdict { refusal, proof })
@@ -153,7 +150,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         self.accept_unless(|_| std::future::ready(false)).await
     }
 
-    /// The same, but refuses a member for which `is_clone` holds, before its start is recorded.
+    /// Like [`Self::accept`], but rejects a member for which `is_clone` is true, before its
+    /// incarnation is recorded.
     pub(super) async fn accept_unless<F: Future<Output = bool>>(
         &mut self,
         is_clone: impl FnOnce(Contact) -> F,
@@ -196,7 +194,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
             tracing::info!(node, "the peer proves the second cluster secret");
         }
 
-        // 4. Decide about the dialer.
+        // 4. Admit or reject the dialer.
         let refusal = if purpose != Purpose::Enrol && is_clone(theirs.clone().into_contact()).await
         {
             Some(PeerRejection::OlderCopy)
@@ -232,7 +230,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         }
     }
 
-    /// With TLS a peer needs the certificate of the node that it says it is. One that joins has no id yet.
+    /// With TLS, a peer's certificate must match its node id. A joining node has no id yet.
     fn check_certificate(&self, theirs: &Hello) -> Result<(), PeerRejection> {
         match &self.session {
             Some(session) if theirs.node != 0 && !(session.is_node)(theirs.node) => {
@@ -282,7 +280,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
     }
 }
 
-/// Decides about a peer that has proved the secret.
+/// Admits or rejects an authenticated peer.
 async fn decide(endpoint: &PeerEndpoint, theirs: &Hello) -> Option<PeerRejection> {
     if theirs.purpose == Purpose::Enrol {
         return None;
@@ -295,8 +293,8 @@ async fn decide(endpoint: &PeerEndpoint, theirs: &Hello) -> Option<PeerRejection
     (!is_member).then_some(PeerRejection::NotAMember)
 }
 
-/// The error for a refusal by someone who has proved nothing. It must not concern this node's data
-/// directory, because that would stop the node.
+/// Returns the error for an unauthenticated rejection. It must not be a reason that stops this
+/// node.
 fn refused_without_proof(reason: PeerRejection) -> HandshakeError {
     if reason.is_final() {
         unexpected()

@@ -1,10 +1,10 @@
-//! What a connection is for.
+//! The kinds of peer connection.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a connection is for.
+/// The kind of traffic that a peer connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Purpose {
     /// Log entries, pipelined.
@@ -15,7 +15,7 @@ pub enum Purpose {
     Snapshot,
     /// Commands for the leader.
     Forward,
-    /// One question of a node without a cluster, or to it.
+    /// One bootstrap or join request.
     Enrol,
 }
 

@@ -1,6 +1,5 @@
-//! A task that ends with its owner.
+//! A task that is aborted with its owner.
 
-/// Aborts its task when it is dropped.
 #[derive(Debug)]
 pub(super) struct Task(tokio::task::JoinHandle<()>);
 

@@ -9,7 +9,7 @@ use openraft::base::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A stream in both directions.
+/// A bidirectional byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -29,7 +29,7 @@ pub trait Connect: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(vec![address.to_owned()])))
     }
 
-    /// Opens a stream to an address from [`Connect::resolve`]. The caller limits the time.
+    /// Opens a stream to an address from [`Connect::resolve`]. The caller applies the timeout.
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<PeerStream>>;
 }
 
@@ -84,30 +84,29 @@ pub enum Side {
     Acceptor,
 }
 
-/// What a secure transport knows of the other end.
+/// The properties of a TLS session that the handshake uses.
 pub struct SecureSession {
-    /// A value that only the two ends of this session know (RFC 8446, section 7.5).
+    /// A channel binding that only the two ends of the session have (RFC 8446, section 7.5).
     pub binding: [u8; 32],
-    /// Whether the certificate of the peer is that of a node.
+    /// Returns `true` if the peer's certificate is valid for the given node id.
     pub is_node: Box<dyn Fn(NodeId) -> bool + Send + Sync>,
 }
 
 /// A stream, and its session if it is secure.
 pub type Wrapped = (PeerStream, Option<SecureSession>);
 
-/// Wraps each stream before the handshake: the place for mutual TLS. Its time counts as part of the
-/// handshake.
+/// Wraps each stream before the handshake, for mutual TLS. Covered by the handshake timeout.
 pub trait Wrap: Send + Sync + 'static {
     /// Wraps a new stream.
     fn wrap(&self, stream: PeerStream, side: Side) -> BoxFuture<'static, io::Result<Wrapped>>;
 
-    /// Whether this node can prove to its peers that it is `node`.
+    /// Returns `true` if this node's certificate is valid for `node`.
     fn is_own(&self, _node: NodeId) -> bool {
         true
     }
 }
 
-/// Leaves the stream as it is.
+/// A [`Wrap`] without encryption, which leaves the stream unchanged.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Plain;
 

@@ -93,7 +93,7 @@ async fn a_stream_dropped_midway_leaves_the_connection_whole() {
     assert_eq!(one.endpoint.stats().snapshot().dialed, 3);
 }
 
-/// An entry of half a mebibyte.
+/// Returns an entry of 512 KiB.
 fn long_entry(index: u64) -> Entry {
     let report = MemberReport {
         node: 1,
@@ -225,8 +225,8 @@ async fn a_stream_ends_with_the_server_and_works_again_when_it_returns() {
     }
 }
 
-/// Sends a stream that waits until the peer has returned, as openraft's does during its backoff, and then
-/// has `requests`. Returns the first reply.
+/// Sends a stream that waits until the peer has returned, as openraft's does during its backoff,
+/// and then has `requests`. Returns the first reply.
 async fn first_reply_after_backoff(
     requests: Vec<AppendEntriesRequest<TypeConfig>>,
 ) -> Option<StreamAppendResult<TypeConfig>> {

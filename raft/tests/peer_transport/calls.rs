@@ -86,7 +86,7 @@ async fn a_peer_with_a_new_address_is_found() {
     until("heard", || one.client.last_heard(2).is_some()).await;
 }
 
-/// An older version would take the message for a violation of the protocol.
+/// An older version would treat the message as a protocol violation.
 #[tokio::test]
 async fn only_peers_that_know_level_2_are_told_how_much_a_node_is_to_lead() {
     let book = AddressBook::default();

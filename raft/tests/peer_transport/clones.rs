@@ -1,4 +1,4 @@
-//! A new start of a node, while its earlier start answers or is gone.
+//! A new incarnation of a node, while the previous one is running or gone.
 
 use evermind_raft::peer::{AddressBook, PeerRejection};
 use tokio::net::TcpListener;

@@ -99,7 +99,7 @@ async fn a_slow_leader_loses_no_command() {
     assert_eq!(two.endpoint.stats().snapshot().violations, 0);
 }
 
-/// Prints the cost of forwarding. Set `EVERMIND_MEASURE=200000` for reliable figures.
+/// Prints the cost of forwarding. Set `EVERMIND_MEASURE=200000` for reliable results.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forwards_serial_and_pipelined() {
     let count: u32 = std::env::var("EVERMIND_MEASURE").map_or(2_000, |n| n.parse().unwrap());

@@ -56,8 +56,8 @@ async fn another_protocol_version_is_refused_in_this_nodes_version() {
     stream.write_all(&hello).await.unwrap();
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).await.unwrap();
-    // A refusal with this build's magic and versions (protocol 4 and the level). 3 is `Refused`, 2 is
-    // `VersionMismatch`.
+    // A rejection with this build's magic, protocol version 4 and cluster version. 3 is `Refused`,
+    // 2 is `VersionMismatch`.
     let mut ours = b"\x0d\x00\x00\x00evermind\x04\x00".to_vec();
     ours.extend_from_slice(&[LEVEL_MIN, 3, 2]);
     assert_eq!(answer, ours);

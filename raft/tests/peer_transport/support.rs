@@ -76,7 +76,7 @@ pub(crate) struct FakeNode {
     pub(crate) leader: Mutex<Option<NodeId>>,
     pub(crate) forwarded: Mutex<Vec<u64>>,
     pub(crate) appended: Mutex<Vec<u64>>,
-    /// How much its peers are to lead.
+    /// The leader priorities that peers reported.
     pub(crate) preferences: Mutex<Vec<(NodeId, u8)>>,
     pub(crate) streams: AtomicU64,
     pub(crate) heartbeats: AtomicU64,
@@ -251,7 +251,6 @@ impl Drop for Sink {
     }
 }
 
-/// A snapshot in memory.
 #[derive(Clone)]
 pub(crate) struct Bytewise(pub(crate) Arc<Vec<u8>>);
 
@@ -267,7 +266,6 @@ impl SnapshotSource for Bytewise {
     }
 }
 
-/// Short limits for tests.
 pub(crate) fn config() -> PeerConfig {
     PeerConfig {
         handshake: Duration::from_millis(300),
@@ -296,7 +294,6 @@ pub(crate) fn identity(node: NodeId) -> Identity {
     }
 }
 
-/// One node's transport.
 pub(crate) struct TestNode {
     pub(crate) endpoint: Arc<PeerEndpoint>,
     pub(crate) gate: Arc<Gate>,
@@ -312,7 +309,7 @@ impl TestNode {
         Self::start_with(identity, book, |_| {}).await
     }
 
-    /// The same, with changes to the endpoint. Its address in the book is the bound one.
+    /// Like [`Self::start`], with changes to the endpoint. The book gets the bound address.
     pub(crate) async fn start_with(
         identity: Identity,
         book: &AddressBook,
@@ -365,7 +362,6 @@ impl TestNode {
     }
 }
 
-/// Two connected nodes.
 pub(crate) async fn pair() -> (TestNode, TestNode) {
     let book = AddressBook::default();
     let two = TestNode::start(identity(2), &book).await;
@@ -391,7 +387,6 @@ pub(crate) fn command(sequence: u64) -> Command {
     }
 }
 
-/// An append of the entry at `index`.
 pub(crate) fn append(index: u64) -> AppendEntriesRequest<TypeConfig> {
     AppendEntriesRequest {
         vote: Vote::new_committed(3, 1),

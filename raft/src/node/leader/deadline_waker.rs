@@ -1,20 +1,19 @@
-//! Wakes the leader's loop when an applied entry brings an earlier deadline.
+//! Wakes the leader's loop when an applied entry adds an earlier deadline.
 //!
-//! The loop sleeps until the next deadline that it knows. Entries are applied meanwhile, on another
-//! thread, and each may bring a lease that ends sooner. Waking the loop for each entry would cost
-//! more than the entries do, so the applying side wakes it only if the new deadline is before the
-//! end of its sleep.
+//! The loop sleeps until the next deadline. Meanwhile another thread applies entries, and each may
+//! add a lease that expires sooner. Waking the loop for every entry would be too expensive, so the
+//! applying side wakes it only if the new deadline is before the end of its sleep.
 //!
-//! Both sides write one value and then read the other's:
+//! Each side writes one value and then reads the other side's:
 //!
 //! | the loop | the applying side |
 //! | --- | --- |
-//! | writes until when it sleeps | writes the next deadline |
-//! | reads the next deadline again | reads until when the loop sleeps |
+//! | writes its wake-up time | writes the next deadline |
+//! | reads the next deadline again | reads the loop's wake-up time |
 //!
-//! The fences between the write and the read make it impossible that both read the old value
-//! (Dekker's pattern). So either the loop sees the new deadline and does not sleep, or it is woken.
-//! `tests/deadline_waker.rs` checks every interleaving.
+//! A fence between the write and the read prevents both from reading the old value (Dekker's
+//! pattern). So the loop either sees the new deadline or is woken. `raft/loom` checks every
+//! interleaving.
 
 use std::pin::pin;
 
@@ -22,10 +21,9 @@ use futures_util::future::{Either, select};
 
 use super::sync::{AtomicU64, Notify, Ordering, fence};
 
-/// The deadline if there is none.
 const NEVER: u64 = u64::MAX;
 
-/// See the module's text. All times are cluster time in ms.
+/// All times are cluster time in ms.
 pub(crate) struct DeadlineWaker {
     next_ms: AtomicU64,
     /// 0 while the loop is awake: no deadline is before that.
@@ -57,7 +55,7 @@ impl DeadlineWaker {
         }
     }
 
-    /// Wakes the loop for another reason than a deadline.
+    /// Wakes the loop unconditionally.
     pub(crate) fn wake(&self) {
         self.wake.notify_one();
     }

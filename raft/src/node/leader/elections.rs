@@ -1,10 +1,10 @@
-//! Runs the clock of consensus only while an election may be due.
+//! Enables openraft's ticks only while an election may be due.
 //!
-//! openraft checks for a silent leader at every tick, 25 times a second, and each tick wakes the
-//! processor. A leader does not need ticks: `tasks::heartbeats` sends what it must. A follower
-//! needs them only once its leader's lease runs out, or when the leader transfers its leadership.
+//! openraft checks for a silent leader 25 times a second, and each tick wakes the CPU. A leader
+//! needs no ticks, because `tasks::heartbeats` sends its heartbeats. A follower needs them only
+//! when the leader's lease expires, or during a leadership transfer.
 //!
-//! A node that is to lead only if no other can lets the others stand first.
+//! A node with leader priority 0 delays its candidacy, so that the others campaign first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,34 +20,34 @@ use crate::node::consensus::Raft;
 use crate::node::lifecycle::config::Timing;
 use crate::node::state::NodeState;
 
-/// The ticks start this long before the first moment at which an election may begin.
+/// Ticks start this long before the earliest possible election.
 const MARGIN: Duration = Duration::from_millis(50);
 
-/// While ticks run, how often this checks whether a leader was heard.
+/// Interval of the checks for a leader while ticks are enabled.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// Returns whether this node stands for election. `open_for` is how long an election has been possible.
+/// Returns `true` if this node may campaign. `open_for` is the time since an election became
+/// possible.
 fn stands(preference: u8, open_for: Duration, timing: Timing) -> bool {
     preference > 0 || open_for >= 3 * timing.election_max
 }
 
-/// Runs until consensus stops. `preference` is how much this node is to lead.
+/// Runs until consensus stops. `preference` is this node's leader priority.
 pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, preference: u8) {
     let quiet_for = timing.silence_min().saturating_sub(MARGIN);
     let mut server_metrics = raft.server_metrics();
-    // A vote without a lease: one that was read from disk, or that of a leader which transfers its
-    // leadership. An election may begin at once.
+    // A vote has no leader lease if it was read from disk, or during a leadership transfer. An
+    // election may then start immediately.
     let Ok(mut without_lease) = vote_renewed_at(&raft).await else {
         return;
     };
-    // Since when an election may begin.
     let mut open_since = None;
     loop {
         let (server_state, has_leader) = {
             let now = server_metrics.borrow_and_update();
             (now.state, now.current_leader.is_some())
         };
-        // How long no election can be due; `None`: while this node leads.
+        // Time until an election can be due; `None` while this node is the leader.
         let quiet = match server_state {
             ServerState::Leader => None,
             ServerState::Follower | ServerState::Learner if has_leader => {
@@ -64,7 +64,7 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, prefe
         let is_open = quiet == Some(Duration::ZERO);
         open_since = is_open.then(|| open_since.unwrap_or_else(Instant::now));
         let open_for = open_since.map_or(Duration::ZERO, |since| since.elapsed());
-        // A node to which the leader hands over stands in any case.
+        // The target of a leadership transfer campaigns regardless of this setting.
         raft.runtime_config()
             .elect(stands(preference, open_for, timing) && !state.is_disk_stalled());
         raft.runtime_config().tick(is_open);
@@ -88,7 +88,8 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, prefe
     }
 }
 
-/// When the vote was last granted or confirmed: openraft counts the silence of a leader from then.
+/// Returns the time of the last grant or renewal of the vote, where openraft's election timeout
+/// starts.
 async fn vote_renewed_at(raft: &Raft) -> Result<Option<InstantOf<TypeConfig>>, Fatal<TypeConfig>> {
     let renewed_at = |state: &RaftState<TypeConfig>| state.vote_last_modified();
     raft.with_raft_state(renewed_at).await

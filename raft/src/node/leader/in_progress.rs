@@ -1,15 +1,14 @@
-//! Keeps the same work from being started twice.
+//! Prevents the same work from being started twice.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The keys of the work in progress.
 #[derive(Debug)]
 pub(crate) struct InProgress<K: Ord>(Arc<Mutex<BTreeSet<K>>>);
 
-/// One piece of work, in progress until this is dropped.
+/// Marks a key as in progress until dropped.
 #[derive(Debug)]
 pub(crate) struct ProgressGuard<K: Ord> {
     all: Arc<Mutex<BTreeSet<K>>>,

@@ -1,23 +1,29 @@
-//! Where this node sends its commands.
+//! The destination of this node's commands.
 
 use evermind_lock::command::NodeId;
 
-/// The leader as this node knows it. Any change means that commands sent before may be lost.
+/// The leader as seen by this node. After any change, earlier commands may be lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaderHint {
     /// There is no leader that could commit anything.
     None,
-    /// This node leads in `term`.
-    Local { term: u64 },
-    /// Another node leads.
-    Remote { leader: NodeId, term: u64 },
-    /// Another node leads, but this node cannot serve clients: it would not apply a grant in time.
-    /// Only commands that give something back are sent.
-    NotServing { leader: NodeId, term: u64 },
+    Local {
+        term: u64,
+    },
+    Remote {
+        leader: NodeId,
+        term: u64,
+    },
+    /// Another node leads, but this node would not apply a grant in time. It sends only commands
+    /// that abandon or detach.
+    NotServing {
+        leader: NodeId,
+        term: u64,
+    },
 }
 
 impl LeaderHint {
-    /// The leader, if this node `me` can serve clients through it.
+    /// Returns the leader, if node `me` can serve clients through it.
     pub(crate) fn leader(self, me: NodeId) -> Option<NodeId> {
         match self {
             LeaderHint::None | LeaderHint::NotServing { .. } => None,
@@ -26,7 +32,7 @@ impl LeaderHint {
         }
     }
 
-    /// The leader that this node `me` hears, even if it cannot serve clients through it.
+    /// Returns the leader, even if node `me` cannot serve clients through it.
     pub(crate) fn heard(self, me: NodeId) -> Option<NodeId> {
         match self {
             LeaderHint::NotServing { leader, .. } => Some(leader),
@@ -34,7 +40,7 @@ impl LeaderHint {
         }
     }
 
-    /// The same as [`Self::leader`], if it is another node.
+    /// Like [`Self::leader`], but `None` if `me` is the leader.
     pub(crate) fn other_leader(self, me: NodeId) -> Option<NodeId> {
         self.leader(me).filter(|leader| *leader != me)
     }

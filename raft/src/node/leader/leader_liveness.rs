@@ -1,9 +1,8 @@
-//! Whether the leader reaches this node, and how far this node is behind.
+//! Tracks contact from the leader, and this node's apply lag.
 //!
-//! The leader may be unable to connect to a node that can connect to the leader. Requests of that
-//! node's clients would be granted in the log and never answered, because the node applies nothing.
-//! So a node follows a leader only while that leader's own appends and heartbeats arrive, and
-//! serves clients only while it applies what those report as committed.
+//! In a one-way partition a node can reach the leader, but not the reverse. Its clients' requests
+//! would be granted in the log and never answered, because the node applies nothing. So a node
+//! serves clients only while the leader's appends arrive and it applies the committed entries.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -24,7 +23,6 @@ pub(crate) struct Append {
     pub(crate) committed: u64,
 }
 
-/// See the module's text.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderLiveness {
     heard: Mutex<Option<Heard>>,
@@ -43,8 +41,7 @@ struct Heard {
 }
 
 impl LeaderLiveness {
-    /// Records an append. One of an older term comes from a deposed leader: consensus rejects it,
-    /// and it says nothing about the current one.
+    /// Records an append. Ignores appends of an older term, which come from a deposed leader.
     pub(crate) fn record(&self, append: Append, applied: u64, now: Instant) {
         let Append {
             leader,
@@ -70,7 +67,7 @@ impl LeaderLiveness {
         });
     }
 
-    /// Returns the time since the last append of this leader in this term; the maximum if there was
+    /// Returns the time since this leader's last append in this term; the maximum if there was
     /// none.
     pub(crate) fn silence(&self, leader: NodeId, term: u64, now: Instant) -> Duration {
         let is_it = |heard: &Heard| (heard.leader, heard.term) == (leader, term);
@@ -78,7 +75,8 @@ impl LeaderLiveness {
         heard.map_or(Duration::MAX, |heard| now.duration_since(heard.at))
     }
 
-    /// Returns the time since the last append of a leader before `term`; `None` if there was none since this node led.
+    /// Returns the time since the last append of a leader before `term`; `None` if there was none
+    /// since this node led.
     pub(crate) fn silence_before(&self, term: u64, now: Instant) -> Option<Duration> {
         let heard = self.heard.lock().filter(|heard| {
             heard.term < term && heard.term > self.led_term.load(Ordering::Relaxed)
@@ -86,12 +84,12 @@ impl LeaderLiveness {
         Some(now.duration_since(heard.at))
     }
 
-    /// Notes that this node leads: it hears no leader, although there is one.
+    /// Records that this node is the leader, and therefore receives no appends.
     pub(crate) fn lead(&self, term: u64) {
         self.led_term.store(term, Ordering::Relaxed);
     }
 
-    /// Returns for how long an entry has been committed and not applied here.
+    /// Returns how long a committed entry has been waiting to be applied.
     pub(crate) fn lag(&self, leader: NodeId, applied: u64, now: Instant) -> Duration {
         let is_behind = |heard: &Heard| heard.leader == leader && applied < heard.target;
         let heard = self.heard.lock().filter(is_behind);

@@ -1,6 +1,5 @@
-//! The tasks of the leader that no request triggers: it expires leases and waits, writes the time
-//! to the log, records what every node must agree on, and detaches the clients of nodes that it no
-//! longer reaches.
+//! The leader's background work: expiring leases and waits, writing cluster time to the log,
+//! recording settings and members, and detaching the clients of unreachable nodes.
 //!
 //! An idle cluster without leases proposes nothing.
 
@@ -24,26 +23,27 @@ use crate::node::state::NodeState;
 use crate::node::time::clock::READ_EVERY;
 use crate::node::writes::proposer::propose;
 
-/// While there are leases, the log gets the time at least this often. After a failover, leases last
-/// longer by this much at most.
+/// Maximum interval between timestamps in the log while leases exist. A failover prolongs leases by
+/// at most this much.
 const TICK_MS: u64 = 1_000;
 
-/// The shortest time between two expirations. Each ends a limited number of leases and waits, so
-/// that 600,000 leases with one end, or 20,000 waits, leave most of the processor time to others.
+/// Minimum interval between expiry entries. Each expires a limited batch, so that 600,000 leases
+/// with the same deadline leave most of the CPU to requests.
 const EXPIRE_EVERY: Duration = Duration::from_millis(15);
 
-/// The pause after consensus rejected a proposal, which it does for a moment after an election.
+/// Delay after consensus rejects a proposal, as it does briefly after an election.
 const RETRY_AFTER: Duration = Duration::from_millis(25);
 
 /// The operator's settings that the first leader records for the whole cluster.
 pub(crate) struct Bootstrap {
     pub(crate) global_prefix: String,
     pub(crate) api_key: Option<(KeyHash, IdentityId)>,
-    /// This node.
+    /// This node's own member record.
     pub(crate) report: MemberReport,
 }
 
-/// The highest level that every member knows, once all of them are recorded or `actions` records them.
+/// Returns the highest cluster version that all members support, once the table or `actions` has a
+/// record of each.
 fn common_level(table: &LockTable, actions: &[Action]) -> Option<u8> {
     let known = |member: &Member| {
         let reported = actions.iter().find_map(|action| match action {
@@ -61,11 +61,10 @@ pub(crate) struct LeaderTasks {
     state: Arc<NodeState>,
     raft: Raft,
     bootstrap: Bootstrap,
-    /// See [`Timing::dead`](crate::node::lifecycle::config::Timing::dead).
     dead_after: Duration,
     /// Consensus rejected a proposal since this was last checked.
     is_rejected: Arc<AtomicBool>,
-    /// This leader has recorded the settings of a new cluster.
+    /// True if this leader recorded the settings of a new cluster.
     is_new: AtomicBool,
     /// The nodes and incarnations whose detachment is proposed and not applied yet.
     detaching: InProgress<(NodeId, u64)>,
@@ -89,7 +88,6 @@ impl LeaderTasks {
         }
     }
 
-    /// Runs until the node stops.
     pub(crate) async fn run(self) {
         let mut changes = self.state.leader.subscribe();
         loop {
@@ -109,11 +107,10 @@ impl LeaderTasks {
         }
     }
 
-    /// Runs while this node leads in `term`.
     async fn lead(&self, term: u64) {
         let since = Instant::now();
-        // Resolves when the expiration in progress is applied. There is one at a time: the next one
-        // comes behind the commands that arrived meanwhile.
+        // Resolves when the pending expiry is applied. Only one is pending, so the next is ordered
+        // after the commands that arrived meanwhile.
         let mut expiring: Option<oneshot::Receiver<()>> = None;
         let mut expire_at = Instant::now();
         let mut record_at = Instant::now();
@@ -147,8 +144,7 @@ impl LeaderTasks {
                 self.detach_silent(term, since).await;
             }
 
-            // 4. Sleep until the next of these is due. The clock must be read often, or it loses
-            //    time.
+            // 4. Sleep until the next step is due. The clock must be read often, or it loses time.
             let wait = if is_due && expiring.is_none() {
                 expire_at.saturating_duration_since(Instant::now())
             } else if is_due || deadline_ms == u64::MAX {
@@ -157,7 +153,7 @@ impl LeaderTasks {
                 let left_ms = deadline_ms.saturating_sub(stamp.cluster_ms).max(1);
                 READ_EVERY.min(Duration::from_millis(left_ms))
             };
-            // An earlier deadline is of interest only if it can be acted on now.
+            // An earlier deadline matters only if no expiry is pending.
             let until_ms = if expiring.is_some() {
                 0
             } else {
@@ -196,9 +192,8 @@ impl LeaderTasks {
         is_accepted.then_some(receiver)
     }
 
-    /// Proposes an action of the cluster itself. `then` is called when it is applied or will not
-    /// be, or is dropped without a call. Returns `false` if the action was rejected; the next round
-    /// tries it again.
+    /// Proposes an internal action. `then` is called when the proposal finishes, or dropped without
+    /// a call. Returns `false` if the action was rejected; the next round retries it.
     async fn propose(
         &self,
         term: u64,
@@ -259,7 +254,7 @@ impl LeaderTasks {
                     actions.push(Action::RecordMember(report));
                 }
             }
-            // A new cluster has never run an older version, so its level needs no operator.
+            // A new cluster has never run an older binary, so its version is raised automatically.
             if self.is_new.load(Ordering::Relaxed)
                 && let Some(level) = common_level(table, &actions)
             {
@@ -279,8 +274,8 @@ impl LeaderTasks {
     async fn detach_silent(&self, term: u64, leading_since: Instant) {
         // Their positions in the queue are kept for a while.
         for (node, incarnation) in self.silent(leading_since) {
-            // If commits are slow, the node may be back before this is applied. A second one would
-            // detach its clients again.
+            // With slow commits, the node may reconnect before this is applied. A second proposal
+            // would detach its clients again.
             if let Some(detaching) = self.detaching.start((node, incarnation)) {
                 let action = Action::DetachNode { node, incarnation };
                 self.propose(term, action, move || drop(detaching)).await;
@@ -288,7 +283,7 @@ impl LeaderTasks {
         }
     }
 
-    /// Returns the nodes and incarnations with waiting clients that are not reached, or have
+    /// Returns the nodes and incarnations that have waiting clients and are unreachable or
     /// restarted.
     fn silent(&self, leading_since: Instant) -> Vec<(NodeId, u64)> {
         let leading = leading_since.elapsed();
@@ -300,8 +295,7 @@ impl LeaderTasks {
             let quorum = now.last_quorum_acked.map_or(leading, |at| at.elapsed());
             (acked.collect::<BTreeMap<_, _>>(), quorum)
         };
-        // Without a majority it is this node that was suspended or is cut off, and the others may
-        // be healthy.
+        // Without a quorum, this node is the one that was suspended or partitioned.
         let has_quorum = quorum <= self.dead_after;
         let attached: Vec<(NodeId, u64)> = self
             .state
@@ -311,7 +305,7 @@ impl LeaderTasks {
             if *node == self.state.id {
                 return *incarnation < self.state.incarnation;
             }
-            // A new leader has heard no peer yet: silence counts from its election.
+            // A new leader has no acknowledgements yet, so measure from its election.
             let silence = acked.get(node).map_or(leading, |acked| leading.min(*acked));
             let newest = self.state.peers.incarnation(*node);
             newest.is_some_and(|newest| newest > *incarnation)

@@ -1,4 +1,4 @@
-//! Follows who leads, and decides whether this node can serve clients.
+//! Tracks the leader, and decides whether this node can serve clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,14 +18,14 @@ use crate::node::lifecycle::shutdown::StopReason;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 
-/// How long a leader may be unable to reach this node before that is logged. Soon after a start it
-/// is only about to connect.
+/// Delay before warning that the leader cannot reach this node. It covers connection setup after a
+/// start.
 const WARN_UNREACHED_AFTER: Duration = Duration::from_secs(3);
 
-/// How often a node without a leader checks whether there is one.
+/// Polling interval while there is no leader.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
-/// Runs until consensus stops, and requests the stop of the node then.
+/// Runs until consensus stops, then requests shutdown.
 pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, timing: Timing) {
     let mut metrics = raft.metrics();
     // These change only with the leader or the membership. The others change with every entry.
@@ -44,7 +44,7 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, ti
         let (observed, failure, is_current) = {
             let now = metrics.borrow_and_update();
             let observed = watch.observe(&now);
-            // The server metrics are updated first. While the others are behind, wait for those.
+            // The server metrics are updated first. Wait until the full metrics catch up.
             let server = server_metrics.borrow_and_update();
             let is_current = (server.state, server.current_leader)
                 == (now.state, now.current_leader)
@@ -93,25 +93,25 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, ti
 struct LeaderWatch {
     state: Arc<NodeState>,
     peers: PeerClient,
-    /// See [`Timing::silence`].
     silence_max: Duration,
-    /// The term in which this node leads, and when it learned that.
+    /// The term in which this node is the leader, and the time at which it was elected.
     leading: Option<(u64, Instant)>,
-    /// Since when the leader has answered this node without reaching it.
+    /// Start of the period in which the leader responds to this node but cannot connect to it.
     unreached_since: Option<Instant>,
 }
 
 struct Observed {
     leader: LeaderHint,
     silence_max: Duration,
-    /// Since the leader was last heard, or heard a majority if it is this node.
+    /// Time since the last contact with the leader; on the leader, with a quorum.
     silence: Duration,
-    /// For how long an entry has been committed and not applied here.
+    /// Time that a committed entry has been waiting to be applied.
     lag: Duration,
 }
 
 impl Observed {
-    /// Replaces the hint by `fallback` if the leader is silent, this node is behind, or its disk is stalled.
+    /// Replaces the hint with `fallback` if the leader is silent, this node lags, or its disk is
+    /// stalled.
     fn checked(mut self, state: &NodeState, fallback: LeaderHint) -> Self {
         if self.silence >= self.silence_max || self.lag >= LAG_MAX || state.is_disk_stalled() {
             self.leader = fallback;
@@ -119,7 +119,7 @@ impl Observed {
         self
     }
 
-    /// How long the hint is right if nothing changes: until the silence or the lag is too long.
+    /// Returns the time until the silence or the lag would exceed its limit.
     fn valid_for(&self) -> Duration {
         if matches!(
             self.leader,
@@ -147,13 +147,12 @@ impl LeaderWatch {
             self.state.note_election(term);
             self.state.leader_liveness.lead(term);
         }
-        // The clock of a term must run before anything is proposed in it. It also runs while no
-        // majority is heard: time passes for this leader too.
+        // The term's clock must run before anything is proposed. It keeps running without a quorum.
         self.state
             .clock
             .set_term(self.leading.map(|(term, _)| term));
 
-        // A leader that hears no majority takes no requests, so that clients use another node (Raft
+        // A leader without a quorum rejects requests, so that clients use another node (Raft
         // thesis, section 6.2).
         if let Some((_, since)) = self.leading {
             self.unreached_since = None;
@@ -179,9 +178,8 @@ impl LeaderWatch {
         }
     }
 
-    /// Consensus names a dead leader until another one is elected, and without a majority that
-    /// never happens. So the leader counts only while its own appends arrive: see
-    /// [`super::leader_liveness`].
+    /// openraft reports a dead leader until another is elected, which needs a quorum. So the leader
+    /// counts only while its appends arrive: see [`super::leader_liveness`].
     fn follow(&mut self, leader: NodeId, term: u64, now: Instant) -> Observed {
         let liveness = &self.state.leader_liveness;
         let observed = Observed {
@@ -245,7 +243,7 @@ impl LeaderWatch {
     }
 }
 
-/// Returns the time since this leader heard a majority. `since` is when it learned that it leads.
+/// Returns the time since this leader's last contact with a quorum. `since` is its election time.
 fn leader_silence(metrics: &RaftMetrics<TypeConfig>, since: Instant) -> Duration {
     // The only voter of a cluster is its own majority.
     if metrics.membership_config.membership().voter_ids().count() == 1 {

@@ -14,20 +14,18 @@ use crate::node::consensus::Raft;
 use crate::node::membership::preferences::Preferences;
 use crate::node::state::NodeState;
 
-/// How long a transfer may take.
 const TRANSFER_MAX: Duration = Duration::from_secs(3);
 
 impl Node {
-    /// If this node leads, transfers the leadership to the voter with the longest log. Takes 3 s at
-    /// most, and requests are served meanwhile.
+    /// If this node is the leader, transfers leadership to the voter with the longest log. Takes at
+    /// most 3 s; requests are served meanwhile.
     pub async fn transfer_leadership(&self) {
         if let Err(why) = transfer(&self.inner.raft, &self.inner.state, None).await {
             tracing::warn!(%why, "leadership was not transferred");
         }
     }
 
-    /// Lets the leader, whichever node it is, transfer the leadership to `to`, or to the voter with the
-    /// longest log.
+    /// Makes the current leader transfer leadership to `to`, or to the voter with the longest log.
     ///
     /// # Errors
     /// [`NodeError::NoLeader`], or [`NodeError::NotTransferred`] with the reason.
@@ -52,7 +50,8 @@ impl Node {
     }
 }
 
-/// Transfers the leadership from this node, if it leads. Returns once another node leads, or why none does.
+/// Transfers leadership away from this node. Returns once another node is elected, or with an
+/// error.
 pub(crate) async fn transfer(
     raft: &Raft,
     state: &NodeState,
@@ -96,8 +95,7 @@ pub(crate) async fn transfer(
     }
 }
 
-/// Returns the other voters if node `me` leads, that with the longest log first: it needs the fewest entries
-/// before it can be elected. Those that are to lead only if no other can come last.
+/// Returns the other voters if `me` is the leader: longest log first, and leader priority 0 last.
 fn successors(now: &RaftMetrics<TypeConfig>, me: NodeId, preferences: &Preferences) -> Vec<NodeId> {
     if now.state != ServerState::Leader {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! The configuration of a node, and why it may not start.
+//! The configuration of a node, and its startup errors.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,71 +18,70 @@ use evermind_storage::disk::Disk;
 use evermind_storage::log::{LogOpenError, LogOptions};
 use evermind_storage::state_machine::{StateOpenError, TableEngine};
 
-/// The beginning of the reason for which a node with the address of a member is refused.
+/// Prefix of the error for a joining node that has a member's address. Matched by the joining node.
 pub(crate) const ADDRESS_IN_USE: &str = "address_in_use";
 
 /// The configuration of a node.
 pub struct NodeConfig {
-    /// The id of this node in `initial_cluster`. `None` for a node that joins: the cluster gives it one.
-    /// Checked against the data directory at every later start.
+    /// The id of this node in `initial_cluster`, or `None` for a joining node, which is assigned
+    /// one. Checked against the data directory at every later start.
     pub node_id: Option<NodeId>,
-    /// The directory of its log, checkpoint and snapshots. Created if it is missing.
+    /// Directory for the log, checkpoint and snapshots. Created if missing.
     pub data_dir: PathBuf,
     /// Accepts peers. The caller binds the port, so that an occupied port is reported before
     /// anything starts.
     pub peer_listener: Box<dyn Listen>,
-    /// `host:port` under which peers reach `peer_listener`.
+    /// The `host:port` at which peers reach `peer_listener`.
     pub advertise_peer: String,
-    /// `http://host:port` under which clients reach this node. Shown by `/v1/cluster`.
+    /// The `http://host:port` at which clients reach this node. Shown by `/v1/cluster`.
     pub advertise_http: String,
-    /// The operator's label for the place of this node; may be empty.
+    /// The region label of this node; may be empty.
     pub region: String,
-    /// How much this node is to lead, from 0 to 100. The leader hands over to a node with a higher number. 0:
-    /// this node leads only if no other can.
+    /// Leader priority, from 0 to 100. The leader transfers leadership to a node with a higher
+    /// priority. A node with 0 becomes leader only if no other node can.
     pub leader_preference: u8,
-    /// While this node leads, a learner that has caught up takes the place of a voter that has been silent for so
-    /// long. `None`: only an operator replaces nodes.
+    /// Time after which this node, as leader, replaces a silent voter with a caught-up learner.
+    /// `None` disables automatic replacement.
     pub replace_dead_after: Option<Duration>,
-    /// While this node leads, it raises the level once every member has run a newer version for so long. `None`:
-    /// only an operator does.
+    /// Time for which every member must run a newer binary before this node, as leader, raises the
+    /// cluster version. `None` disables automatic upgrades.
     pub auto_level_after: Option<Duration>,
-    /// The ids and peer addresses (`host:port`) of all founding members, including this one. The
+    /// Ids and peer addresses (`host:port`) of all initial members, including this node. The
     /// addresses are used at every start, the ids only at the first.
     pub initial_cluster: BTreeMap<NodeId, String>,
-    /// Whether this node founds the cluster if its data directory is empty. One node must.
+    /// True if this node bootstraps the cluster when its data directory is empty. One node must.
     pub founds: bool,
     /// The cluster to join if the data directory is empty.
     pub join: Option<JoinConfig>,
-    /// The secret that peers must prove.
+    /// The shared secret that authenticates peers.
     pub cluster_secret: Option<Secret>,
     /// Secures the connections to other nodes.
     pub peer_security: Arc<dyn Wrap>,
-    /// The prefix of displayed lock names. Used only when the cluster is formed.
+    /// The prefix of displayed lock names. Used only at bootstrap.
     pub global_prefix: String,
     /// The hash of the operator's first API key, and its identity.
     pub bootstrap_key: Option<(KeyHash, IdentityId)>,
-    /// When the log is compacted.
+    /// Log compaction thresholds.
     pub log_kept: LogKept,
 }
 
-/// How a node joins a running cluster.
+/// Settings for joining a running cluster.
 #[derive(Debug, Clone)]
 pub struct JoinConfig {
     /// The peer addresses (`host:port`) of some members. One of them must be up.
     pub members: Vec<String>,
-    /// The operator's consent.
+    /// The join token that authorises this node.
     pub token: JoinToken,
-    /// What the node is to be.
+    /// The role that the node joins in.
     pub role: Role,
 }
 
-/// How much log a node keeps. Tests use less than the default, to get snapshots sooner.
+/// Log compaction thresholds. Tests lower them to get snapshots sooner.
 #[derive(Debug, Clone, Copy)]
 pub struct LogKept {
-    /// The size in bytes from which on a snapshot replaces the log: the limit that is documented
-    /// for operators.
+    /// Log size in bytes at which a snapshot is taken and the log is compacted.
     pub bytes: u64,
-    /// The entries that are kept behind a snapshot. A peer that lags further is sent the snapshot.
+    /// Number of entries kept before a snapshot. A peer that lags further is sent the snapshot.
     pub entries: u64,
 }
 
@@ -95,8 +94,8 @@ impl Default for LogKept {
     }
 }
 
-/// Every time that depends on the network between the nodes. The numbers only make sense together.
-/// Nodes with different timing can work together, and may then be unavailable more often.
+/// A timing profile: all timeouts that depend on the network between the nodes. Nodes with
+/// different profiles interoperate, but may be unavailable more often.
 #[derive(Debug, Clone, Copy)]
 pub struct Timing {
     /// The name of the profile.
@@ -107,29 +106,29 @@ pub struct Timing {
     pub election_min: Duration,
     /// The longest election timeout.
     pub election_max: Duration,
-    /// From the loss of a leader to the next grant, if the first election succeeds. Advice on leases allows for it.
+    /// Expected time from the loss of a leader to the next grant. Used for lease advice.
     pub failover: Duration,
-    /// A new node votes after it has kept up for this long.
+    /// A new node is promoted to voter after it has kept up for this long.
     pub promotion: Duration,
-    /// A member that has been silent for this long may lose its place to a node at its address.
+    /// A member that has been silent for this long may be replaced by a new node at its address.
     pub lost: Duration,
-    /// A leader that has heard no majority for this long takes no requests. Neither does a follower that has not
-    /// heard its leader for this long. An early "no leader" is better than an unknown outcome later. Well above
-    /// the election timeout, so that a busy machine does not refuse requests that it could serve.
+    /// A leader without a quorum, or a follower without a leader, rejects requests after this time:
+    /// an early "no leader" is better than an unknown outcome. Well above the election timeout, so
+    /// that a busy machine does not reject requests that it could serve.
     pub silence: Duration,
-    /// A node that has acknowledged nothing for this long is considered dead, and its waiting clients are
-    /// skipped until they return. That it can still connect to the leader is not enough: it applies only what
-    /// the leader sends, so a grant would never reach its client.
+    /// A node that has acknowledged nothing for this long is considered dead, and its waiting
+    /// clients are skipped until they return. That it can still connect to the leader is not
+    /// enough: it applies only what the leader sends, so a grant would never reach its client.
     ///
-    /// Longer than `silence`, for which such a node serves clients, and longer than the pause in which a leader
-    /// tests whether it still reaches a majority (`quorum_loss_probe_interval`).
+    /// Longer than `silence`, for which such a node serves clients, and longer than the pause in
+    /// which a leader tests whether it still reaches a majority (`quorum_loss_probe_interval`).
     pub dead: Duration,
-    /// The time limits of connections.
+    /// Timeouts of peer connections.
     pub peers: &'static PeerConfig,
 }
 
 impl Timing {
-    /// For nodes with a round trip of a few milliseconds.
+    /// The profile for round trips of a few milliseconds.
     pub const LAN: Self = Self {
         profile: "lan",
         heartbeat: Duration::from_millis(175),
@@ -143,7 +142,7 @@ impl Timing {
         peers: &PeerConfig::LAN,
     };
 
-    /// For nodes with a round trip of 60 to 150 ms.
+    /// The profile for round trips of 60 to 150 ms.
     pub const WAN: Self = Self {
         profile: "wan",
         heartbeat: Duration::from_millis(300),
@@ -157,31 +156,30 @@ impl Timing {
         peers: &PeerConfig::WAN,
     };
 
-    /// The shortest time between an append of the leader and an election, unless the leader
-    /// transfers its leadership. It consists of the leader's lease, which lasts for the longest
-    /// election timeout, and the shortest timeout.
+    /// Returns the minimum time from the leader's last append to an election: the leader lease (the
+    /// maximum election timeout) plus the minimum election timeout. A transfer skips it.
     pub(crate) fn silence_min(self) -> Duration {
         self.election_max + self.election_min
     }
 }
 
-/// Everything that a simulation replaces.
+/// The node's interfaces to the machine, which the simulator replaces.
 pub struct Environment {
     /// The file system.
     pub disk: Arc<dyn Disk>,
-    /// Runs work that blocks.
+    /// Runs blocking work.
     pub executor: Arc<dyn BlockingExecutor>,
     /// Stores the checkpoint of the lock table.
     pub tables: Arc<dyn TableEngine>,
-    /// The sizes of the log's files.
+    /// Segment and cache sizes of the log.
     pub log: LogOptions,
-    /// How many expired leases and waits one entry ends. The same on every node of a cluster.
+    /// Maximum number of leases and waits that one entry expires. Must be equal on all nodes.
     pub apply_budget: ApplyBudget,
     /// Connects to peers.
     pub connector: Arc<dyn Connect>,
     /// The clocks of the machine.
     pub clocks: Arc<dyn Clocks>,
-    /// Fills a buffer with bytes that never repeat, for disk ids and nonces.
+    /// Fills a buffer with random bytes, for disk ids and nonces.
     pub random: Random,
 }
 
@@ -198,61 +196,62 @@ impl Default for Environment {
             apply_budget: ApplyBudget::default(),
             connector: Arc::new(Tcp),
             clocks: Arc::new(SystemClocks),
-            // Without randomness neither a disk's number nor a proof means anything.
+            // Disk ids and handshake proofs are worthless without randomness.
             random: Arc::new(|bytes| getrandom::fill(bytes).expect("the system gives randomness")),
         }
     }
 }
 
-/// Why a node cannot start.
+/// An error that prevents a node from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The node id is 0.
     #[error("a node's id is 1 or more")]
     NodeId,
-    /// The node is not a founding member.
+    /// The node is not an initial member.
     #[error("node {node} is not in the initial cluster, which has {members:?}")]
     NotAMember {
-        /// This node.
+        /// The id of this node.
         node: NodeId,
-        /// The founding members.
+        /// The ids of the initial members.
         members: Vec<NodeId>,
     },
-    /// The node would found a second cluster if it lost its disk: it founded one alone, and others have joined.
+    /// `--found` is still set on a node that bootstrapped alone and has since been joined by
+    /// others. After a disk loss it would bootstrap a second cluster.
     #[error("--found is set, and other nodes have joined this one")]
     StillFounds,
-    /// The data directory is empty, and nothing says which cluster the node belongs to.
+    /// The data directory is empty, and no cluster is configured.
     #[error("the data directory is empty, and neither --initial-cluster nor --join is set")]
     NoCluster,
-    /// A founding node does not agree.
+    /// An initial member refused the bootstrap.
     #[error("the cluster was not founded, because node {node} refuses: {why}")]
     NotFounded {
-        /// The node that refuses.
+        /// The member that refused.
         node: NodeId,
-        /// Its reason.
+        /// The reason that it gave.
         why: String,
     },
-    /// The node would found a second cluster, because it has lost its disk.
+    /// This node lost its disk and would bootstrap a second cluster.
     #[error(
         "the cluster was not founded: node {by} belongs to a cluster that has this node as a member"
     )]
     HasCluster {
-        /// The node that says so.
+        /// The peer that lists this node as a member.
         by: NodeId,
     },
-    /// The cluster does not let the node join.
+    /// The cluster refused the join request.
     #[error("the cluster does not let this node join: {why}")]
     NotJoined {
-        /// The reason.
+        /// The reason that the cluster gave.
         why: String,
     },
-    /// The other nodes would refuse this one.
+    /// The TLS certificate was issued for another node, so peers would reject it.
     #[error("the TLS certificate is not that of node {node}, which this node is")]
     WrongCertificate {
-        /// This node.
+        /// The id of this node.
         node: NodeId,
     },
-    /// The cluster has a higher level than this program knows.
+    /// This binary does not support the cluster version.
     #[error("the cluster is at level {0}, and this program knows levels up to {LEVEL_MAX}")]
     TooOld(u8),
     /// The data directory cannot be used.
@@ -270,13 +269,13 @@ pub enum StartError {
     /// The state machine cannot be restored.
     #[error(transparent)]
     StateMachine(#[from] StateOpenError),
-    /// openraft does not start.
+    /// openraft failed to start.
     #[error("consensus does not start: {0}")]
     Consensus(String),
 }
 
 impl StartError {
-    /// Whether a restart would end in the same way.
+    /// Returns `true` if a restart would fail with the same error.
     pub fn needs_operator(&self) -> bool {
         !matches!(
             self,

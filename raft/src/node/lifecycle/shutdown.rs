@@ -1,4 +1,4 @@
-//! How a node stops.
+//! Shutdown of a node, and the fatal errors that cause it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::peer::PeerServer;
 
-/// Why a node cannot continue.
+/// A fatal error that stops a running node.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StopReason {
     /// The log cannot be written. Entries that were not acknowledged may or may not be on disk.
@@ -26,10 +26,10 @@ pub enum StopReason {
     /// fails one write will fail others.
     #[error("the checkpoint of the lock table cannot be written: {0}")]
     Checkpoint(Arc<TableError>),
-    /// What this node knows of its peers cannot be written. A disk that fails one write will fail others.
+    /// The disk history of the peers cannot be written.
     #[error("the data directory cannot be written: {}", with_cause(.0))]
     DataDir(Arc<DataDirError>),
-    /// openraft ended.
+    /// openraft stopped with a fatal error.
     #[error("consensus stopped: {0}")]
     Consensus(Fatal<TypeConfig>),
     /// A peer has recorded another data directory for this node.
@@ -38,7 +38,7 @@ pub enum StopReason {
          on may be missing in this one"
     )]
     WrongDataDir {
-        /// This node.
+        /// The id of this node.
         node: NodeId,
         /// The peer that refused it.
         peer: NodeId,
@@ -46,7 +46,8 @@ pub enum StopReason {
     /// The node was removed from the cluster.
     #[error("this node was removed from the cluster")]
     Removed,
-    /// A peer has seen a later start of this node or more of its log, or it still reaches the earlier start.
+    /// A peer has seen a later incarnation or a longer log of this node, or can still reach its
+    /// previous incarnation.
     #[error(
         "node {peer} has seen a later state of this node, or reaches it on another machine: the data directory is an older copy or a clone"
     )]
@@ -62,7 +63,7 @@ fn with_cause(error: &DataDirError) -> String {
 }
 
 impl StopReason {
-    /// Whether a restart would end in the same way.
+    /// Returns `true` if a restart would fail with the same error.
     pub fn needs_operator(&self) -> bool {
         matches!(
             self,
@@ -70,7 +71,7 @@ impl StopReason {
         )
     }
 
-    /// Returns what the operator can do about it.
+    /// Returns what the operator can do about the error.
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::Log(_) | Self::Checkpoint(_) | Self::DataDir(_) => Some(
@@ -90,7 +91,6 @@ impl StopReason {
     }
 }
 
-/// Whether the node stops, and why.
 #[derive(Default)]
 pub(crate) struct Shutdown {
     reason: watch::Sender<Option<StopReason>>,
@@ -98,7 +98,7 @@ pub(crate) struct Shutdown {
 }
 
 impl Shutdown {
-    /// Requests the stop of the node. Only the first reason is kept.
+    /// Requests shutdown. Only the first reason is kept.
     pub(crate) fn request(&self, reason: StopReason) {
         self.reason.send_if_modified(|first| {
             let is_first = first.is_none();
@@ -110,7 +110,6 @@ impl Shutdown {
         });
     }
 
-    /// Waits until a stop is requested.
     pub(crate) async fn requested(&self) -> StopReason {
         let mut reason = self.reason.subscribe();
         let reason = reason.wait_for(Option::is_some).await;
@@ -118,21 +117,19 @@ impl Shutdown {
         reason.expect("waited for one")
     }
 
-    /// Notes that the node is being shut down.
     pub(crate) fn begin(&self) {
         self.has_begun.store(true, Ordering::Release);
     }
 
-    /// Returns whether [`begin`](Self::begin) was called.
     pub(crate) fn has_begun(&self) -> bool {
         self.has_begun.load(Ordering::Acquire)
     }
 }
 
-/// Taken out when the node stops.
+/// Set to `None` at shutdown.
 pub(crate) type SharedCheckpoints = Arc<Mutex<Option<CheckpointTask>>>;
 
-/// Tasks that end with the node.
+/// Tasks that are cancelled at shutdown.
 #[derive(Default)]
 pub(crate) struct BackgroundTasks {
     tasks: TaskTracker,
@@ -151,7 +148,7 @@ impl BackgroundTasks {
     }
 }
 
-/// What a node closes when it stops, in this order.
+/// Resources that are closed at shutdown, in this order.
 pub(crate) struct Resources {
     pub(crate) server: Mutex<Option<PeerServer>>,
     pub(crate) background: BackgroundTasks,

@@ -43,8 +43,8 @@ impl Node {
     /// the checkpoint are read.
     ///
     /// # Errors
-    /// If the configuration is invalid or the data directory cannot be used. [`StartError::hint`]
-    /// says what to do.
+    /// If the configuration is invalid or the data directory cannot be used. See
+    /// [`StartError::hint`].
     pub async fn start(
         config: NodeConfig,
         connector: Arc<dyn Connect>,
@@ -170,7 +170,7 @@ impl Node {
     }
 }
 
-/// Writes the first log entry, if this node founds the cluster.
+/// Writes the first log entry, if this node bootstraps the cluster.
 async fn finish_founding(
     raft: &Raft,
     log: &LogStore,
@@ -185,7 +185,7 @@ async fn finish_founding(
     Ok(())
 }
 
-/// The settings that this node records for the cluster if it leads.
+/// Returns the settings that this node records for the cluster if it becomes leader.
 fn bootstrap(config: &NodeConfig, dir: &DataDir) -> Bootstrap {
     Bootstrap {
         global_prefix: config.global_prefix.clone(),
@@ -198,7 +198,6 @@ fn bootstrap(config: &NodeConfig, dir: &DataDir) -> Bootstrap {
     }
 }
 
-/// What this node says about itself.
 fn info(config: &NodeConfig) -> NodeInfo {
     NodeInfo {
         http: config.advertise_http.clone(),
@@ -209,7 +208,7 @@ fn info(config: &NodeConfig) -> NodeInfo {
     }
 }
 
-/// Starts the tasks that look after the peers, and after this node's own log.
+/// Starts the tasks that monitor the peers and this node's disk.
 fn start_peer_tasks(
     background: &BackgroundTasks,
     state: &Arc<NodeState>,
@@ -251,7 +250,6 @@ fn start_cluster_tasks(
     background.spawn(leadership::run(state, raft, peers, timing));
 }
 
-/// Starts the tasks that request snapshots.
 fn start_snapshot_tasks(
     background: &BackgroundTasks,
     state: &Arc<NodeState>,
@@ -288,7 +286,7 @@ fn start_checkpoints(
     Arc::new(Mutex::new(Some(checkpoints)))
 }
 
-/// A node that joins has no id at first, and may get another one than its certificate has.
+/// A joining node has no id at first, and may be assigned one that its certificate does not name.
 fn check_certificate(config: &NodeConfig, node: NodeId) -> Result<(), StartError> {
     if node == 0 || config.peer_security.is_own(node) {
         return Ok(());
@@ -313,7 +311,7 @@ async fn enrol(
     Ok(AddressBook::new(known))
 }
 
-/// Returns the addresses that a member has told.
+/// Returns the peer addresses that a member sent.
 async fn join_or_found(
     config: &mut NodeConfig,
     dir: &mut DataDir,
@@ -365,7 +363,7 @@ async fn join_or_found(
     enrolled
 }
 
-/// Stands for the listener while a newcomer has it.
+/// A placeholder while enrolment borrows the listener.
 struct NoListener;
 
 impl Listen for NoListener {
@@ -374,7 +372,7 @@ impl Listen for NoListener {
     }
 }
 
-/// Introduces this node to its peers. `last` is the newest entry on its disk.
+/// Returns the identity that this node sends to its peers. `last` is the newest entry on its disk.
 fn identity(config: &NodeConfig, dir: &DataDir, last: Option<LogIdRecord>) -> peer::Identity {
     peer::Identity {
         cluster: dir.enrolment().settled(),

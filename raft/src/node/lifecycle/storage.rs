@@ -44,10 +44,9 @@ impl Observer for LateObserver {
     }
 }
 
-/// A node's storage.
 pub(crate) struct Storage {
     pub(crate) dir: DataDir,
-    /// The node has an entry, or has voted.
+    /// True if the node has a log entry or has voted.
     pub(crate) has_log: bool,
     /// The newest entry in the log or a snapshot.
     pub(crate) last: Option<LogIdRecord>,
@@ -111,7 +110,7 @@ impl Storage {
         if level > LEVEL_MAX {
             return Err(StartError::TooOld(level));
         }
-        // With other founders it would ask them first.
+        // With other initial members, the node would check with them before bootstrapping.
         if config.founds && config.initial_cluster.len() == 1 && members > 1 {
             return Err(StartError::StillFounds);
         }

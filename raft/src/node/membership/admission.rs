@@ -1,4 +1,4 @@
-//! Decides which peers this node talks to, and reacts to peers that refuse it.
+//! Admits or rejects peers, and handles rejection by them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,6 @@ use crate::node::state::NodeState;
 use crate::peer::auth::origin::INCARNATION_STEP_MAX;
 use crate::peer::{Admission, Contact, PeerRejection};
 
-/// This node's decisions about its peers.
 pub(crate) struct PeerAdmission {
     pub(crate) state: Arc<NodeState>,
     pub(crate) witness: Arc<PeerWitness>,
@@ -52,8 +51,9 @@ impl Admission for PeerAdmission {
             self.check(peer)?;
             let is_known = |table: &LockTable| table.member(peer.node).is_some();
             if !self.state.table.read(is_known) {
-                // This node was away while the peer joined, or has joined itself and got nothing of the log yet.
-                // Any peer that proves the cluster secret may send it. `check` has refused removed nodes.
+                // This node was down while the peer joined, or has just joined and has no log yet.
+                // Any peer with the cluster secret may send the log. `check` has already rejected
+                // removed nodes.
                 self.state.peers.introduce(peer);
             }
             match self.witness.meet(peer.node, &peer.history).await {
@@ -143,10 +143,10 @@ impl Admission for PeerAdmission {
     }
 }
 
-/// A node without a cluster has no peers.
+/// The admission of a node without a cluster: it has no peers.
 #[derive(Debug, Default)]
 pub(crate) struct NoMembers {
-    /// A node of a cluster that takes this one for a member; 0 if there is none.
+    /// A peer that lists this node as a member of its cluster; 0 if there is none.
     claimed_by: AtomicU64,
 }
 

@@ -1,18 +1,18 @@
-//! How a node with an empty data directory gets its cluster: an operator founds one, or lets it join one.
+//! Enrolment of a node with an empty data directory: it bootstraps a cluster or joins one.
 //!
-//! Founding must not happen by accident. Otherwise two nodes that lost their disks would be a majority of
-//! the old cluster's list, and would grant its locks a second time. So it needs the operator's word on one
-//! node, and every founding node must answer that it belongs to no cluster:
+//! Bootstrap must never happen by accident. Two nodes that lost their disks would otherwise form a
+//! quorum of the old cluster and grant its locks a second time. So it requires `--found` on one
+//! node, and every initial member must confirm that it belongs to no cluster:
 //!
-//! 1. The founder proposes a random number to each node, which notes it durably.
-//! 2. When all have accepted, the founder notes that the cluster is founded, and tells each node.
+//! 1. The bootstrapping node proposes a random cluster id, which each node stores durably.
+//! 2. When all have accepted, it records the bootstrap and notifies each node.
 //!
-//! A node that founds alone has nobody to ask. It may have founded a cluster before, and lost its disk since. So it first
-//! listens for nodes that take it for a member.
+//! A single initial member has no peers to check with, and may have lost its disk after an earlier
+//! bootstrap. So it first listens for nodes that list it as a member.
 //!
-//! If two nodes found at the same time, the lower number wins: a node that has noted it refuses the other.
-//! A founder that has noted a proposal continues with that number. So two founders never pass step 1 with
-//! two numbers, and after it the number never changes.
+//! If two nodes bootstrap concurrently, the lower id wins: a node that has stored it rejects the
+//! other. A bootstrapping node that has stored a proposal continues with that id. So only one id
+//! passes step 1, and it never changes afterwards.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,47 +29,43 @@ use crate::peer::{
     Contact, EnrolReply, EnrolRequest, Listen, PeerEndpoint, Replaces, ask, serve_questions,
 };
 
-/// How long a founding node may take to answer.
+/// Timeout of a request to an initial member.
 const FOUND_WITHIN: Duration = Duration::from_secs(2);
 
-/// A founder without others to ask listens for so long. The nodes of a cluster that has it as a member connect several
-/// times meanwhile.
+/// Time for which a single initial member listens first. The members of an existing cluster would
+/// connect several times within it.
 const LISTEN_ALONE: Duration = Duration::from_millis(1_500);
 
-/// How long a member may take to let a node join: it waits for a leader.
+/// Timeout of a join request. The member may have to wait for a leader.
 const JOIN_WITHIN: Duration = Duration::from_secs(12);
 
-/// The pause before a node is asked again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// When the log first says what a node waits for.
+/// Delay before the first log message about waiting.
 const LOG_AFTER: Duration = Duration::from_secs(5);
 
-/// How often the log repeats it.
 const LOG_EVERY: Duration = Duration::from_mins(1);
 
 /// A node that belongs to no cluster yet.
 pub(crate) struct Newcomer<'a> {
-    /// The id that the operator gave it; 0 if it joins.
+    /// The configured node id; 0 for a joining node.
     pub(crate) me: NodeId,
-    /// The founding nodes and their addresses.
     pub(crate) founders: &'a BTreeMap<NodeId, String>,
-    /// Whether it founds the cluster.
     pub(crate) founds: bool,
     pub(crate) join: Option<&'a JoinConfig>,
     pub(crate) disk: &'a dyn Disk,
     pub(crate) dir: Mutex<&'a mut DataDir>,
     /// An endpoint without a cluster.
     pub(crate) endpoint: &'a PeerEndpoint,
-    /// What that endpoint heard of clusters.
+    /// Records peers that list this node as a member.
     pub(crate) nobody: &'a NoMembers,
     /// Set if the data directory could not be written.
     pub(crate) failure: Mutex<Option<DataDirError>>,
 }
 
 impl Newcomer<'_> {
-    /// Waits until the node belongs to a cluster. `new_cluster` is a random number for one that this node
-    /// founds. Returns the addresses of the other members.
+    /// Waits until the node belongs to a cluster, and returns the addresses of the other members.
+    /// `new_cluster` is a random id, used if this node bootstraps.
     pub(crate) async fn enrol(
         &self,
         listener: &mut dyn Listen,
@@ -126,7 +122,7 @@ impl Newcomer<'_> {
         }
     }
 
-    /// Replies to a founder. Blocks for a write to the data directory.
+    /// Replies to a bootstrapping node. Blocks on a write to the data directory.
     fn reply(&self, request: &EnrolRequest) -> EnrolReply {
         let me = self.me;
         let (node, cluster, is_final) = match *request {
@@ -166,7 +162,7 @@ impl Newcomer<'_> {
         }
     }
 
-    /// Founds the cluster. Returns `false` if another founder wins.
+    /// Bootstraps the cluster. Returns `false` if another bootstrapping node wins.
     async fn found(&self, new_cluster: ClusterId) -> Result<bool, StartError> {
         let me = self.me;
         let others = || {
@@ -174,7 +170,8 @@ impl Newcomer<'_> {
             founders.filter(move |(node, _)| **node != me)
         };
         let cluster = match self.enrolment() {
-            // Of an earlier start, or of another founder: both may found the same cluster.
+            // An id from an earlier start or from another node: both may bootstrap the same
+            // cluster.
             Enrolment::Founder(cluster) | Enrolment::Proposed(cluster) => cluster,
             Enrolment::None | Enrolment::Member(_) => new_cluster,
         };
@@ -193,7 +190,7 @@ impl Newcomer<'_> {
             if let Some(by) = self.nobody.claimed_by() {
                 return Err(StartError::HasCluster { by });
             }
-            // In this step nothing waits, so no other founder comes in between.
+            // This step has no await, so no other proposal can interleave.
             if self.enrolment() != Enrolment::Proposed(cluster) {
                 return Ok(false);
             }
@@ -208,7 +205,7 @@ impl Newcomer<'_> {
         Ok(true)
     }
 
-    /// Asks a founding node until it accepts. Returns `false` if another founder wins.
+    /// Retries until an initial member accepts. Returns `false` if another bootstrapping node wins.
     async fn ask_until_accepted(
         &self,
         node: NodeId,

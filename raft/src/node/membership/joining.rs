@@ -1,4 +1,4 @@
-//! Lets nodes join the cluster: the part of a member.
+//! Handles join requests on an existing member.
 
 use std::sync::Arc;
 
@@ -15,8 +15,7 @@ use crate::node::state::NodeState;
 use crate::node::writes::operation_handle::OperationHandle;
 use crate::peer::{Contact, EnrolReply, JoinTerms, JoinToken, PeerEndpoint, Replaces, answers_at};
 
-/// Adds a node to the members, if its token allows it. The audit log gets an event, as for every change of the
-/// members.
+/// Adds a node to the cluster if its token is valid, and writes an audit event.
 pub(crate) async fn join(
     state: &Arc<NodeState>,
     endpoint: &PeerEndpoint,
@@ -38,7 +37,7 @@ pub(crate) async fn join(
     let (is_founded, level) =
         (state.table).read(|table| (table.global_prefix().is_some(), table.level()));
     if !is_founded {
-        // The ids of the founders are not taken yet.
+        // The ids of the initial members are not recorded yet.
         return EnrolReply::NotNow("the cluster is being founded".to_owned());
     }
     if from.info.level < level {
@@ -62,8 +61,8 @@ pub(crate) async fn join(
             (joined, format!("done node {node}"))
         }
         Ok(Err(why)) => (refused(&why), why),
-        // The same data directory always gets the same id, so the node can ask again. The event has no outcome: the
-        // node may have joined.
+        // A data directory always gets the same id, so the node can retry. The audit event gets no
+        // outcome, because the node may have joined.
         Err(error) => return EnrolReply::NotNow(error.to_string()),
     };
     if let Some(event) = event {
@@ -109,15 +108,16 @@ async fn add(
         }
         outcome => return Ok(Err(format!("{outcome:?}"))),
     };
-    // A repeated request must not bring back a member that an operator has removed, or act on terms that were not checked.
+    // A retried request must not restore a member that an operator has removed, or apply unchecked
+    // options.
     let is_as_added = known.is_none_or(|known| {
         known.token == Some(terms.id) && [known.role, role] == [Role::Voter; 2]
     });
     if let Replaces::Node(old) = terms.replaces
         && is_as_added
     {
-        // The node has no id before the reply, so it cannot catch up and vote between the two entries. If the old
-        // member has left meanwhile, this is refused and the node simply joins.
+        // The node has no id before the reply, so it cannot catch up and vote between the two
+        // entries. If the old member has left meanwhile, this is refused and the node simply joins.
         let replaces = Some(old);
         decide(
             state,
@@ -182,7 +182,7 @@ async fn conflict(
     ))
 }
 
-/// Writes the event that a node joins. Returns `None` below the level that has events.
+/// Writes the audit event of a join. Returns `None` if the cluster version has no audit log.
 async fn begin_audit(
     state: &Arc<NodeState>,
     from: &Contact,
@@ -230,7 +230,8 @@ mod tests {
     use crate::node::testing;
     use crate::peer::AddressBook;
 
-    /// The ids of the founders are not taken yet, so the node would get one of them. It has to ask again.
+    /// The ids of the initial members are not recorded yet, so the node would get one. It must
+    /// retry.
     #[tokio::test]
     async fn nobody_joins_while_the_cluster_is_being_founded() {
         let (state, _queue) = testing::state();

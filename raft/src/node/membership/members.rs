@@ -1,4 +1,4 @@
-//! Changes the members of the cluster while this node leads, and hands over to a node that is preferred to it.
+//! The leader's task for membership changes and for transfers to a node with a higher priority.
 
 mod plan;
 mod probation;
@@ -27,29 +27,27 @@ use crate::node::lifecycle::config::{ADDRESS_IN_USE, NodeConfig, Timing};
 use crate::node::state::NodeState;
 use crate::node::writes::proposer::propose;
 
-/// How often the leader looks at the nodes while the members change.
+/// Polling interval during a membership change.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// How often it looks at them while another node is to lead, or may be replaced.
+/// Polling interval while a leadership transfer or a replacement may become due.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
-/// How long the leader waits for a command of its own. If it is lost, the next look repeats it.
+/// Timeout of the leader's own commands. The next poll retries a lost command.
 const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 
-/// A change that has taken no step for this long is logged, and again after the same time.
+/// Interval of the warnings about a change that makes no progress.
 const STALLED_AFTER: Duration = Duration::from_mins(10);
 
 type Change = ChangeMembers<NodeId, EmptyNode>;
 
-/// What the operator of this node decided.
+/// This node's membership settings.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Terms {
     pub(crate) timing: Timing,
-    /// How much this node is to lead.
+    /// Leader priority.
     pub(crate) preference: u8,
-    /// See [`NodeConfig::replace_dead_after`].
     pub(crate) replace_dead_after: Option<Duration>,
-    /// See [`NodeConfig::auto_level_after`].
     pub(crate) auto_level_after: Option<Duration>,
 }
 
@@ -64,7 +62,6 @@ impl Terms {
     }
 }
 
-/// Runs until the node stops.
 pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, terms: Terms) {
     let mut leader_changes = state.leader.subscribe();
     let mut patience = Patience::default();
@@ -97,16 +94,16 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, terms: Terms) {
     }
 }
 
-/// One node, as the leader knows it.
+/// Replication status of one node, as seen by the leader.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Followed {
-    /// How many entries it lacks.
+    /// Replication lag in log entries.
     pub(crate) lag: u64,
-    /// The time since it last answered; `None` if it never did in this term.
+    /// Time since the last response; `None` if there was none in this term.
     pub(crate) silence: Option<Duration>,
 }
 
-/// Returns every other node that gets the log; none if this node does not lead.
+/// Returns the status of every replication target; empty unless this node is the leader.
 pub(crate) fn followed(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<NodeId, Followed> {
     let last = metrics.last_log_index.unwrap_or(0);
     let heard = |node: &NodeId| metrics.heartbeat.as_ref()?.get(node)?.as_ref();
@@ -127,7 +124,7 @@ struct Leader<'a> {
     state: &'a Arc<NodeState>,
     raft: &'a Raft,
     terms: Terms,
-    /// The shortest time between a change of leader and a hand-over to a preferred node.
+    /// Minimum time between a leader change and a transfer to a preferred node.
     wait: Duration,
     term: u64,
     since: Instant,
@@ -194,7 +191,7 @@ impl Leader<'_> {
         }
     }
 
-    /// Finishes an upgrade, if the operator has left that to the leader.
+    /// Raises the cluster version, if automatic upgrades are enabled.
     async fn raise_level(&self, view: &View, probation: &mut Probation) {
         if let Some(time) = self.terms.auto_level_after
             && let Some(level) = probation.passed(view, time, Instant::now())
@@ -207,7 +204,7 @@ impl Leader<'_> {
         }
     }
 
-    /// Returns the node among `nodes` that is to lead instead of this one.
+    /// Returns the node among `nodes` that should be the leader instead of this one.
     fn preferred(&self, nodes: &BTreeSet<NodeId>) -> Option<NodeId> {
         let others = nodes.iter().copied().filter(|node| *node != self.state.id);
         let preferences = self.state.peers.preferences.borrow();
@@ -226,7 +223,7 @@ impl Leader<'_> {
         };
         let timing = self.terms.timing;
         let silence_max = timing.heartbeat + timing.election_min;
-        // A new leader has heard no peer yet: silence counts from its election.
+        // A new leader has no acknowledgements yet, so measure from its election.
         progress.observe(now, last, &followed, self.since.elapsed(), silence_max);
         let membership = membership.membership();
         let (members, busy, level) = self.state.table.read(|table| {
@@ -258,7 +255,8 @@ impl Leader<'_> {
 
     async fn take(&self, step: Step) -> Result<(), String> {
         match step {
-            // openraft finishes a change with any other one, and this one changes nothing more.
+            // Any change makes openraft leave the joint configuration; this one is otherwise a
+            // no-op.
             Step::FinishJoint => self.change(Change::AddVoterIds(BTreeSet::new())).await,
             Step::AddLearners(nodes) => {
                 let nodes = nodes.into_iter().map(|node| (node, EmptyNode::default()));
@@ -282,9 +280,9 @@ impl Leader<'_> {
         }
     }
 
-    /// Waits until a majority of `voters` has stored the log as it is now, including the request for the
-    /// change. A node whose disk has just stalled still looks live, and a change that needs such a node
-    /// can be neither committed nor undone.
+    /// Waits until a majority of `voters` has stored the log as it is now, including the request
+    /// for the change. A node whose disk has just stalled still looks live, and a change that needs
+    /// such a node can be neither committed nor undone.
     async fn await_stored_by(&self, voters: &BTreeSet<NodeId>) -> Result<(), String> {
         let last = self.raft.metrics().borrow_watched().last_log_index;
         let is_stored = |now: &RaftMetrics<TypeConfig>| {
@@ -302,7 +300,7 @@ impl Leader<'_> {
             .map_err(|_| "no majority of the new voters has stored the log".to_owned())
     }
 
-    /// Changes openraft's membership. Nodes that no longer vote still get the log.
+    /// Changes openraft's membership. Demoted voters remain learners.
     async fn change(&self, change: Change) -> Result<(), String> {
         let changed = self.raft.change_membership(change, true).await;
         changed.map(drop).map_err(|error| match error {

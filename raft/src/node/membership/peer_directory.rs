@@ -1,4 +1,4 @@
-//! Where the members are, and which of them this node has met.
+//! Addresses, last handshakes and leader priorities of the peers.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use tokio::sync::watch;
 use super::preferences::Preferences;
 use crate::peer::{AddressBook, Contact};
 
-/// The one place from which the addresses of peers are taken: the transport dials by the same
-/// [`AddressBook`]. It is filled from the node's configuration, and by what the members say.
+/// The single source of peer addresses: the transport dials from the same [`AddressBook`]. It is
+/// filled from the configuration and from the addresses that members advertise.
 pub(crate) struct PeerDirectory {
     addresses: AddressBook,
     /// The last handshake with each peer.
     contacts: Mutex<BTreeMap<NodeId, Contact>>,
-    /// How much each peer is to lead, by its own word.
+    /// The leader priority that each peer reported.
     pub(crate) preferences: watch::Sender<Preferences>,
 }
 
@@ -28,29 +28,26 @@ impl PeerDirectory {
         }
     }
 
-    /// The address at which this node dials a peer.
     pub(crate) fn address(&self, node: NodeId) -> Option<String> {
         self.addresses.get(node)
     }
 
-    /// Records the address of a peer.
     pub(crate) fn introduce(&self, contact: &Contact) {
         if !contact.info.peer.is_empty() {
             self.addresses.set(contact.node, contact.info.peer.clone());
         }
     }
 
-    /// Records a completed handshake.
     pub(crate) fn record(&self, contact: &Contact) {
         self.introduce(contact);
         let before = self.contacts.lock().insert(contact.node, contact.clone());
         if before.is_some_and(|before| before.history.incarnation < contact.history.incarnation) {
-            // It says its preference again, unless it now runs a version that has none.
+            // The peer resends its priority, unless it now runs a version without priorities.
             self.unprefer(contact.node);
         }
     }
 
-    /// Records how much a peer is to lead.
+    /// Records a peer's leader priority.
     pub(crate) fn prefer(&self, node: NodeId, preference: u8) {
         self.preferences
             .send_if_modified(|known| known.set(node, preference));
@@ -61,13 +58,11 @@ impl PeerDirectory {
             .send_if_modified(|known| known.forget(node));
     }
 
-    /// Forgets a node that was removed.
     pub(crate) fn forget(&self, node: NodeId) {
         self.contacts.lock().remove(&node);
         self.unprefer(node);
     }
 
-    /// The number of peers that it has met.
     pub(crate) fn contacts(&self) -> usize {
         self.contacts.lock().len()
     }
@@ -80,15 +75,15 @@ impl PeerDirectory {
             .map(|contact| contact.history.incarnation)
     }
 
-    /// A peer whose program does not know a level, and the highest that it knows. The replicated state learns of
-    /// another program only after a while.
+    /// Returns a peer that does not support a cluster version, and the highest one that it
+    /// supports. Handshakes show a changed binary earlier than the replicated state does.
     pub(crate) fn older_than(&self, level: u8) -> Option<(NodeId, u8)> {
         let contacts = self.contacts.lock();
         let mut levels = contacts.values().map(|peer| (peer.node, peer.info.level));
         levels.find(|(_, known)| *known < level)
     }
 
-    /// The peers as they described themselves, for the replicated state.
+    /// Returns the peers' self-descriptions, for the replicated state.
     pub(crate) fn reports(&self) -> Vec<MemberReport> {
         let contacts = self.contacts.lock();
         let report = |contact: &Contact| MemberReport {

@@ -1,4 +1,4 @@
-//! What this node remembers of its peers' data directories, on its own disk.
+//! Persists the disk histories of this node's peers.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use crate::peer::PeerRejection;
 
-/// A [`Witness`] that is saved without blocking the async tasks.
+/// [`PeerHistories`] that are saved without blocking the async runtime.
 pub(crate) struct PeerWitness {
     disk: Arc<dyn Disk>,
     executor: Arc<dyn BlockingExecutor>,
@@ -23,12 +23,11 @@ pub(crate) struct PeerWitness {
     known: Mutex<Known>,
     /// The newest change that is on disk.
     saved: Arc<AtomicU64>,
-    /// Locked during a write, also if its caller has given up: a second write at the same time would take away the
-    /// file that the first is about to rename, and the node would stop.
+    /// Held during a write, even if its caller is cancelled. A concurrent write would remove the
+    /// temporary file that the first is about to rename, and the node would stop.
     writing: Arc<tokio::sync::Mutex<()>>,
     /// Notified after each handshake and each change.
     pub(crate) news: Notify,
-    /// Notified when a write begins.
     pub(crate) write_began: Notify,
 }
 
@@ -63,12 +62,12 @@ impl PeerWitness {
         })
     }
 
-    /// Checks that a peer's data directory is the one that it had last, and no older copy. The peer's start is
-    /// on disk before this returns. A start that is on disk already waits for no write, so a peer can reconnect while
-    /// this node's disk is stalled.
+    /// Checks that a peer has the same data directory as before, and not an older copy. The peer's
+    /// incarnation is durable before this returns. A known incarnation needs no write, so a peer
+    /// can reconnect while this node's disk is stalled.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If the write fails.
     pub(crate) async fn meet(
         &self,
         node: NodeId,
@@ -92,7 +91,6 @@ impl PeerWitness {
         self.save_up_to(recorded_by).await.map(Ok)
     }
 
-    /// See [`Witness::earlier_start`].
     pub(crate) fn earlier_start(&self, node: NodeId, history: &DiskHistory) -> Option<u128> {
         self.known.lock().witness.earlier_start(node, history)
     }
@@ -104,12 +102,10 @@ impl PeerWitness {
         }
     }
 
-    /// The number of peers that it remembers.
     pub(crate) fn peers(&self) -> usize {
         self.known.lock().witness.peers()
     }
 
-    /// Forgets a node that was removed.
     pub(crate) fn forget(&self, node: NodeId) {
         self.change(|known| {
             known.starts.remove(&node);
@@ -123,7 +119,8 @@ impl PeerWitness {
         self.save_up_to(wanted).await
     }
 
-    /// Identifies the write in progress; `None` if there is none. The value changes when a write completes.
+    /// Identifies the write in progress; `None` if there is none. The value changes when a write
+    /// completes.
     pub(crate) fn pending_write(&self) -> Option<u64> {
         let is_writing = self.writing.try_lock().is_err();
         is_writing.then(|| self.saved.load(Ordering::Acquire))
@@ -154,7 +151,7 @@ impl PeerWitness {
         .await
     }
 
-    /// Counts a change. `change` returns whether it has changed anything, and so does this.
+    /// Applies `change` and counts it if it returns `true`. Returns its result.
     fn change(&self, change: impl FnOnce(&mut Known) -> bool) -> bool {
         let mut known = self.known.lock();
         let is_changed = change(&mut known);
@@ -183,7 +180,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (witness, held) = open(&dir);
         witness.change(|_| true);
-        // The handshake that wants it takes too long, and is cancelled.
+        // The handshake that needs the write times out and is cancelled.
         assert!(witness.save().now_or_never().is_none());
         witness.change(|_| true);
         let mut next = Box::pin(witness.save());

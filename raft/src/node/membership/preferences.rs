@@ -1,8 +1,8 @@
-//! Which node is to lead.
+//! Leader priorities.
 //!
-//! Raft elects any node with a complete log. A node of preference 0 does not stand for election while another one
-//! may: see [`crate::node::leader::elections`]. And the leader hands over to a node that is preferred to it: see
-//! [`super::members`].
+//! Raft can elect any node with a complete log. A node with priority 0 lets the others campaign
+//! first: see [`crate::node::leader::elections`]. The leader transfers leadership to a node with a
+//! higher priority: see [`super::members`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,26 +12,25 @@ use tokio::time::Instant;
 
 use crate::peer::LEADER_PREFERENCE_DEFAULT;
 
-/// The shortest time between a change of leader and a hand-over to a preferred node.
+/// Minimum time between a leader change and a transfer to a preferred node.
 const WAIT_MIN: Duration = Duration::from_secs(30);
-/// The longest such time.
 const WAIT_MAX: Duration = Duration::from_mins(10);
 /// A preferred leader that is lost within this time after it took over doubles the wait.
 const STEADY_AFTER: Duration = Duration::from_mins(1);
 
-/// How much each peer is to lead, from 0 to 100.
+/// The leader priority of each peer, from 0 to 100.
 #[derive(Debug, Default)]
 pub(crate) struct Preferences(BTreeMap<NodeId, u8>);
 
 impl Preferences {
-    /// Returns whether that was new.
+    /// Returns `true` if the priority changed.
     pub(crate) fn set(&mut self, node: NodeId, preference: u8) -> bool {
         let before = self.of(node);
         self.0.insert(node, preference);
         before != preference
     }
 
-    /// Returns whether that changed its preference.
+    /// Returns `true` if the priority changed.
     pub(crate) fn forget(&mut self, node: NodeId) -> bool {
         let before = self.0.remove(&node);
         before.is_some_and(|before| before != LEADER_PREFERENCE_DEFAULT)
@@ -42,15 +41,15 @@ impl Preferences {
         known.copied().unwrap_or(LEADER_PREFERENCE_DEFAULT)
     }
 
-    /// Returns the most preferred of `nodes`, if that is preferred to a node of preference `own`.
+    /// Returns the node with the highest priority among `nodes`, if that exceeds `own`.
     pub(crate) fn above(&self, own: u8, nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
         let nodes = nodes.into_iter().filter(|node| self.of(*node) > own);
         nodes.max_by_key(|node| self.of(*node))
     }
 }
 
-/// How long a leader waits before it hands over. Every node follows who leads, so that all know of a preferred node
-/// that keeps failing.
+/// The backoff before a transfer to a preferred node. Every node tracks leader changes, so all of
+/// them back off from a preferred node that keeps failing.
 #[derive(Debug)]
 pub(crate) struct Patience {
     wait: Duration,
@@ -61,7 +60,7 @@ pub(crate) struct Patience {
 struct Leader {
     node: NodeId,
     since: Instant,
-    /// Another node led before it, and it is preferred to this one.
+    /// True if this leader took over from another node and has a higher priority than this node.
     is_return: bool,
 }
 
@@ -75,7 +74,7 @@ impl Default for Patience {
 }
 
 impl Patience {
-    /// Notes who leads. `is_preferred`: to this node.
+    /// Records the current leader. `is_preferred` is true if its priority exceeds this node's.
     pub(crate) fn observe(&mut self, node: NodeId, is_preferred: bool, now: Instant) {
         let before = self.leader.take();
         if before.as_ref().is_some_and(|before| before.node == node) {
@@ -96,7 +95,6 @@ impl Patience {
         });
     }
 
-    /// The shortest time between a change of leader and the next hand-over.
     pub(crate) fn wait(&self) -> Duration {
         self.wait
     }
@@ -116,7 +114,7 @@ mod tests {
         assert_eq!(preferences.above(50, [1, 2, 3]), Some(3));
         assert_eq!(preferences.above(50, [1, 2]), Some(2));
         assert_eq!(preferences.above(70, [1, 2]), None);
-        // A node that said nothing has the preference of one that was given none.
+        // A node that reported no priority has the default.
         assert_eq!(preferences.above(49, [4]), Some(4));
         assert_eq!(preferences.above(50, [4]), None);
         assert!(preferences.forget(3));
@@ -127,7 +125,7 @@ mod tests {
     fn a_preferred_leader_that_keeps_failing_gets_the_leadership_back_later_each_time() {
         let begin = Instant::now();
         let mut patience = Patience::default();
-        // The first leader has taken over from nobody.
+        // The first leader had no predecessor.
         patience.observe(9, true, begin);
         patience.observe(2, false, begin + S);
         assert_eq!(patience.wait(), 30 * S);
@@ -140,7 +138,7 @@ mod tests {
             patience.observe(2, false, now);
             assert_eq!(patience.wait(), expected * S);
         }
-        // It has lasted, so the next time counts as the first.
+        // The leader was stable, so the backoff is reset.
         patience.observe(9, true, now);
         patience.observe(2, false, now + 60 * S);
         assert_eq!(patience.wait(), 30 * S);

@@ -1,27 +1,27 @@
-//! How much a node remembers of the others.
+//! Sizes of the per-node state that a node keeps.
 
 use crate::node::Node;
 
-/// How many nodes are remembered, in each place. A removed node is forgotten in all of them, so that nothing grows while
-/// nodes are replaced.
+/// The number of nodes in each per-node collection. Tests use it to check that a removed node
+/// leaves no state behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Remembered {
-    /// In the replicated list of members.
+    /// Nodes in the replicated member list.
     pub members: usize,
-    /// Nodes whose operations are remembered.
+    /// Nodes with deduplication records.
     pub node_records: usize,
-    /// Peers that this node has met.
+    /// Peers that have completed a handshake.
     pub contacts: usize,
-    /// Peers whose address it knows.
+    /// Peers in the address book.
     pub addresses: usize,
-    /// Peers to which it connects.
+    /// Peers with outbound connections.
     pub connections: usize,
-    /// Peers whose disks it would recognise.
+    /// Peers with a stored disk history.
     pub disks: usize,
 }
 
 impl Node {
-    /// Counts the nodes that this one remembers.
+    /// Returns the number of nodes in each of this node's per-node collections.
     pub fn remembered(&self) -> Remembered {
         let inner = &self.inner;
         let (members, node_records) =

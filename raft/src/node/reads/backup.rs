@@ -8,8 +8,8 @@ use crate::api::NodeError;
 use crate::node::Node;
 
 impl Node {
-    /// Starts a backup of the table as of a linearizable read. Entries are applied meanwhile: what they change
-    /// is copied first, so a backup takes up to the memory of one more table.
+    /// Starts a backup of the lock table as of a linearizable read. Entries are still applied, with
+    /// copy-on-write, so a backup can double the table's memory use.
     ///
     /// # Errors
     /// [`NodeError::NoLeader`] if the read could not be confirmed within 5 s.

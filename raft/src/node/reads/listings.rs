@@ -1,7 +1,7 @@
 //! Runs listings one at a time, round-robin by identity.
 //!
-//! A listing takes milliseconds of a processor if the table is large. An identity that asks for
-//! many delays each other identity by one listing, not by all of them.
+//! A listing of a large table takes milliseconds of CPU. An identity that requests many listings
+//! delays each other identity by only one.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -12,10 +12,9 @@ use tokio::sync::oneshot;
 
 use crate::api::NodeError;
 
-/// The most listings of one identity that wait.
+/// Maximum number of queued listings per identity.
 const WAITING_MAX: usize = 16;
 
-/// See the module's text.
 #[derive(Default)]
 pub(crate) struct ListingQueue(Mutex<State>);
 
@@ -50,7 +49,7 @@ impl ListingQueue {
         waiting.await.map_err(|_| NodeError::Stopping)
     }
 
-    /// Gives the permit to the next listing whose client is still there.
+    /// Passes the permit to the next listing whose client is still connected.
     fn release(self: &Arc<Self>) {
         loop {
             let Some(next) = self.0.lock().next() else {

@@ -1,4 +1,4 @@
-//! What a node counts, for those who watch it.
+//! The metrics of a node.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,8 +12,8 @@ use evermind_storage::histogram::Distribution;
 
 use crate::node::Node;
 
-/// What has happened since the start of the node. Only the leader counts what happens to locks, so that the sum over all
-/// nodes is right.
+/// Counters since the node started. Only the leader counts lock events, so the sum over all nodes
+/// is correct.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     grants: AtomicU64,
@@ -46,8 +46,8 @@ impl Counters {
     }
 }
 
-/// What a node knows of itself, beside its [`ClusterStatus`](crate::api::ClusterStatus). The first four are counted while
-/// it leads.
+/// A node's counters and gauges. Grants, releases and expiries are counted only while it is the
+/// leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeMetrics {
     /// Locks that were granted.
@@ -56,22 +56,22 @@ pub struct NodeMetrics {
     pub releases: u64,
     /// Grants whose leases have expired.
     pub expiries: u64,
-    /// Grants that someone else released.
+    /// Grants that were force-released.
     pub forced_releases: u64,
-    /// How often this node has got another leader.
+    /// Leader changes that this node has seen.
     pub leader_changes: u64,
-    /// How long the syncs of the log took.
+    /// Latency histogram of log syncs.
     pub syncs: Distribution,
     /// The leases in the table.
     pub leases: usize,
     /// The waiters in the table.
     pub waiters: usize,
-    /// What is bounded: its name, how much there is, and the bound.
+    /// Name, current usage and maximum of each resource limit.
     pub limits: [(&'static str, usize, usize); 5],
 }
 
 impl Node {
-    /// Returns what this node has counted, without a request to another node.
+    /// Returns this node's metrics. Makes no network request.
     pub fn metrics(&self) -> NodeMetrics {
         let state = &self.inner.state;
         let counted = |counter: &AtomicU64| counter.load(Ordering::Relaxed);

@@ -1,8 +1,8 @@
 //! Linearizable reads by `ReadIndex` (Raft thesis, section 6.4).
 //!
-//! The leader notes its commit index and confirms with a majority that it still leads. A read that
-//! waits until this node has applied that index sees every operation that was answered before the
-//! read began. One confirmation serves all reads that arrived before it started.
+//! The leader records its commit index and confirms its leadership with a quorum. A read that waits
+//! until this node has applied that index sees every operation that completed before the read
+//! began. One confirmation serves all reads that arrived before it started.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::node::state::NodeState;
 use crate::node::writes::operation_handle::LEADER_WAIT_MAX;
 use crate::peer::PeerClient;
 
-/// The pause before the same leader is asked again.
+/// Delay before retrying with the same leader.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 type Done = oneshot::Sender<Result<(), NodeError>>;
@@ -37,7 +37,7 @@ impl ReadBarrier {
         Self { reads }
     }
 
-    /// Waits until local state contains everything that was answered before the call.
+    /// Waits until the local state includes every operation that completed before the call.
     ///
     /// # Errors
     /// [`NodeError::NoLeader`] after 5 s.
@@ -47,7 +47,7 @@ impl ReadBarrier {
         self.reads.send(done).map_err(|_| NodeError::Stopping)?;
         match timeout(LEADER_WAIT_MAX, result).await {
             Ok(result) => result.map_err(|_| NodeError::Stopping)?,
-            // It arrived during another confirmation, which took most of the time.
+            // The read arrived during another confirmation, which used most of the timeout.
             Err(_) => Err(NodeError::no_leader()),
         }
     }
@@ -92,7 +92,7 @@ async fn confirm(state: &NodeState, raft: &Raft, peers: &PeerClient) -> Result<(
         if now >= deadline {
             return Err(NodeError::no_leader());
         }
-        // A new leader is asked at once.
+        // Retry immediately with a new leader.
         let retry_at = match leader {
             LeaderHint::None | LeaderHint::NotServing { .. } => deadline,
             LeaderHint::Local { .. } | LeaderHint::Remote { .. } => now + RETRY_AFTER,
@@ -110,7 +110,7 @@ async fn read_index(leader: LeaderHint, raft: &Raft, peers: &PeerClient) -> Opti
             let entry = confirmed(raft, &endpoint.heartbeats, endpoint.config.read_index).await?;
             Some(entry.index)
         }
-        // The transport limits the time.
+        // The transport applies the timeout.
         LeaderHint::Remote { leader, .. } => Some(peers.read_index(leader).await.ok()?.index),
     }
 }

@@ -1,8 +1,9 @@
 //! The leader's part of a linearizable read (Raft thesis, section 6.4).
 //!
-//! openraft 0.10.0-alpha.37 also counts replies to appends as proof of leadership, and matches them with requests by log
-//! id. An empty append has the log id of the one before it. So an old reply can pass for the reply to a request that was
-//! sent after the read began, and a deposed leader would serve the read. Only heartbeats count here: each has its own reply.
+//! openraft 0.10.0-alpha.37 also counts replies to appends as proof of leadership, and matches them
+//! with requests by log id. An empty append has the log id of the one before it. So an old reply
+//! can pass for the reply to a request that was sent after the read began, and a deposed leader
+//! would serve the read. Only heartbeats count here: each has its own reply.
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
@@ -19,8 +20,8 @@ use tokio::time::timeout;
 use crate::node::consensus::Raft;
 use crate::peer::HeartbeatAcks;
 
-/// Returns the entry that a node must apply before it serves a read. `None` unless a majority confirms in time that
-/// this node leads.
+/// Returns the entry that a node must apply before it serves a read. `None` unless a majority
+/// confirms in time that this node leads.
 pub(crate) async fn confirmed(
     raft: &Raft,
     acks: &HeartbeatAcks,

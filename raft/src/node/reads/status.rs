@@ -1,4 +1,4 @@
-//! What a node knows of its cluster.
+//! The cluster status, as seen by this node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,28 +14,29 @@ use crate::node::membership::members;
 use crate::peer::ReadIndexError;
 
 impl Node {
-    /// The id of this node.
+    /// Returns the id of this node.
     pub fn id(&self) -> NodeId {
         self.inner.state.id
     }
 
-    /// The leader that this node hears from, or itself. The same as in [`Node::status`], for frequent callers.
+    /// Returns the id of the current leader, if this node is in contact with one. Cheaper than
+    /// [`Node::status`].
     pub fn leader(&self) -> Option<NodeId> {
         let state = &self.inner.state;
         state.leader().heard(state.id)
     }
 
-    /// The present term, as far as this node knows.
+    /// Returns the current Raft term of this node.
     pub fn term(&self) -> u64 {
         self.inner.raft.metrics().borrow_watched().current_term
     }
 
-    /// The newest log entry that this node has applied.
+    /// Returns the index of the last applied log entry.
     pub fn applied_index(&self) -> u64 {
         self.inner.state.applied_index()
     }
 
-    /// Probes a member, and returns whether it responds within the time limit of a read.
+    /// Probes a member. Returns `true` if it responds within the read index timeout.
     pub async fn responds(&self, node: NodeId) -> bool {
         // Every version replies to this call, whatever its role, and it changes nothing.
         node == self.id()
@@ -45,7 +46,7 @@ impl Node {
             )
     }
 
-    /// Returns what this node knows of its cluster, without a request to another node.
+    /// Returns the cluster status as seen by this node. Makes no network request.
     pub fn status(&self) -> ClusterStatus {
         let state = &self.inner.state;
         let metrics = self.inner.raft.metrics();
@@ -59,7 +60,7 @@ impl Node {
         let voters: Vec<_> = membership.membership().voter_ids().collect();
         let disk_stalled = state.is_disk_stalled();
         let role = match server_state {
-            // It has stepped down, but consensus waits for the disk before it reports that.
+            // This node has stepped down, but openraft reports that only after a disk write.
             ServerState::Leader if disk_stalled && voters.len() > 1 => Role::Follower,
             ServerState::Leader => Role::Leader,
             ServerState::Candidate => Role::Candidate,
@@ -69,7 +70,7 @@ impl Node {
         let own = &self.inner.peers.endpoint().identity.info;
         let (members, global_prefix, level, hold_off_ms) = state.table.read(|table| {
             let nodes = membership.membership().nodes().map(|(id, _)| *id);
-            // A member that joins or leaves may not get the log.
+            // A joining or leaving member may be missing from openraft's membership.
             let nodes: BTreeSet<_> = nodes.chain(table.members().map(|m| m.node)).collect();
             let members = nodes.into_iter().map(|id| {
                 let recorded = table.member(id);
@@ -107,7 +108,7 @@ impl Node {
         ClusterStatus {
             id: self.id(),
             role,
-            // Consensus names a dead leader until there is another.
+            // openraft reports a dead leader until another is elected.
             leader: self.leader(),
             term,
             members,

@@ -1,4 +1,4 @@
-//! Ends openraft's backoff when a peer is back.
+//! Resets openraft's backoff when a peer reconnects.
 
 use crate::node::consensus::Raft;
 use crate::peer::PeerClient;

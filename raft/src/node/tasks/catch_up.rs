@@ -1,4 +1,4 @@
-//! Finds out when a node that has started can serve clients.
+//! Detects when a starting node has caught up and can serve clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,11 +14,11 @@ use crate::node::state::NodeState;
 /// The pause between two attempts at the first linearizable read.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// How long to wait for the cluster's settings and the bootstrap key. Limited, because a full key
-/// table or a deleted key must not keep a node from serving.
+/// Timeout for the cluster's settings and the bootstrap key to appear. A full key table or a
+/// deleted key must not keep a node from serving.
 const BOOTSTRAP_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How long to wait until the leader has met every founder.
+/// Timeout for the leader to record every initial member.
 const MEMBERS_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Sets `is_caught_up` after the first linearizable read, once `bootstrap_key` can be used.
@@ -47,7 +47,7 @@ pub(crate) async fn run(
             "the bootstrap API key does not exist in the cluster; it may have been deleted, or its licence revoked"
         );
     }
-    // Until then, a new cluster is not at the level of its founders.
+    // Until then, a new cluster is below the version that its members support.
     let is_recorded = |table: &LockTable| table.members().all(|member| member.disk.is_some());
     let recorded = applied.wait_for(|_| state.table.read(is_recorded));
     let _ = timeout(MEMBERS_WAIT_MAX, recorded).await;

@@ -12,11 +12,12 @@ use crate::node::lifecycle::shutdown::SharedCheckpoints;
 /// The shortest time between two checkpoints.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
-/// A checkpoint waits one more period for each so many changed records. Leases that are extended and sessions that are
-/// kept alive change again meanwhile, and are written once.
+/// A checkpoint is delayed by one period per this many changed records, so that records that change
+/// repeatedly are written once.
 const RECORDS_PER_PERIOD: usize = 1_024;
 
-/// With so many it does not wait, because the list of changes takes memory. So it waits for 16 s at most.
+/// No further delay at this many changed records, because their list takes memory. The maximum
+/// delay is thus 16 s.
 const RECORDS_MAX: usize = 16 * RECORDS_PER_PERIOD;
 
 /// Requests checkpoints until the last one covers everything that is applied, then waits for new

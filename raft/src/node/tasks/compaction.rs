@@ -1,4 +1,4 @@
-//! Replaces the beginning of the log by a snapshot when the log has grown.
+//! Triggers a snapshot and log compaction when the log has grown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::node::consensus::Raft;
 
-/// The shortest time between two checks of the log's size.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// A requested snapshot that does not exist after this time is requested again.

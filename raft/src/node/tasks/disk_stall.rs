@@ -1,7 +1,7 @@
-//! Detects a disk that hangs instead of failing, and moves the leadership away from it.
+//! Detects a stalled disk, and transfers leadership away from it.
 //!
 //! A leader can commit with its followers' disks alone, so nothing else notices its stall. But it
-//! cannot record a follower's restart or a vote, and the cluster stops at the next such event.
+//! cannot record a follower's restart or a vote, and the cluster would stop at the next such event.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +17,8 @@ use crate::node::state::NodeState;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// A write that is pending at this many further checks is stalled: 3 s. Checks are counted instead of
-/// time, so that a process that was suspended does not blame its disk.
+/// A write that is pending at this many further checks is stalled: 3 s. Checks are counted instead
+/// of time, so that a process that was suspended does not blame its disk.
 const CHECKS_MAX: u32 = 6;
 
 /// Keeps [`NodeState::disk_stalled`] up to date. Sleeps while nothing is written.
@@ -61,8 +61,9 @@ pub(crate) async fn step_down(state: Arc<NodeState>, raft: Raft) {
         let vote = Some(raft.metrics().borrow_watched().vote);
         if vote != handled_vote {
             handled_vote = vote;
-            // A leader that has begun a transfer sends no more heartbeats, so the other nodes elect a
-            // leader even if the chosen successor cannot take over. One attempt is therefore enough.
+            // A leader that has begun a transfer sends no more heartbeats, so the other nodes elect
+            // a leader even if the chosen successor cannot take over. One attempt is therefore
+            // enough.
             let _ = transfer(&raft, &state, None).await;
         }
         sleep(CHECK_EVERY).await;

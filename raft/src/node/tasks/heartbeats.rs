@@ -9,8 +9,8 @@ use crate::node::consensus::Raft;
 
 /// Runs until consensus stops.
 ///
-/// openraft would send heartbeats at the ticks of its clock. That would have to tick five times as
-/// often, on every node, and wake the processor each time.
+/// openraft would send heartbeats on its ticks, which would then have to run five times as often on
+/// every node.
 pub(crate) async fn run(raft: Raft, every: Duration) {
     let mut server_metrics = raft.server_metrics();
     loop {

@@ -1,4 +1,4 @@
-//! Keeps this node's connections in line with the members of the cluster.
+//! Keeps this node's connections in sync with the cluster membership.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ pub(crate) async fn run(state: Arc<NodeState>, peers: PeerClient, witness: Arc<P
         let others = members.iter().filter(|member| member.node != state.id);
         for member in others.filter(|member| !member.info.peer.is_empty()) {
             book.set(member.node, member.info.peer.clone());
-            // Not only when it is needed: a node that was removed while it was down learns it from its peers.
+            // Connect eagerly: a node that was removed while it was down learns that from its
+            // peers.
             peers.connect(member.node);
         }
         let known: BTreeSet<_> = book.nodes().into_iter().collect();

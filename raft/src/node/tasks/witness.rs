@@ -1,4 +1,4 @@
-//! Exchanges with the peers up to which entry each node's log is on disk.
+//! Exchanges each node's last durable log entry with the peers, for their disk histories.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use crate::node::membership::peer_witness::PeerWitness;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 
-/// The pause between two rounds. Copies of data directories that were made more than twice as far apart are told
-/// apart.
+/// Interval between exchanges. A copy of a data directory is detected if it is more than two
+/// intervals old.
 const EVERY: Duration = Duration::from_millis(500);
 
 /// Runs until the node stops. Does nothing while nothing is written to the log.

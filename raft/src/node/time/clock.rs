@@ -1,20 +1,20 @@
-//! Cluster time, as the leader of a term counts it.
+//! Cluster time, as measured by the leader of a term.
 
 use std::time::Duration;
 
-/// The most that one reading may move the clock. The rest is dropped, as if there had been no
-/// leader: a jump of this machine's clock cannot end every lease.
+/// Maximum advance per reading. The excess is dropped, so that a clock jump cannot expire every
+/// lease.
 const STEP_MAX: Duration = Duration::from_secs(1);
 
-/// How often the leader reads its clock, at least: well below [`STEP_MAX`], so that ordinary
+/// Maximum interval between the leader's clock readings: well below [`STEP_MAX`], so that
 /// scheduling delays lose no time.
 pub(crate) const READ_EVERY: Duration = Duration::from_millis(250);
 
-/// The clocks of this machine. A simulation brings its own, which drift.
+/// The clocks of a machine. The simulator provides clocks that drift.
 pub trait Clocks: Send + Sync + 'static {
-    /// Time since boot, including the time that the machine was suspended. Never set by anyone.
+    /// Returns the monotonic time since boot, including time spent suspended.
     fn since_boot(&self) -> Duration;
-    /// The date, in ms since 1970. Used for licence dates only.
+    /// Returns the wall-clock time in ms since 1970. Used only for licence dates.
     fn wall_ms(&self) -> u64;
 }
 

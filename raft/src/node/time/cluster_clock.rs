@@ -1,4 +1,4 @@
-//! The time that this node puts on entries.
+//! Timestamps for log entries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +21,6 @@ pub(crate) struct ClusterClock {
 }
 
 impl ClusterClock {
-    /// A clock that starts at the applied cluster time.
     pub(crate) fn new(clocks: Arc<dyn Clocks>, applied_ms: u64) -> Self {
         Self {
             clocks,
@@ -31,7 +30,6 @@ impl ClusterClock {
         }
     }
 
-    /// See [`Clocks::since_boot`].
     pub(crate) fn since_boot(&self) -> Duration {
         self.clocks.since_boot()
     }
@@ -70,7 +68,7 @@ impl ClusterClock {
         }
     }
 
-    /// Notes the times of newly applied entries.
+    /// Records the times of newly applied entries.
     pub(crate) fn applied(&self, progress: &Progress) {
         self.wall
             .lock()
@@ -78,12 +76,12 @@ impl ClusterClock {
         self.applied_ms.store(progress.now_ms, Ordering::Release);
     }
 
-    /// Notes that the log is replayed: a later date than the table's is current from now on.
+    /// Records that log replay has finished. From now on, a date later than the table's is current.
     pub(crate) fn caught_up(&self, table_wall_ms: u64) {
         self.wall.lock().start(table_wall_ms);
     }
 
-    /// The date in ms since 1970, as far as this machine's can be trusted.
+    /// Returns the wall-clock time in ms since 1970, limited by the cluster's: see [`WallClock`].
     pub(crate) fn wall_ms(&self) -> u64 {
         self.wall_ms_at(self.since_boot())
     }

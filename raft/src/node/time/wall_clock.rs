@@ -1,18 +1,18 @@
-//! The date that entries carry. Only licence dates and usage periods depend on it.
+//! The wall-clock date in log entries. Only licence dates and usage periods depend on it.
 //!
-//! The table's date never goes back, so one machine with a wrong date could end every licence for
-//! good. Therefore a machine's date counts only as far as it agrees with the cluster: with the
-//! newest date that was applied, plus the time since by the monotonic clock.
+//! The table's date never goes back, so one machine with a wrong clock could expire every licence
+//! permanently. A machine's date is therefore limited by the last applied date plus the monotonic
+//! time since then.
 
 use std::time::Duration;
 
 use crate::log_throttle::LogThrottle;
 
-/// How far a machine's date may be ahead of the cluster's. Clocks that are kept by NTP, or set by
-/// hand, differ by far less.
+/// Maximum lead of a machine's date over the cluster's. Clocks set by NTP or by hand differ far
+/// less.
 const AHEAD_MAX_MS: u64 = 3_600_000;
 
-/// A date further ahead is approached slowly: by 1/4 of the time that passes, on top of that time.
+/// A date further ahead is approached by slewing: the date runs 25 % faster than real time.
 const SLEW_DIVISOR: u64 = 4;
 
 /// This node's estimate of the cluster's date.
@@ -21,14 +21,13 @@ pub(crate) struct WallClock {
     /// The newest date that was applied since this node caught up, and the monotonic clock then.
     /// `None` if there is nothing to compare with, as when a whole cluster starts after months.
     newest: Option<(u64, Duration)>,
-    /// The table's date when this node had caught up. Only a later date is news; the others were
-    /// replayed from the log.
+    /// The table's date when this node caught up. Dates up to this one were replayed from the log.
     replayed_ms: Option<u64>,
     warning: LogThrottle,
 }
 
 impl WallClock {
-    /// Notes that the log is replayed. `wall_ms` is the table's date.
+    /// Records that the log is replayed. `wall_ms` is the table's date.
     pub(crate) fn start(&mut self, wall_ms: u64) {
         self.replayed_ms = Some(wall_ms);
     }
@@ -39,7 +38,7 @@ impl WallClock {
         Some(newest_ms.saturating_add(millis(since_boot.saturating_sub(at))))
     }
 
-    /// Notes the table's date after entries were applied.
+    /// Records the table's date after entries were applied.
     pub(crate) fn applied(&mut self, wall_ms: u64, since_boot: Duration) {
         // An earlier date than expected comes from a slow clock and changes nothing.
         let known_ms = self.expected_ms(since_boot).or(self.replayed_ms);
@@ -65,8 +64,7 @@ impl WallClock {
                  hint: check its clock. If it is right and must count at once, stop all nodes, then start them"
             );
         }
-        // If the date is wrong, there is time to correct it. If it is right, it is reached in the
-        // end.
+        // Slewing leaves time to correct a wrong date, and eventually reaches a correct one.
         let slewed = millis(since_boot.saturating_sub(at)) / SLEW_DIVISOR;
         machine_ms.min(expected_ms.saturating_add(slewed.min(AHEAD_MAX_MS)))
     }
@@ -90,11 +88,11 @@ mod tests {
         wall.start(0);
         wall.applied(1_000_000, s(100));
         assert_eq!(wall.read(1_010_000, s(110)), 1_010_000);
-        // The date jumps by a year: twenty seconds count as twenty-five.
+        // The date jumps by a year: 20 s count as 25 s.
         assert_eq!(wall.read(31_536_000_000, s(120)), 1_025_000);
         wall.applied(1_025_000, s(120));
         assert_eq!(wall.read(31_536_000_000, s(130)), 1_037_500);
-        // Once it is corrected it counts again, also if it is a little ahead or behind.
+        // A corrected date is used again, even if it is slightly off.
         assert_eq!(wall.read(1_041_000, s(140)), 1_041_000);
         assert_eq!(wall.read(900_000, s(150)), 900_000);
     }

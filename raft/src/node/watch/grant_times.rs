@@ -1,16 +1,17 @@
-//! When the newest grants were made. A lease does not keep that time, because there can be millions.
+//! Times of recent grants. Leases do not store their grant time, to save memory.
 
 use std::collections::VecDeque;
 
-/// Milliseconds with a grant that are remembered: 2 MiB, and two minutes of the busiest cluster.
+/// Maximum number of stored timestamps: 2 MiB, or two minutes at peak load.
 const TIMES_MAX: usize = 131_072;
 
-/// The first fencing token of each ms that had a grant, and that cluster time. Tokens rise with time.
+/// The first fencing token of each ms that had a grant, and that cluster time. Tokens rise with
+/// time.
 #[derive(Debug, Default)]
 pub(super) struct GrantTimes(VecDeque<(u64, u64)>);
 
 impl GrantTimes {
-    /// Must see every grant.
+    /// Must be called for every grant.
     pub(super) fn note(&mut self, fencing_token: u64, at_ms: u64) {
         if self.0.back().is_some_and(|(_, last_ms)| *last_ms == at_ms) {
             return;
@@ -21,7 +22,7 @@ impl GrantTimes {
         self.0.push_back((fencing_token, at_ms));
     }
 
-    /// `None` if the grant is older than all that are remembered.
+    /// Returns `None` if the grant is older than all stored times.
     pub(super) fn granted_ms(&self, fencing_token: u64) -> Option<u64> {
         let later = self.0.partition_point(|(first, _)| *first <= fencing_token);
         Some(self.0[later.checked_sub(1)?].1)

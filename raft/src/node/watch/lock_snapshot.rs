@@ -1,4 +1,4 @@
-//! The locks as they are, for clients that then follow their changes.
+//! The current locks with their event position, for clients that then watch for changes.
 
 use std::sync::Arc;
 
@@ -12,18 +12,18 @@ use crate::node::state::applied_index;
 use crate::node::{EventPosition, LockEventLog, Node};
 
 impl Node {
-    /// The cluster to which event positions belong. A cluster that was restored from a backup has another id.
+    /// Returns the cluster id, which scopes event positions. A restore from a backup changes it.
     pub fn cluster_id(&self) -> ClusterId {
         let identity = &self.inner.peers.endpoint().identity;
         identity.cluster.unwrap_or_default()
     }
 
-    /// What happened to locks lately.
+    /// Returns the log of recent lock events.
     pub fn lock_events(&self) -> &Arc<LockEventLog> {
         &self.inner.state.lock_events
     }
 
-    /// What clients do with locks.
+    /// Returns the lock usage statistics.
     pub fn statistics(&self) -> &Arc<SharedStatistics> {
         &self.inner.state.statistics
     }

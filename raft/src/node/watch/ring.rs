@@ -1,4 +1,4 @@
-//! The newest events, bounded in number and in bytes.
+//! A ring buffer of events, bounded by count and by bytes.
 
 use std::collections::VecDeque;
 use std::collections::vec_deque::Iter;
@@ -6,24 +6,22 @@ use std::collections::vec_deque::Iter;
 use evermind_lock::command::Description;
 use evermind_lock::lock_event::LockEvent;
 
-/// Events that a ring keeps.
 pub(super) const LOCK_EVENTS_MAX: usize = 65_536;
-/// Their bytes: 32 MiB.
 const BYTES_MAX: usize = 32 << 20;
-/// What an event takes beside its texts.
+/// Size of an event without its strings.
 const EVENT_BYTES: usize = 160;
 
-/// A place between two events. Ordered as the log is.
+/// A position between two events, ordered like the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EventPosition {
-    /// The index of the log entry of the event before this place.
+    /// Log index of the event before this position.
     pub log_index: u64,
-    /// How many events of that entry are before this place.
+    /// Number of that entry's events before this position.
     pub count: u32,
 }
 
 impl EventPosition {
-    /// Behind every event of an entry.
+    /// Returns the position after all events of an entry.
     pub fn behind(log_index: u64) -> Self {
         Self {
             log_index,
@@ -34,15 +32,15 @@ impl EventPosition {
 
 #[derive(Debug)]
 pub(super) struct Ring {
-    /// Each with the place behind it.
+    /// Each event with the position after it.
     events: VecDeque<(EventPosition, LockEvent)>,
     bytes: usize,
-    /// Events before this place are no longer here.
+    /// Events before this position have been evicted.
     pub(super) oldest: EventPosition,
 }
 
 impl Ring {
-    /// An empty ring behind the entry `upto`.
+    /// Creates an empty ring that starts after the entry `upto`.
     pub(super) fn new(upto: u64) -> Self {
         Self {
             events: VecDeque::new(),

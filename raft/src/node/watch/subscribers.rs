@@ -1,4 +1,4 @@
-//! Who waits for which events.
+//! The index of event subscribers.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -9,24 +9,24 @@ use tokio::sync::Notify;
 
 use super::ring::EventPosition;
 
-/// Subscribers with API keys.
+/// Maximum number of subscribers with API keys on one node.
 pub const SUBSCRIBERS_MAX: usize = 1_024;
-/// Those of one identity.
+/// Maximum number of subscribers per identity on one node.
 pub const SUBSCRIBERS_PER_IDENTITY_MAX: usize = SUBSCRIBERS_MAX / 4;
-/// Operators beside them.
+/// Maximum number of additional subscribers with an admin token.
 const OPERATORS_MAX: usize = 64;
 
-/// Tells one subscriber that there is something for it.
+/// Notifies one subscriber of new events.
 #[derive(Debug, Default)]
 pub(super) struct Signal {
-    /// The place before the first event that it has not read. `None`: it has read everything.
+    /// The position before the first unread event; `None` if everything was read.
     unread: Mutex<Option<EventPosition>>,
     notify: Notify,
     has_optional: bool,
 }
 
 impl Signal {
-    /// There is an event behind this place.
+    /// Signals that there is an event after this position.
     pub(super) fn set(&self, place: EventPosition) {
         let mut unread = self.unread.lock();
         if unread.is_none() {
@@ -52,18 +52,18 @@ impl Signal {
     }
 }
 
-/// The subscribers by what they watch, so that an event costs the same however many watch something else.
+/// Subscribers indexed by filter, so that an event's cost does not depend on unrelated subscribers.
 #[derive(Debug, Default)]
 pub(super) struct Subscribers {
     next: u64,
-    /// Those of every identity, as an operator watches.
+    /// Operators, who watch all identities.
     all: Signals,
     pub(super) of_identity: HashMap<IdentityId, ByPrefix>,
     /// The number of subscribers in `of_identity`.
     with_key_count: usize,
 }
 
-/// Signals by the number of their subscriber.
+/// Signals by subscriber id.
 type Signals = HashMap<u64, Arc<Signal>>;
 
 /// The subscribers of one identity, by the length of their prefix in bytes and then by the prefix.
@@ -83,7 +83,7 @@ impl ByPrefix {
 }
 
 impl Subscribers {
-    /// Whether another one of this identity, or another operator, may subscribe.
+    /// Returns `true` if this identity, or an operator for `None`, may add a subscriber.
     pub(super) fn has_room(&self, identity: Option<&IdentityId>) -> bool {
         let Some(identity) = identity else {
             return self.all.len() < OPERATORS_MAX;
@@ -92,7 +92,7 @@ impl Subscribers {
         own < SUBSCRIBERS_PER_IDENTITY_MAX && self.with_key_count < SUBSCRIBERS_MAX
     }
 
-    /// Adds a subscriber. Returns its number.
+    /// Adds a subscriber, and returns its id.
     pub(super) fn add(
         &mut self,
         identity: Option<&IdentityId>,
@@ -146,7 +146,7 @@ impl Subscribers {
         }
     }
 
-    /// Wakes those who watch this lock. `place` is before its event.
+    /// Wakes the subscribers of this lock. `place` is the position before the event.
     pub(super) fn wake(&self, resource: &Resource, is_optional: bool, place: EventPosition) {
         let wants = |signal: &&Arc<Signal>| signal.has_optional || !is_optional;
         for signal in self.all.values().filter(wants) {
@@ -172,7 +172,7 @@ impl Subscribers {
         }
     }
 
-    /// Wakes all. They find that the events behind `place` are gone.
+    /// Wakes all subscribers, which then find that the events after `place` are gone.
     pub(super) fn wake_all(&self, place: EventPosition) {
         let of_identity = self.of_identity.values();
         let of_identity = of_identity.flat_map(ByPrefix::signals);

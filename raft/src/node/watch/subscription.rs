@@ -1,4 +1,4 @@
-//! One client that watches locks.
+//! One client's subscription to lock events.
 
 use std::iter::{from_fn, once};
 use std::sync::Arc;
@@ -10,23 +10,23 @@ use super::ring::{EventPosition, LOCK_EVENTS_MAX, Ring, bytes};
 use super::subscribers::Signal;
 use super::{LockEventLog, State};
 
-/// The most events that are read at once.
 const BATCH_MAX: usize = 256;
-/// A batch ends behind the event that exceeds this.
+/// A batch stops after the event that exceeds this size.
 const BATCH_BYTES_MAX: usize = 64 << 10;
-/// Events that are searched at once: entries that are applied meanwhile wait for it.
+/// Maximum number of events scanned per read. Log application is blocked during the scan.
 const SEARCH_MAX: usize = 4_096;
 
-/// What a client watches.
+/// Selects the events that a subscription receives.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventFilter {
-    /// Whose locks. `None`: those of every identity.
+    /// Only locks of this identity; `None` for all identities.
     pub identity: Option<IdentityId>,
-    /// Only locks whose keys begin with this.
+    /// Only locks whose keys start with this prefix.
     pub prefix: String,
-    /// Only the lock whose key is the whole `prefix`.
+    /// True to match only the key that equals `prefix`.
     pub is_exact: bool,
-    /// Also extensions, and the ends of sessions. Those have no key, so only the empty prefix has them.
+    /// True to include lease extensions and session ends. Session events have no key, so they match
+    /// only the empty prefix.
     pub has_optional: bool,
 }
 
@@ -42,29 +42,29 @@ impl EventFilter {
 /// Events of a subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventBatch {
-    /// In the order of the log, each with the place behind it.
+    /// Events in log order, each with the position after it.
     pub events: Vec<(EventPosition, LockEvent)>,
-    /// Everything before this place that the filter has was sent.
+    /// All matching events before this position have been returned.
     pub upto: EventPosition,
 }
 
-/// Why events cannot be read.
+/// An error in subscribing to or reading events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EventsLost {
-    /// This node does not have the events at this place (any more).
+    /// This node does not have the events at the requested position.
     #[error("the events behind this cursor are no longer on this node")]
     Gone {
-        /// The first place from which it has them all.
+        /// The oldest position from which this node has all events.
         oldest: EventPosition,
-        /// The place behind its newest event.
+        /// The position after this node's newest event.
         newest: EventPosition,
     },
-    /// The node has as many subscribers as it may.
+    /// The subscriber limit was reached.
     #[error("too many subscribers on this node")]
     TooMany,
 }
 
-/// A client that watches locks, until this is dropped.
+/// A subscription to lock events. Dropping it unsubscribes.
 #[derive(Debug)]
 pub struct Subscription {
     log: Arc<LockEventLog>,
@@ -75,7 +75,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Begins at a place, or with the next event. This node may not have reached the place yet.
+    /// Subscribes from a position, or from the next event. The position may be ahead of this node.
     ///
     /// # Errors
     /// [`EventsLost`].
@@ -122,7 +122,8 @@ impl Subscription {
             events: Vec::new(),
             upto: self.position.max(newest),
         };
-        // Without a signal nothing new is for this client. What came before the signal was not, even if it is gone.
+        // Without a signal there is no new matching event. Events before the signalled position did
+        // not match, so their eviction is harmless.
         if let Some(unread) = self.signal.take() {
             state.check(&self.filter, unread)?;
             let from = unread.max(self.position);
@@ -147,13 +148,13 @@ impl Subscription {
         Ok(batch)
     }
 
-    /// The place up to which everything was read.
+    /// Returns the position up to which all events were read.
     pub fn position(&self) -> EventPosition {
         self.position
     }
 
-    /// Whether other events soon fill the log behind this place, which is the newest that the client knows. It should learn
-    /// a newer one: another node would no longer have this one.
+    /// Returns `true` if the client's last position, `known`, will soon be evicted. The client
+    /// should be sent a newer position, so that it can still resume on another node.
     pub fn is_outrun(&self, known: EventPosition) -> bool {
         let state = self.log.0.lock();
         state
@@ -183,7 +184,7 @@ impl State {
         once(&self.changes).chain(filter.has_optional.then_some(&self.optional))
     }
 
-    /// The events of those rings behind a place, in the order of the log.
+    /// Returns the events of these rings after a position, in log order.
     fn after<'a>(
         &'a self,
         filter: &EventFilter,

@@ -1,4 +1,4 @@
-//! The acquire of one client, until its answer is delivered.
+//! One client's acquire, from submission until the response is delivered.
 
 mod resumption;
 #[cfg(test)]
@@ -19,11 +19,11 @@ use super::operations::Answer;
 use crate::api::NodeError;
 use crate::node::state::NodeState;
 
-/// The level from which on an acquire can have details: see [`evermind_lock::level`].
+/// The first cluster version in which an acquire can have details: see [`evermind_lock::level`].
 const DETAILED: u8 = 2;
 
-/// An acquire in progress. Dropping it before [`Acquisition::delivered`] abandons it: its wait
-/// ends, and a grant that was made just now is released.
+/// An acquire in progress. Dropping it before [`Acquisition::delivered`] abandons it: the wait is
+/// cancelled, and an undelivered grant is released.
 pub struct Acquisition {
     stage: Stage,
     resource: Resource,
@@ -37,16 +37,16 @@ enum Stage {
     Refused(NodeError),
     Open {
         operation: OperationHandle,
-        /// How the wait had ended before it was resumed.
+        /// The outcome of the wait before it was resumed.
         before: Option<Answer>,
     },
-    /// Granted, and the client does not know it yet.
+    /// Granted, but not yet delivered to the client.
     Granted(Arc<NodeState>, OpId),
     Ended,
 }
 
 impl Acquisition {
-    /// A cluster that is being upgraded keeps no description, and refuses other terms than those of every lock.
+    /// Below cluster version 2, the description is dropped, and other lock options are refused.
     pub(crate) fn start(
         state: &Arc<NodeState>,
         acquire: Acquire,
@@ -148,8 +148,8 @@ impl Acquisition {
                 Stage::Granted(..) | Stage::Ended => return Err(NodeError::Unknown),
             };
             let answer = operation.decision().await;
-            // A resume without any effect does not change how the wait ended before it. Its own
-            // error would be wrong: "nothing was done" is not true of the wait.
+            // A resume without effect keeps the earlier outcome of the wait. Its own error,
+            // "nothing was done", would be false for the wait.
             if operation.had_no_effect(&answer)
                 && let Some(before) = before.take()
             {
@@ -173,15 +173,14 @@ impl Acquisition {
         }) = &answer
             && let Stage::Open { operation, .. } = stage
         {
-            // A repeated request gets the grant of the first one, which may have another uuid.
+            // A retried request gets the grant of the original, which may have another uuid.
             self.holder = granted.holder.clone();
             self.stage = Stage::Granted(Arc::clone(operation.state()), operation.id());
         }
         answer
     }
 
-    /// Notes that the answer was written to the client's socket: the grant is the client's from now
-    /// on.
+    /// Records that the response was written to the client's socket, so the grant is kept.
     pub fn delivered(mut self) {
         self.stage = Stage::Ended;
     }

@@ -1,5 +1,5 @@
-//! Limits how many operations a leader has in consensus at once, its own and forwarded ones, so that
-//! the others form batches.
+//! Limits how many operations a leader has in consensus at once, its own and forwarded ones, so
+//! that the others form batches.
 //!
 //! While the limit is reached, new operations wait and then go together: one append, one sync per
 //! disk, one frame per follower and one wake-up per task serve the whole batch. Below the limit
@@ -13,11 +13,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
-/// The number of operations in flight from which on new ones wait. With 8, 12 or 16, few clients
-/// lose more than many gain: docs/performance.md.
+/// Number of in-flight operations at which new ones wait. Lower limits hurt small client counts
+/// more than they help large ones: docs/performance.md.
 const INFLIGHT_MAX: usize = 24;
 
-/// Counts the operations in flight.
 #[derive(Default)]
 pub(crate) struct InflightLimit {
     inflight: AtomicUsize,
@@ -28,13 +27,12 @@ pub(crate) struct InflightLimit {
 pub(crate) struct InflightPermit(Arc<InflightLimit>);
 
 impl InflightLimit {
-    /// Counts one more operation. Does not wait: a batch that has begun goes as a whole.
+    /// Counts one more operation. Does not wait, so that a batch is sent whole.
     pub(crate) fn enter(self: &Arc<Self>) -> InflightPermit {
         self.inflight.fetch_add(1, Ordering::Relaxed);
         InflightPermit(Arc::clone(self))
     }
 
-    /// Returns whether the next batch has to wait.
     pub(crate) fn is_reached(&self) -> bool {
         self.inflight.load(Ordering::Acquire) >= INFLIGHT_MAX
     }

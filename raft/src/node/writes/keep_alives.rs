@@ -21,7 +21,7 @@ use crate::node::state::NodeState;
 /// The time between two batches. A keep-alive after a longer pause is sent at once.
 const BATCH_EVERY: Duration = Duration::from_millis(25);
 
-/// Keep-alives that wait for a batch. Further ones are refused.
+/// Maximum number of queued keep-alives. Further ones are rejected.
 const QUEUED_MAX: usize = 16 * KEEP_ALIVES_PER_ENTRY_MAX;
 
 /// Batches of this size mean some 300 keep-alives a second.
@@ -48,7 +48,7 @@ impl KeepAlives {
                 > 0
             {
                 busy.store(batch.len() >= BUSY_BATCH, Ordering::Relaxed);
-                // A batch that is lost must not delay the next one. Each ends within 10 s.
+                // A lost batch must not delay the next one. Each finishes within 10 s.
                 tokio::spawn(decide(Arc::clone(&state), std::mem::take(&mut batch)));
                 sleep(BATCH_EVERY).await;
             }

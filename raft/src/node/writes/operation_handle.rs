@@ -14,10 +14,9 @@ use super::operations::{Answer, AnswerReceiver};
 use crate::api::NodeError;
 use crate::node::state::NodeState;
 
-/// How long a request waits for a leader.
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How long after its waiting window a request ends at the latest. Its outcome is then unknown.
+/// Time after its wait window at which a request fails with an unknown outcome.
 const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
 
 /// An operation whose decision a client waits for.
@@ -112,8 +111,7 @@ impl OperationHandle {
         self.cancel().unwrap_or(Err(NodeError::Unknown))
     }
 
-    /// Ends the operation for its client, and abandons its wait. Returns the answer if there was
-    /// one just before.
+    /// Cancels the operation and abandons its wait. Returns the answer if it had just arrived.
     pub(crate) fn cancel(&mut self) -> Option<Answer> {
         let wait = self.state.operations.lock().cancel(self.id.sequence);
         self.left_queue = wait.is_some();

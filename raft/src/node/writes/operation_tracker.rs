@@ -13,13 +13,13 @@ use super::operations::{Answer, FollowUps, Operations};
 use crate::api::NodeError;
 use crate::log_throttle::PeerLogThrottle;
 
-/// The most forwarded commands that wait for the proposer. Further ones wait in their connection.
+/// Maximum number of queued forwarded commands. Beyond it, the connection applies backpressure.
 const FORWARDED_MAX: usize = 4_096;
 
-/// A command of another node.
 #[derive(Clone)]
 pub(crate) struct Forwarded {
-    /// The term in which this node accepted it. In a later one it may be too old: only its origin can tell.
+    /// The term in which this node accepted it. In a later one it may be too old: only its origin
+    /// can tell.
     pub(crate) term: u64,
     pub(crate) command: Command,
 }
@@ -124,11 +124,12 @@ impl OperationTracker {
     }
 
     fn propose(&self, id: OpId) {
-        // The proposer ends only with the process.
+        // The proposer runs until the process exits.
         let _ = self.unsent.send(id.sequence);
     }
 
-    /// Queues a command of another node for the next batch. Returns `false` if the proposer has stopped.
+    /// Queues a command of another node for the next batch. Returns `false` if the proposer has
+    /// stopped.
     pub(crate) async fn forward(&self, command: Forwarded) -> bool {
         self.forwarded.send(command).await.is_ok()
     }
@@ -192,8 +193,8 @@ impl OperationTracker {
         self.abandon_cancelled();
     }
 
-    /// Compares the waits whose end may have been missed with the table, and answers those that
-    /// ended.
+    /// Checks the table for waits whose outcome may have been missed, and answers the finished
+    /// ones.
     fn resolve_unconfirmed(&self, applied: u64) {
         let unconfirmed = self.lock().take_unconfirmed();
         for (attachment, key) in unconfirmed {
@@ -212,8 +213,8 @@ impl OperationTracker {
                     self.submit_internal(Action::Reattach(attachment));
                     continue;
                 }
-                // The key was revoked, which ended the wait. It may have been granted before that,
-                // without a report, so it is abandoned too.
+                // Revoking the key cancelled the wait. The lock may have been granted unnoticed
+                // before that, so abandon it too.
                 _ if allowed.is_err() => {
                     self.submit_internal(Action::Abandon(attachment.clone()));
                     Ok(Decision {
@@ -225,7 +226,7 @@ impl OperationTracker {
                     log_index: applied,
                     outcome: Outcome::Granted(granted),
                 }),
-                // It was dropped, released, or granted with a lease that has ended. The acquisition
+                // The wait was dropped, or its grant was released or has expired. The acquisition
                 // resumes if its idempotency key can tell which.
                 AttachmentState::Gone => Err(NodeError::Unknown),
             };

@@ -8,7 +8,7 @@
 //! - `answered_below` never exceeds the sequence number of an open operation. So no command of this
 //!   node makes an open operation stale.
 //! - An acquire that is cancelled before its first decision stays in `cancelled` until it can no
-//!   longer take effect. If it does, its grant or its place in the queue is released.
+//!   longer take effect. If it does, its grant or its queue position is released.
 
 mod applied;
 #[cfg(test)]
@@ -27,18 +27,16 @@ pub(crate) use self::applied::FollowUps;
 use crate::api::NodeError;
 use crate::node::leader::leader_hint::LeaderHint;
 
-/// An operation without a decision is sent to the same leader again after this time, which doubles
-/// with each sending. Only a safety net: a new leader or a broken connection triggers a resend at
-/// once.
+/// Initial resend timeout, doubled at each resend. Only a safety net: a new leader or a broken
+/// connection triggers a resend immediately.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
 const RESEND_AFTER_MAX: Duration = Duration::from_secs(8);
-/// The same while this node does not serve. It sees no decisions then, so it would resend all the
-/// time.
+/// Maximum resend timeout while this node is not serving. It sees no decisions then, so it would
+/// resend constantly.
 const RESEND_NOT_SERVING_AFTER_MAX: Duration = Duration::from_mins(1);
 
 pub(crate) type Answer = Result<Decision, NodeError>;
 
-/// Receives the answer to one operation.
 pub(crate) type AnswerReceiver = oneshot::Receiver<Answer>;
 
 /// An operation without a decision.
@@ -52,8 +50,8 @@ struct OpenOperation {
     sendings: u32,
     /// An earlier sending may have reached a log.
     maybe_logged: bool,
-    /// From then on it is not sent, and counts as answered. `None` for the node's own commands: if
-    /// a disconnect were dropped, a lock would be left without a client.
+    /// The operation is not sent after this time, and counts as answered. `None` for internal
+    /// commands: dropping a disconnect would leave a lock without a client.
     expires: Option<Duration>,
     caller: Option<oneshot::Sender<Answer>>,
     attachment: Option<Attachment>,
@@ -85,7 +83,7 @@ struct Wait {
     is_unconfirmed: bool,
 }
 
-/// See the module's text. All times are [`Clocks::since_boot`](crate::node::Clocks::since_boot).
+/// All times are [`Clocks::since_boot`](crate::node::Clocks::since_boot).
 pub(crate) struct Operations {
     node: NodeId,
     incarnation: u64,
@@ -93,8 +91,8 @@ pub(crate) struct Operations {
     answered_below: u64,
     /// `open[i]` has the sequence number `answered_below + i`; `None` if it is answered.
     open: VecDeque<Option<OpenOperation>>,
-    /// Commands of the node itself for which `open` has no room. Each follows from a client that
-    /// was admitted, and no client is admitted meanwhile.
+    /// Internal commands that do not fit in `open`. Bounded: each stems from an admitted client,
+    /// and no client is admitted while `open` is full.
     internal: VecDeque<Action>,
     waits: HashMap<u64, Wait>,
     cancelled: BTreeMap<u64, Attachment>,
@@ -139,14 +137,14 @@ impl Operations {
         }
     }
 
-    /// Opens a command of the node itself, even if the limit for clients is reached. Returns `None`
-    /// if it has to wait for room; it is opened as soon as there is some.
+    /// Opens an internal command, even if the limit for clients is reached. Returns `None` if it
+    /// was queued until there is capacity.
     pub(crate) fn open_internal(&mut self, action: Action) -> Option<OpId> {
         self.internal.push_back(action);
         self.open_next_internal()
     }
 
-    /// Opens internal commands as long as there is room. Returns the last one.
+    /// Opens queued internal commands while there is capacity. Returns the last one.
     fn open_next_internal(&mut self) -> Option<OpId> {
         let mut last = None;
         while OPEN_OPERATIONS_MAX > self.open.len() as u64
@@ -177,7 +175,7 @@ impl Operations {
         id
     }
 
-    /// Notes the attachment of an acquire, which contains its id.
+    /// Records the attachment of an acquire, which contains its id.
     pub(crate) fn attach(&mut self, attachment: Attachment) {
         let sequence = attachment.operation.sequence;
         if let Some(open) = self.slot(sequence) {
@@ -203,8 +201,8 @@ impl Operations {
         evermind_lock::mutant!(AllBelowAnswered: let answered_below = sequence);
         let id = self.id(sequence);
         let open = self.slot(sequence)?;
-        // Releases of clients are not sent either. This node would not learn their outcome, so
-        // "nothing was done" is the better answer: the client asks another node.
+        // Client releases are not sent either. This node would not learn their outcome, so it is
+        // better to fail without effect: the client retries on another node.
         let gives_back = matches!(open.action, Action::Abandon(_) | Action::DetachNode { .. });
         if matches!(leader, LeaderHint::NotServing { .. }) && !gives_back {
             return None;
@@ -217,7 +215,6 @@ impl Operations {
         })
     }
 
-    /// Returns whether any operation is open.
     pub(crate) fn has_open(&self) -> bool {
         !self.open.is_empty()
     }
@@ -227,14 +224,14 @@ impl Operations {
         self.slot(sequence).is_some_and(|open| open.sent.is_some())
     }
 
-    /// Notes that the last sending did not reach a log.
+    /// Records that the last sending did not reach a log.
     pub(crate) fn sending_rejected(&mut self, sequence: u64) {
         if let Some(open) = self.slot(sequence) {
             open.sent = None;
         }
     }
 
-    /// Notes that the last sending is lost, and may have reached a log.
+    /// Records that the last sending is lost, and may have reached a log.
     pub(crate) fn sending_lost(&mut self, sequence: u64) {
         if let Some(open) = self.slot(sequence) {
             open.sent = None;
@@ -276,7 +273,6 @@ impl Operations {
         due
     }
 
-    /// Ends an operation that must not be sent any more.
     fn expire(&mut self, sequence: u64) {
         if let Some(open) = self.slot(sequence)
             && let Some(caller) = open.caller.take()
@@ -286,7 +282,7 @@ impl Operations {
         self.cancel(sequence);
     }
 
-    /// Ends an operation if no log can have it. Returns whether it did.
+    /// Cancels an operation if it cannot be in any log. Returns `true` if it was cancelled.
     pub(crate) fn cancel_unless_proposed(&mut self, sequence: u64) -> bool {
         // "Nothing was done" is a promise: it needs proof that no leader got the operation.
         let never_proposed = self
@@ -295,8 +291,8 @@ impl Operations {
         never_proposed && self.take(sequence).is_some()
     }
 
-    /// Ends an operation whose caller has disconnected. Returns its attachment if it was waiting in
-    /// a queue: the caller of this must abandon it.
+    /// Cancels an operation whose caller has disconnected. Returns its attachment if it was queued
+    /// for a lock; the attachment must then be abandoned.
     pub(crate) fn cancel(&mut self, sequence: u64) -> Option<Attachment> {
         if let Some(wait) = self.waits.remove(&sequence) {
             return Some(wait.attachment);
@@ -330,7 +326,6 @@ impl Operations {
         }
     }
 
-    /// Returns whether [`stop`](Self::stop) was called.
     pub(crate) fn is_stopped(&self) -> bool {
         self.is_stopped
     }
@@ -348,7 +343,7 @@ impl Operations {
         self.open.get_mut(at)?.as_mut()
     }
 
-    /// Takes out an operation, which counts as answered from then on.
+    /// Removes an operation, which then counts as answered.
     fn take(&mut self, sequence: u64) -> Option<OpenOperation> {
         let at = usize::try_from(sequence.checked_sub(self.answered_below)?).ok()?;
         let open = self.open.get_mut(at)?.take();

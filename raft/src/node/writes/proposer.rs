@@ -1,5 +1,5 @@
-//! Sends this node's operations to the leader, and again if they may be lost. On the leader, proposes
-//! them in the same batches as the commands that other nodes have forwarded.
+//! Sends this node's operations to the leader, and again if they may be lost. On the leader,
+//! proposes them in the same batches as the commands that other nodes have forwarded.
 //!
 //! The same operation may reach the log more than once. It keeps its id, so it takes effect once.
 
@@ -19,14 +19,12 @@ use crate::node::leader::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
 use crate::peer::{ForwardError, PeerClient};
 
-/// How often overdue and rejected operations are sent again. A leader rejects writes for a moment
-/// after its election, and while it has not heard a majority for an election timeout.
+/// Interval for resending overdue and rejected operations. A leader rejects writes briefly after
+/// its election, and when it has had no quorum for an election timeout.
 const SWEEP_EVERY: Duration = Duration::from_millis(25);
 
-/// The most operations that are taken from the queue at once.
 const BATCH_MAX: usize = 1024;
 
-/// Runs until the node stops.
 pub(crate) async fn run(
     state: Arc<NodeState>,
     raft: Raft,
@@ -97,7 +95,7 @@ pub(crate) async fn run(
         let queued = queue.forwarded.len();
         forwarded.extend(from_fn(|| queue.forwarded.try_recv().ok()).take(queued));
 
-        // 3. Send them to the leader as it is known now.
+        // 3. Send them to the current leader.
         for command in forwarded.drain(..) {
             propose_forwarded(&state, &raft, command, inflight.enter()).await;
         }
@@ -214,8 +212,8 @@ fn forward(
 
 fn not_forwarded(state: &NodeState, sequence: u64, error: &ForwardError) {
     match error {
-        // A late command is sent again when its decision is overdue. At once would be too early:
-        // what delayed this sending would delay the next one too.
+        // A late command is resent when its decision is overdue. An immediate resend would suffer
+        // the same delay.
         ForwardError::Late => {}
         ForwardError::NotLeader { .. } | ForwardError::Unreachable(_) | ForwardError::Busy => {
             state.operations.lock().sending_rejected(sequence);
@@ -224,9 +222,8 @@ fn not_forwarded(state: &NodeState, sequence: u64, error: &ForwardError) {
     }
 }
 
-/// The same while this node does not serve clients. It may not know the newest leader, so it
-/// follows the first reply. A failed command is sent again when it is overdue: no client waits for
-/// it.
+/// Like [`forward`], for a node that is not serving clients. Its leader may be stale, so it follows
+/// one redirect. A failed command is resent when overdue; no client waits for it.
 fn forward_without_reply(peers: &PeerClient, leader: NodeId, command: Command) {
     let peers = peers.clone();
     tokio::spawn(async move {
@@ -262,8 +259,8 @@ mod tests {
         }
     }
 
-    /// The machine can be suspended while a connection is opened. The command must not be sent on
-    /// it then without another look at its expiry.
+    /// The machine can be suspended while a connection is opened. The command's expiry must then be
+    /// checked again before it is sent.
     #[tokio::test(start_paused = true)]
     async fn a_command_does_not_wait_for_a_connection() {
         let (state, _queue) = testing::state();

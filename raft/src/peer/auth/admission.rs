@@ -1,4 +1,4 @@
-//! Which peers a node talks to.
+//! Admission control for peers.
 
 use evermind_lock::command::NodeId;
 use evermind_lock::level::LEVEL_MIN;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::identity::Contact;
 
-/// Why a node refuses a peer. The texts continue a sentence about the peer.
+/// The reason for rejecting a peer. In the messages, "it" is the rejected node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum PeerRejection {
     /// The two nodes belong to different clusters.
@@ -38,36 +38,37 @@ pub enum PeerRejection {
     /// The node was removed from the cluster.
     #[error("it was removed from the cluster")]
     Removed,
-    /// One of the two programs is too old for the level of the other's cluster.
+    /// One node's binary does not support the other node's cluster version.
     #[error("its version and the cluster's level do not fit together")]
     TooOld,
     /// The node belongs to no cluster yet.
     #[error("it belongs to no cluster yet")]
     NotEnrolled,
-    /// This node cannot write down what the peer says about its data directory.
+    /// The rejecting node cannot persist the peer's disk history.
     #[error("the data directory of the node that refuses cannot be written")]
     NotRecorded,
-    /// The certificate of the peer is that of another node.
+    /// The peer's certificate was issued for another node.
     #[error("its certificate is not that of the node that it says it is")]
     WrongCertificate,
 }
 
 impl PeerRejection {
-    /// Whether it stops the node that is refused. Only a member may say such a thing.
+    /// Returns `true` if this reason stops the rejected node. Only an authenticated member may send
+    /// it.
     pub(crate) fn is_final(self) -> bool {
         matches!(self, Self::DiskRefused | Self::OlderCopy | Self::Removed)
     }
 }
 
-/// Decides about peers. Called from the tasks of the connections: must not block.
+/// Admits or rejects peers. Called from connection tasks, so methods must not block.
 pub trait Admission: Send + Sync + 'static {
-    /// Returns whether the peer may speak for its node. Its data directory must be the recorded one, if there
-    /// is one, and no older copy of it. Called in every handshake on both sides, after the peer has proved the
-    /// secret. What it says is on disk before this returns.
+    /// Admits a peer if its data directory is the recorded one (if any) and not an older copy.
+    /// Called on both sides of every handshake, after authentication. The peer's disk history must
+    /// be durable before this returns.
     fn admit<'a>(&'a self, peer: &'a Contact) -> BoxFuture<'a, Result<(), PeerRejection>>;
 
-    /// Returns the random number of the start that was admitted last, if the peer is another start of
-    /// the same data directory.
+    /// Returns the random id of the last admitted incarnation, if the peer is a different
+    /// incarnation of the same data directory.
     fn earlier_start(&self, _peer: &Contact) -> Option<u128> {
         None
     }
@@ -77,8 +78,8 @@ pub trait Admission: Send + Sync + 'static {
 
     /// Called when `node` refused this node. [`PeerRejection::DiskRefused`],
     /// [`PeerRejection::OlderCopy`] and [`PeerRejection::Removed`] come only from a peer that has
-    /// proved the secret. They mean that the cluster does not rely on this node's data directory, and
-    /// this node must stop. Other reasons may be a wrong setting on either side.
+    /// proved the secret. They mean that the cluster does not rely on this node's data directory,
+    /// and this node must stop. Other reasons may be a wrong setting on either side.
     fn on_refused(&self, node: NodeId, reason: PeerRejection);
 
     /// Called when the log of `node` lacks entries that it acknowledged to this leader.
@@ -88,11 +89,10 @@ pub trait Admission: Send + Sync + 'static {
     /// Called when a snapshot for `node` could not be read, or `node` rejected it.
     fn on_snapshot_failed(&self, _node: NodeId, _reason: &str) {}
 
-    /// Called when a node of a cluster takes this one for a member, and this one belongs to no cluster. The peer has
-    /// proved nothing.
+    /// Called when this node has no cluster, and an unauthenticated peer lists it as a member.
     fn on_claimed(&self, _by: NodeId) {}
 
-    /// The level of the cluster, as far as this node knows: see [`evermind_lock::level`].
+    /// Returns the cluster version as seen by this node: see [`evermind_lock::level`].
     fn level(&self) -> u8 {
         LEVEL_MIN
     }

@@ -1,4 +1,4 @@
-//! Who a node is.
+//! Node identities and the cluster secret.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,9 +7,9 @@ use evermind_lock::command::NodeId;
 use evermind_lock::member::NodeInfo;
 use evermind_storage::data_dir::{ClusterId, DiskHistory};
 
-/// The secret that proves that a node belongs to the cluster. Never printed.
+/// The cluster secret, which authenticates peers. Never printed.
 ///
-/// While it is replaced, a node has two: it proves the first and accepts both.
+/// During rotation a node has two secrets: it authenticates with the first and accepts both.
 #[derive(Clone)]
 pub struct Secret {
     first: Arc<[u8]>,
@@ -17,7 +17,7 @@ pub struct Secret {
 }
 
 impl Secret {
-    /// The cluster secret as its operator chose it.
+    /// Creates a secret from its bytes.
     pub fn new(bytes: impl Into<Arc<[u8]>>) -> Self {
         Self {
             first: bytes.into(),
@@ -25,19 +25,19 @@ impl Secret {
         }
     }
 
-    /// Accepts another secret too.
+    /// Adds a second accepted secret, for rotation.
     #[must_use]
     pub fn or(mut self, bytes: impl Into<Arc<[u8]>>) -> Self {
         self.second = Some(bytes.into());
         self
     }
 
-    /// The one that this node proves.
+    /// Returns the secret that this node authenticates with.
     pub(crate) fn first(&self) -> &[u8] {
         &self.first
     }
 
-    /// All that are accepted, the first one first.
+    /// Returns all accepted secrets, in order.
     pub(crate) fn accepted(&self) -> impl Iterator<Item = &[u8]> {
         let second = self.second.iter();
         std::iter::once(&self.first).chain(second).map(|key| &**key)
@@ -50,18 +50,18 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// This node, as it introduces itself to its peers.
+/// The identity that this node presents to its peers.
 #[derive(Debug, Clone)]
 pub struct Identity {
     /// The cluster; `None` for a node that belongs to none.
     pub cluster: Option<ClusterId>,
-    /// The id of the node; 0 until the cluster has given it one.
+    /// The id of the node; 0 until the cluster has assigned one.
     pub node: NodeId,
-    /// What it says about its data directory.
+    /// The identity and start history of the node's data directory.
     pub history: DiskHistory,
-    /// What it says about itself: 2 KiB at most.
+    /// The node's addresses, region and version: at most 2 KiB.
     pub info: NodeInfo,
-    /// The same on every node of the cluster, or `None` on all of them.
+    /// The cluster secret. Must be equal on all nodes, or `None` on all.
     pub secret: Option<Secret>,
 }
 
@@ -70,8 +70,8 @@ pub struct Identity {
 pub struct Contact {
     /// The id of the node.
     pub node: NodeId,
-    /// What it says about its data directory.
+    /// The identity and start history of the peer's data directory.
     pub history: DiskHistory,
-    /// What it says about itself.
+    /// The peer's addresses, region and version.
     pub info: NodeInfo,
 }

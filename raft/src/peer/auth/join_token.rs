@@ -1,4 +1,4 @@
-//! Join tokens: an operator's consent that nodes join the cluster.
+//! Join tokens, with which an operator authorises nodes to join the cluster.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,13 +13,13 @@ use sha2::Sha256;
 
 use super::identity::Secret;
 
-/// The first characters of every token, with the number of its format.
+/// Token prefix, including the format version.
 const PREFIX: &str = "evj1_";
-/// The same for a token whose [`Replaces`] is not the default.
+/// Prefix of a token whose [`Replaces`] is not the default.
 const PREFIX_REPLACES: &str = "evj2_";
 const LABEL: &[u8] = b"evermind join token 1";
 
-/// The member whose place a joining node takes.
+/// The member that a joining node replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Replaces {
     /// The member with the same peer address, if there is one, once it counts as lost.
@@ -27,41 +27,42 @@ pub enum Replaces {
     ByAddress,
     /// This member, at any address, as soon as the new node has caught up.
     Node(NodeId),
-    /// None. A node with the address of a member is refused.
+    /// No member. A node with the address of a member is rejected.
     Nobody,
 }
 
-/// What a token allows.
+/// The contents of a join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinTerms {
     /// The cluster to join.
     pub cluster: ClusterId,
-    /// Random. Tells apart the tokens of one cluster.
+    /// A random id, unique among the tokens of a cluster.
     pub id: u64,
-    /// How many nodes may join with it.
+    /// Maximum number of nodes that may join with the token.
     pub uses: u32,
-    /// When it expires, in ms since 1970.
+    /// Expiry time, in ms since 1970.
     pub expires_ms: u64,
-    /// Not part of the encoding, which version 0.1.0 must read: it travels beside the token. The proof covers it.
+    /// The member to replace. Sent separately, because version 0.1.0 must be able to decode the
+    /// token; the HMAC covers it.
     #[serde(skip)]
     pub replaces: Replaces,
 }
 
-/// A join token. The cluster keeps no list of them: each is authenticated by the cluster secret, which a
-/// node needs anyway (RFC 2104).
+/// A join token, authenticated by an HMAC of the cluster secret (RFC 2104). The cluster keeps no
+/// list of issued tokens.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
     terms: JoinTerms,
     proof: [u8; 16],
 }
 
-/// A text is no join token.
+/// The error for a string that is not a join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not a join token: it begins with {PREFIX} or {PREFIX_REPLACES}, and is longer")]
 pub struct NotAToken;
 
 impl JoinToken {
-    /// Makes a token. Without a secret, anyone who reaches the nodes could make one.
+    /// Creates a token. Without a secret, anyone who can reach the nodes could forge one.
     pub fn new(secret: Option<&Secret>, terms: JoinTerms) -> Self {
         let key = secret.map_or(&[][..], Secret::first);
         let whole = mac(key, &terms).finalize().into_bytes();
@@ -70,7 +71,7 @@ impl JoinToken {
         Self { terms, proof }
     }
 
-    /// Returns what the token allows, if it was made with this secret.
+    /// Returns the contents of the token, if it was created with this secret.
     pub fn verify(&self, secret: Option<&Secret>) -> Option<JoinTerms> {
         let is_of = |key| {
             let mac = mac(key, &self.terms);
@@ -83,12 +84,11 @@ impl JoinToken {
         is_valid.then_some(self.terms)
     }
 
-    /// Tells it apart from other tokens. Not verified.
+    /// Returns the token's id, unverified.
     pub(crate) fn id(&self) -> u64 {
         self.terms.id
     }
 
-    /// Not verified.
     pub(crate) fn replaces(&self) -> Replaces {
         self.terms.replaces
     }
@@ -99,7 +99,7 @@ impl JoinToken {
         self
     }
 
-    /// The cluster to join. Not verified.
+    /// Returns the id of the cluster to join, without verifying the token.
     pub fn cluster(&self) -> ClusterId {
         self.terms.cluster
     }
@@ -170,7 +170,7 @@ mod tests {
         let read: JoinToken = token.to_string().parse().expect("our own text");
         assert_eq!(read.verify(Some(&secret)), Some(terms));
         assert_eq!(read.verify(Some(&other)), None);
-        // While the secret is replaced.
+        // During a rotation of the secret.
         assert_eq!(read.verify(Some(&other.or(*b"a secret"))), Some(terms));
         assert_eq!(read.verify(None), None);
         let greedy = JoinToken {

@@ -1,9 +1,7 @@
-//! Checks that a peer speaks only for itself.
+//! Checks that a peer sends messages only in its own name.
 //!
-//! The handshake has authenticated the peer and its incarnation. The commands that it forwards must
-//! belong to that incarnation. Commands of other nodes are rejected, and so are the actions that
-//! only the leader proposes. The votes that it requests and the entries that it sends must be its
-//! own too.
+//! Forwarded commands must belong to the authenticated node and incarnation, and must not be
+//! actions that only the leader proposes. Vote requests and appends must carry the peer's own vote.
 
 use evermind_lock::command::{Action, Command, NodeId};
 use evermind_lock::limits::KEEP_ALIVES_PER_ENTRY_MAX;
@@ -12,14 +10,14 @@ use evermind_storage::types::Vote;
 
 use super::identity::Contact;
 
-/// How far one message may raise the term. An election takes 0.2 s at least, so no cluster ever has
-/// as many. A term near the highest number would leave none for the next election.
+/// Maximum term increase per message, so that a peer cannot exhaust the term space. An election
+/// takes at least 0.2 s, so no real cluster gets near it.
 const TERM_STEP_MAX: u64 = 1 << 32;
 
-/// How far the incarnation of a node may be above the recorded one.
+/// Maximum increase of a node's incarnation over the recorded one.
 pub(crate) const INCARNATION_STEP_MAX: u64 = NODE_STEP_MAX;
 
-/// Returns why `command` must not come from this peer, if it must not.
+/// Checks that this peer may send `command`.
 pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'static str> {
     let Some(operation) = command.operation else {
         return Err("a command of the cluster itself");

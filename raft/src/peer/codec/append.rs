@@ -107,7 +107,7 @@ pub(crate) fn read_append(
 ) -> Result<(u64, AppendEntriesRequest<TypeConfig>), MessageError> {
     let stream = body.try_get_u64_le().map_err(|_| MessageError::Short)?;
     let head: AppendHead = codec::decode(take(&mut body)?)?;
-    // Each entry has at least a length. The count alone must not make us allocate.
+    // Each entry has at least a length. An untrusted count must not size an allocation.
     let count = usize::try_from(head.entries).map_err(|_| MessageError::Short)?;
     if count > body.len() / 4 {
         return Err(MessageError::Short);

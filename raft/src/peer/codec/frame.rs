@@ -8,32 +8,27 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The length prefix: `u32`, little endian.
 pub(crate) const PREFIX_BYTES: usize = 4;
-/// How far the buffer grows ahead of the bytes that have arrived: a length alone must not make us
-/// allocate.
+/// Maximum buffer growth beyond the received bytes. An untrusted length must not size an
+/// allocation.
 const READ_AHEAD_BYTES: usize = 64 << 10;
-/// The least room for a read. With less, a batch of small frames takes a system call for each.
+/// Minimum buffer space for a read, so that small frames share a system call.
 const READ_BYTES_MIN: usize = 16 << 10;
 
-/// Why there is no next frame.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
-    /// The length is not allowed.
     #[error("a frame of {length} bytes where 1 to {max} are allowed")]
     Length { length: u32, max: usize },
-    /// The stream ended within a frame.
     #[error("the connection was closed within a frame")]
     CutShort,
-    /// Reading failed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
 /// After this many frames without a pause, the reader yields to the other futures of its task.
 const TURN_FRAMES: usize = 128;
-/// The same in bytes.
+/// Like [`TURN_FRAMES`], in bytes.
 const TURN_BYTES: usize = 256 << 10;
 
-/// Reads frames from a stream.
 pub(crate) struct FrameReader<R> {
     stream: R,
     buffer: BytesMut,
@@ -110,7 +105,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// Yields to the futures that are polled beside this one.
+/// Yields to the other futures of this task.
 async fn pause() {
     let mut paused = false;
     std::future::poll_fn(|context| {

@@ -12,16 +12,12 @@ use tokio::time::timeout;
 /// Frames up to this size are copied into one write.
 const COALESCE_BYTES: usize = 64 << 10;
 
-/// The connection is gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Closed;
 
-/// Why a frame was not queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NotQueued {
-    /// The queue is full.
     Full,
-    /// The connection is gone.
     Closed,
 }
 
@@ -33,9 +29,8 @@ pub(crate) struct FrameWriter {
 }
 
 impl FrameWriter {
-    /// A queue for up to `frames` frames, and the future that writes them to `stream`. That ends
-    /// when the last sender is dropped, at the first error, or when a write makes no progress for
-    /// `idle`.
+    /// Creates a queue of `frames` frames, and a future that writes them to `stream`. The future
+    /// finishes when the last sender is dropped, on an error, or after `idle` without progress.
     pub(crate) fn new<W: AsyncWrite + Unpin>(
         stream: W,
         frames: usize,
@@ -49,7 +44,7 @@ impl FrameWriter {
     /// Queues a frame. Waits while the queue is full.
     pub(crate) async fn send(&self, frame: Vec<u8>) -> Result<(), Closed> {
         self.sent.store(true, Ordering::Relaxed);
-        // Usually there is room, and this saves a future.
+        // The queue is rarely full, and this avoids a future.
         match self.frames.try_send(frame) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(frame)) => {
@@ -59,12 +54,11 @@ impl FrameWriter {
         }
     }
 
-    /// Returns whether [`send`](Self::send) was called since the last call of this.
+    /// Returns `true` if [`send`](Self::send) was called since the previous call.
     pub(crate) fn take_sent(&self) -> bool {
         self.sent.swap(false, Ordering::Relaxed)
     }
 
-    /// Queues a frame if there is room.
     pub(crate) fn try_send(&self, frame: Vec<u8>) -> Result<(), NotQueued> {
         self.frames.try_send(frame).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => NotQueued::Full,
@@ -100,7 +94,7 @@ async fn drain<W: AsyncWrite + Unpin>(
     stream.shutdown().await
 }
 
-/// The limit applies to each step: a slow connection may take long as long as it makes progress.
+/// The timeout applies to each write, so a slow connection survives while it makes progress.
 async fn write<W: AsyncWrite + Unpin>(
     stream: &mut W,
     mut bytes: &[u8],

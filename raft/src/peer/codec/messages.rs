@@ -21,10 +21,8 @@ use serde::{Deserialize, Serialize};
 use super::frame::frame;
 use crate::peer::handler::HandlerError;
 
-/// The most bytes of an error message that are sent.
 const REASON_BYTES_MAX: usize = 256;
 
-/// The kind of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
@@ -80,17 +78,15 @@ impl Kind {
         Ok((kind, frame))
     }
 
-    /// Builds a frame without a body.
     pub(crate) fn empty(self) -> Vec<u8> {
         frame(|out| out.push(self as u8))
     }
 
-    /// Builds a frame with one value.
     pub(crate) fn with<T: Serialize>(self, value: &T) -> Vec<u8> {
         self.with_at(LEVEL_MIN, value)
     }
 
-    /// The same with a value that only peers understand that know `level`.
+    /// Builds a frame with a value that needs cluster version `level`.
     pub(crate) fn with_at<T: Serialize>(self, level: u8, value: &T) -> Vec<u8> {
         frame(|out| {
             out.push(self as u8);
@@ -99,7 +95,6 @@ impl Kind {
     }
 }
 
-/// Decodes the value of a frame.
 pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, MessageError> {
     Ok(codec::decode(body)?)
 }
@@ -123,19 +118,19 @@ pub(crate) enum Call {
         last: Option<LogIdRecord>,
     },
     ReadIndex,
-    /// Asks the leader to transfer its leadership to this node, or to any that is fit.
+    /// Requests a leadership transfer to the given node, or to any suitable voter.
     HandOver(Option<NodeId>),
     /// Tells the peer that this committed entry is on this node's disk.
     Synced(LogIdRecord),
-    /// Tells the peer how much this node is to lead, from 0 to 100. From level [`LEADER_PREFERENCE_LEVEL`] on.
+    /// Reports this node's leader priority, from 0 to 100. Needs [`LEADER_PREFERENCE_LEVEL`].
     LeaderPreference(u8),
 }
 
-/// The lowest level of a peer that understands [`Call::LeaderPreference`].
+/// The first cluster version with [`Call::LeaderPreference`].
 pub(crate) const LEADER_PREFERENCE_LEVEL: u8 = 2;
 
 impl Call {
-    /// The lowest level of a peer that understands this call.
+    /// Returns the cluster version that a peer must support to understand this call.
     pub(crate) fn level(&self) -> u8 {
         match self {
             Call::LeaderPreference(_) => LEADER_PREFERENCE_LEVEL,
@@ -200,7 +195,7 @@ pub(crate) enum Reply {
     ReadIndex(Result<LogIdRecord, Option<NodeId>>),
     Failed(String),
     HandOver(Result<(), Option<NodeId>>),
-    /// The peer has noted what it was told.
+    /// Acknowledges a notification.
     Noted,
 }
 
@@ -231,7 +226,7 @@ impl Reply {
     }
 }
 
-/// Shortens an error message to what is sent.
+/// Truncates an error message for sending.
 pub(crate) fn reason(text: &str) -> String {
     text[..text.floor_char_boundary(REASON_BYTES_MAX)].to_owned()
 }
@@ -338,8 +333,8 @@ impl From<Result<StreamAppendResult<TypeConfig>, HandlerError>> for AppendResult
 #[derive(Serialize)]
 pub(crate) struct ForwardRef<'a> {
     pub id: u64,
-    /// The newest [`Forwarded::clock_ms`] or pong that the sender has seen. It tells the leader how long
-    /// the command was underway at most.
+    /// The newest [`Forwarded::clock_ms`] or pong that the sender has seen. It bounds the command's
+    /// time in transit.
     pub heard_ms: u64,
     pub command: &'a Command,
 }
@@ -352,12 +347,12 @@ pub(crate) struct Forward {
     pub command: Command,
 }
 
-/// The reply to a [`Forward`] with the same id. An accepted one also answers all earlier ones that have
-/// no reply.
+/// The reply to a [`Forward`] with the same id. An accepted one also answers all earlier ones that
+/// have no reply.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Forwarded {
     pub id: u64,
-    /// The time since the connection was accepted. The body of a pong is the same.
+    /// Time since the connection was accepted, as in the body of a pong.
     pub clock_ms: u64,
     pub verdict: ForwardVerdict,
 }
@@ -366,7 +361,7 @@ pub(crate) struct Forwarded {
 pub(crate) enum ForwardVerdict {
     Accepted,
     NotLeader(Option<NodeId>),
-    /// The command was underway for too long.
+    /// The command was in transit for too long.
     Late,
 }
 
@@ -409,7 +404,6 @@ pub(crate) enum SnapshotReply {
     Failed(String),
 }
 
-/// Builds the frame of a snapshot chunk.
 pub(crate) fn snapshot_chunk(offset: u64, bytes: &[u8]) -> Vec<u8> {
     frame(|out| {
         out.reserve(bytes.len() + 16);

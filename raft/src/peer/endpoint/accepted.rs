@@ -8,17 +8,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::peer::purpose::Purpose;
 
-/// The last connection of each peer for each purpose. If a peer opens another one, it has given up the one
-/// before, even if this side has not noticed.
+/// The last connection of each peer for each purpose. If a peer opens another one, it has given up
+/// the one before, even if this side has not noticed.
 #[derive(Debug, Default)]
 pub(crate) struct AcceptedConnections(Mutex<BTreeMap<(NodeId, Purpose), CancellationToken>>);
 
 impl AcceptedConnections {
-    /// Closes the connection that the peer opened before for this purpose. The new one ends when the
-    /// returned token is cancelled.
+    /// Closes the peer's previous connection for this purpose. The new connection must close when
+    /// the returned token is cancelled.
     pub(crate) fn replace(&self, node: NodeId, purpose: Purpose) -> CancellationToken {
         let token = CancellationToken::new();
-        // Several nodes without an id may ask at the same time.
+        // Several nodes without an id may enrol concurrently.
         if purpose != Purpose::Enrol {
             let before = self.0.lock().insert((node, purpose), token.clone());
             if let Some(before) = before {
@@ -28,7 +28,6 @@ impl AcceptedConnections {
         token
     }
 
-    /// Closes every connection of a peer.
     pub(crate) fn close(&self, node: NodeId) {
         self.0.lock().retain(|(of, _), token| {
             let is_other = *of != node;

@@ -16,14 +16,14 @@ pub struct AddressBook {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Addresses {
-    /// As the node itself said last.
+    /// The address that the node last advertised.
     current: String,
-    /// As this node's configuration says.
+    /// The address in this node's configuration.
     configured: Option<String>,
     last_known: LastKnown,
 }
 
-/// The IP addresses behind the current address of a node, as handshakes have shown them.
+/// The IP addresses of a node's current address, as observed in handshakes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct LastKnown {
     /// The `ip:port` of the last connection to the node.
@@ -34,7 +34,7 @@ pub(crate) struct LastKnown {
 }
 
 impl AddressBook {
-    /// An address book with the entries of a configuration.
+    /// Creates an address book with the configured addresses.
     pub fn new(entries: impl IntoIterator<Item = (NodeId, String)>) -> Self {
         let configured = |(node, address): (NodeId, String)| {
             let addresses = Addresses {
@@ -100,7 +100,7 @@ impl AddressBook {
         entries.get(&node).map(|known| known.current.clone())
     }
 
-    /// Returns every address at which `node` may be, the likeliest first.
+    /// Returns every known address of `node`, most likely first.
     pub(crate) fn all(&self, node: NodeId) -> Vec<String> {
         let Some(known) = self.entries.read().get(&node).cloned() else {
             return Vec::new();

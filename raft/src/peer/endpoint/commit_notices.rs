@@ -1,8 +1,8 @@
 //! Delays commit notices that no client waits for.
 //!
-//! openraft reports each commit to each follower with an empty append. That doubles the messages of a cluster with few
-//! clients. The next entries carry the commit index too, so a notice waits for them for a moment, unless the follower
-//! needs it to answer a client.
+//! openraft reports each commit to each follower with an empty append. That doubles the messages of
+//! a cluster with few clients. The next entries carry the commit index too, so a notice waits for
+//! them for a moment, unless the follower needs it to answer a client.
 
 use std::time::Duration;
 
@@ -61,7 +61,8 @@ impl CommitNotices {
 struct Coalescer<S> {
     requests: Fuse<S>,
     awaited: watch::Receiver<u64>,
-    /// The commit index of the last request. `None` before the first one, which may be a probe and never waits.
+    /// The commit index of the last request. `None` before the first one, which may be a probe and
+    /// never waits.
     reported: Option<u64>,
 }
 
@@ -70,7 +71,8 @@ impl<S: Stream<Item = Request> + Unpin> Coalescer<S> {
         let mut request = self.requests.next().await?;
         if let Some(reported) = self.reported.filter(|_| request.entries.is_empty()) {
             let mut due = std::pin::pin!(async {
-                // This node applies the entries first: it answers its own clients, and may propose the next batch.
+                // This node applies the entries first: it answers its own clients, and may propose
+                // the next batch.
                 tokio::task::yield_now().await;
                 tokio::select! {
                     biased;

@@ -1,30 +1,29 @@
-//! The time limits of connections.
+//! Timeouts of peer connections.
 
 use std::time::Duration;
 
-/// Limits in time. The default is [`PeerConfig::LAN`].
+/// Timeouts and intervals of peer connections. The default is [`PeerConfig::LAN`].
 #[derive(Debug, Clone)]
 pub struct PeerConfig {
-    /// To connect to one IP address and complete the handshake, for the connecting side. An attempt
-    /// waits as long for a DNS look-up, which continues in the background.
+    /// Timeout for connecting to one IP address and completing the handshake. Also the longest wait
+    /// for a DNS look-up, which continues in the background.
     pub dial: Duration,
-    /// To complete the handshake, for the accepting side.
+    /// Handshake timeout on the accepting side.
     pub handshake: Duration,
-    /// The pause after the first failed attempt to connect. It doubles up to `redial_max`.
+    /// Initial reconnect delay. It doubles up to `redial_max`.
     pub redial_min: Duration,
-    /// The longest pause between two attempts.
+    /// Maximum reconnect delay.
     pub redial_max: Duration,
-    /// A connection that owes a reply is given up when nothing has arrived for this long. The
-    /// peer's transport answers pings by itself, so this measures the network and the process, not
-    /// the disk.
+    /// A connection with an outstanding request is closed after this time without any data. The
+    /// peer's transport answers pings itself, so a slow disk does not trigger it.
     pub stall: Duration,
-    /// How often an idle connection is pinged.
+    /// Ping interval of an idle connection.
     pub keepalive: Duration,
     /// An accepted connection is closed when nothing has arrived for this long.
     pub idle: Duration,
-    /// The same for connections with forwarded commands, and the longest time that a command may be
-    /// underway. Longer than `keepalive`, by which a healthy peer is heard. The same in every profile: outcomes
-    /// are kept for as long as a late copy can arrive.
+    /// Idle timeout of forward connections, and the maximum transit time of a command. Longer than
+    /// `keepalive`. Equal in every profile, because outcomes are kept for as long as a late
+    /// duplicate can arrive.
     pub forward_idle: Duration,
     /// A connection is closed when a write makes no progress for this long.
     pub write: Duration,
@@ -33,12 +32,12 @@ pub struct PeerConfig {
     pub append_idle: Duration,
     /// A snapshot fails when it makes no progress for this long.
     pub snapshot_idle: Duration,
-    /// To answer a read index.
+    /// Timeout of a read index request.
     pub read_index: Duration,
 }
 
 impl PeerConfig {
-    /// For nodes with a round trip of a few milliseconds.
+    /// Timeouts for round trips of a few milliseconds.
     pub const LAN: Self = Self {
         dial: Duration::from_secs(1),
         handshake: Duration::from_secs(3),
@@ -54,7 +53,7 @@ impl PeerConfig {
         read_index: Duration::from_secs(1),
     };
 
-    /// For nodes with a round trip of 60 to 150 ms.
+    /// Timeouts for round trips of 60 to 150 ms.
     pub const WAN: Self = Self {
         dial: Duration::from_secs(3),
         handshake: Duration::from_secs(6),

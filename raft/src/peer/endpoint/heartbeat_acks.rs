@@ -1,4 +1,4 @@
-//! Which peers have acknowledged a heartbeat that was sent after a given moment.
+//! Tracks which peers have acknowledged a heartbeat that was sent after a given moment.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,10 +6,10 @@ use evermind_lock::command::NodeId;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 
-/// Acknowledgements that a subscriber may fall behind. If it misses one, it waits for the next heartbeat.
+/// Buffer size per subscriber. A subscriber that misses an acknowledgement waits for the next
+/// heartbeat.
 const UNREAD_MAX: usize = 256;
 
-/// One heartbeat to one peer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Heartbeat {
     /// A counter, not a time: two readings of a clock can be equal.
@@ -54,14 +54,14 @@ impl HeartbeatAcks {
     }
 }
 
-/// See [`HeartbeatAcks::subscribe`].
 pub(crate) struct FreshAcks {
     acknowledged: broadcast::Receiver<Heartbeat>,
     number_min: u64,
 }
 
 impl FreshAcks {
-    /// Waits for a peer that accepts this node as the leader of `term`. `None` if the node has stopped.
+    /// Waits for a peer that accepts this node as the leader of `term`. `None` if the node has
+    /// stopped.
     pub(crate) async fn next(&mut self, term: u64) -> Option<NodeId> {
         loop {
             match self.acknowledged.recv().await {

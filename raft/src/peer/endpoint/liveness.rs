@@ -1,4 +1,4 @@
-//! When each peer was last heard.
+//! The time of the last contact with each peer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,6 @@ impl Liveness {
     }
 }
 
-/// Records that one peer was heard.
 #[derive(Clone)]
 pub(crate) struct LivenessRecorder {
     epoch: Instant,

@@ -1,10 +1,10 @@
-//! Counters of connections, and the limit on log messages about strangers.
+//! Connection counters, and the throttle for warnings about unauthenticated connections.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::log_throttle::LogThrottle;
 
-/// Counters since the endpoint was made.
+/// Connection counters since the endpoint was created.
 #[derive(Debug, Default)]
 pub struct PeerStats {
     pub(crate) accepted: AtomicU64,
@@ -55,8 +55,8 @@ impl PeerStats {
         }
     }
 
-    /// Returns whether a warning may be logged now and, if so, how many were suppressed before it.
-    /// Strangers decide how often there is a reason, and they must not fill the log.
+    /// If a warning may be logged now, returns the number that were suppressed before it.
+    /// Unauthenticated clients must not be able to flood the log.
     pub(crate) fn may_warn(&self) -> Option<u64> {
         self.warnings.due(()).map(|times| times - 1)
     }

@@ -19,15 +19,15 @@ use crate::peer::limits::HANDSHAKE_FRAME_BYTES_MAX;
 use crate::peer::purpose::Purpose;
 use crate::peer::transport::SecureSession;
 
-/// The steps of a handshake: see the table of the module above.
+/// Number of messages in a handshake.
 pub const STEPS: usize = 5;
 
-/// Which sides took the other for the peer that it is.
+/// The sides that completed the handshake and accepted their peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Completed {
     /// Node 1, which connected.
     pub dialer: bool,
-    /// Node 2.
+    /// Node 2, which accepted the connection.
     pub acceptor: bool,
 }
 
@@ -41,8 +41,9 @@ impl Admission for AdmitAll {
     fn on_refused(&self, _node: NodeId, _reason: PeerRejection) {}
 }
 
-/// Runs a handshake between two nodes that know the secret. `relay` gets the body of each message with its step, from
-/// 1 on, and returns what the attacker sends instead. `bindings` are those of the two TLS sessions, if there is TLS.
+/// Runs a handshake between two nodes that know the secret. `relay` gets the body of each message
+/// with its step, from 1 on, and returns what the attacker sends instead. `bindings` are those of
+/// the two TLS sessions, if there is TLS.
 ///
 /// Returns which sides completed it, and the first step that was not passed on as it was.
 pub async fn relayed(

@@ -12,12 +12,12 @@ use crate::peer::codec::frame::frame;
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::purpose::Purpose;
 
-/// The version of the handshake. It stays from version 0.1.0 on: what a connection may carry follows from
-/// the levels in the greetings.
+/// The handshake version, fixed since 0.1.0. The cluster versions in the greetings determine which
+/// messages a connection may carry.
 const PROTOCOL: u16 = 4;
 const MAGIC: [u8; 8] = *b"evermind";
 const HEAD_BYTES: usize = MAGIC.len() + 2;
-/// The most bytes of all that a node says about itself.
+/// Maximum size of a node's self-description.
 const INFO_BYTES_MAX: usize = 2_048;
 
 /// The first message of each side.
@@ -25,20 +25,19 @@ const INFO_BYTES_MAX: usize = 2_048;
 pub(crate) struct Hello {
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) node: NodeId,
-    /// The node that it means to talk to; 0 for any.
+    /// The expected node id of the other side; 0 for any.
     pub(crate) to: NodeId,
     pub(crate) history: DiskHistory,
     pub(crate) info: NodeInfo,
-    /// The level of its cluster.
+    /// The sender's cluster version.
     pub(crate) level: u8,
     pub(crate) purpose: Purpose,
-    /// Whether it has a cluster secret.
+    /// True if the sender has a cluster secret.
     pub(crate) secret: bool,
     pub(crate) nonce: [u8; 32],
 }
 
 impl Hello {
-    /// The greeting of this node, with a new nonce.
     pub(crate) fn new(endpoint: &PeerEndpoint, to: NodeId, purpose: Purpose) -> Self {
         let identity = &endpoint.identity;
         Self {
@@ -54,8 +53,8 @@ impl Hello {
         }
     }
 
-    /// Checks that both sides belong to the same cluster and mean each other. `self` is this node's
-    /// greeting.
+    /// Checks that both sides belong to the same cluster and are the nodes that the other expects.
+    /// `self` is this node's greeting.
     pub(crate) fn check(&self, theirs: &Hello) -> Result<(), PeerRejection> {
         let is_too_old = theirs.info.level < self.level || self.info.level < theirs.level;
         if self.purpose == Purpose::Enrol && theirs.purpose == Purpose::Enrol {
@@ -80,7 +79,7 @@ impl Hello {
         }
     }
 
-    /// The peer that this greeting describes. True only after its proof.
+    /// Converts to a contact. Trustworthy only after the proof is verified.
     pub(crate) fn into_contact(self) -> Contact {
         Contact {
             node: self.node,
@@ -90,7 +89,6 @@ impl Hello {
     }
 }
 
-/// A message of the handshake.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum HandshakeMessage {
     /// The first message of either side.

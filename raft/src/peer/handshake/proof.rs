@@ -7,7 +7,7 @@ use sha2::Sha256;
 use crate::peer::auth::admission::PeerRejection;
 use crate::peer::auth::identity::Secret;
 
-/// Who makes a proof, and in which step.
+/// The author and handshake step of a proof.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Role {
     DialerProves,
@@ -30,8 +30,8 @@ impl Role {
 pub(super) struct Transcript {
     pub(super) dialer: Vec<u8>,
     pub(super) acceptor: Vec<u8>,
-    /// With TLS the proofs also cover its session. So they cannot be passed on from one session to another by someone
-    /// who has a valid certificate, but not the secret.
+    /// With TLS the proofs also cover its session. So they cannot be passed on from one session to
+    /// another by someone who has a valid certificate, but not the secret.
     pub(super) binding: Option<[u8; 32]>,
 }
 
@@ -61,8 +61,8 @@ impl Transcript {
         })
     }
 
-    /// Checks the proof of `role` in constant time. Returns the key that was proved, or an error if none of the
-    /// accepted ones was. Without a secret every proof is accepted.
+    /// Checks the proof of `role` in constant time. Returns the key that was proved, or an error if
+    /// none of the accepted ones was. Without a secret every proof is accepted.
     pub(super) fn verify<'a>(
         &self,
         secret: Option<&'a Secret>,

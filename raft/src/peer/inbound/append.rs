@@ -22,20 +22,18 @@ struct Request {
     bytes: usize,
 }
 
-/// The end of the queue where the reader puts requests.
 pub(super) struct RequestQueue {
     from: NodeId,
     queue: mpsc::Sender<Request>,
     queued_bytes: Arc<AtomicUsize>,
 }
 
-/// The end where they are taken out.
 pub(super) struct Requests {
     queue: mpsc::Receiver<Request>,
     queued_bytes: Arc<AtomicUsize>,
 }
 
-/// A queue with room for everything that a peer may have in flight.
+/// Creates a queue that holds everything that a peer may have in flight.
 pub(super) fn queue(from: NodeId) -> (RequestQueue, Requests) {
     let (sender, queue) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
     let queued_bytes = Arc::new(AtomicUsize::new(0));

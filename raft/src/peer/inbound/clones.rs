@@ -1,9 +1,9 @@
-//! Tells a clone of a running node from a restart.
+//! Distinguishes a clone of a running node from a restart.
 //!
-//! A fresh copy of a data directory looks like the next start of its node. If a peer admitted it,
-//! the original would be the older copy from then on, and would stop. But a restart has ended the
-//! earlier start, and a clone has not. So a new start is refused if the earlier one completes a
-//! handshake now. An open connection is no such evidence: it may be half-open after a power cut.
+//! A fresh copy of a data directory looks like its node's next incarnation. If a peer admitted it,
+//! the original would become the older copy and stop. After a real restart the previous incarnation
+//! is gone, so a new one is rejected if the previous one still completes a handshake. An open
+//! connection proves nothing: it may be half-open after a power cut.
 //!
 //! Only the accepting side checks. A node that dials has just tried the same address.
 
@@ -14,8 +14,8 @@ use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::outbound::dial;
 use crate::peer::purpose::Purpose;
 
-/// Returns whether `peer` is a new start of a node whose earlier start still answers. Waits only if
-/// the node's address is silent.
+/// Returns `true` if the previous incarnation of `peer` still responds. Waits only if its address
+/// is silent.
 pub(super) async fn is_clone(endpoint: &PeerEndpoint, peer: Contact) -> bool {
     let node = peer.node;
     let earlier = endpoint.admission.earlier_start(&peer);
@@ -24,7 +24,8 @@ pub(super) async fn is_clone(endpoint: &PeerEndpoint, peer: Contact) -> bool {
     };
     // The peer's own handshake must still end within its time limit.
     let limit = endpoint.config.dial / 2;
-    // An enrolment skips admission, so the other side neither probes in turn nor writes to its disk.
+    // An enrolment skips admission, so the other side neither probes in turn nor writes to its
+    // disk.
     let probe = timeout(limit, dial(endpoint, &address, node, Purpose::Enrol, limit));
     let is_clone = matches!(probe.await, Ok(Ok((_, _, found))) if found.history.start == earlier);
     if is_clone && endpoint.log_throttle.allow(node, "clone") {

@@ -32,14 +32,11 @@ use crate::peer::limits::{CALLS_IN_FLIGHT_MAX, FORWARDS_IN_FLIGHT_MAX, FORWARDS_
 use crate::peer::purpose::Purpose;
 use crate::peer::transport::PeerStream;
 
-/// The most replies that wait to be written.
 const REPLIES_MAX: usize = 1_024;
 
-/// How long accepted commands wait for their reply. Far less than the time after which the peer asks
-/// whether this node is alive.
+/// Delay for batching the replies to accepted commands. Far below the peer's ping timeout.
 const FORWARD_REPLY_AFTER: Duration = Duration::from_millis(20);
 
-/// A connection whose peer is authenticated.
 pub(super) struct InboundConnection {
     pub(super) config: PeerConfig,
     pub(super) accepted: Instant,
@@ -49,7 +46,6 @@ pub(super) struct InboundConnection {
     pub(super) liveness: LivenessRecorder,
 }
 
-/// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InboundError {
     #[error(transparent)]
@@ -197,7 +193,6 @@ fn enqueue<T>(queue: &mpsc::Sender<T>, item: T) -> Result<(), MessageError> {
     queue.try_send(item).map_err(|_| MessageError::TooMuch)
 }
 
-/// The time since a connection was accepted, in ms.
 #[derive(Clone, Copy)]
 struct ConnectionClock(Instant);
 
@@ -215,7 +210,7 @@ struct Receiver {
     frames: FrameReader<ReadHalf<PeerStream>>,
     liveness: LivenessRecorder,
     idle: Duration,
-    /// How often the peer gets a sign of life while it sends.
+    /// Interval of keep-alive pongs while the peer is sending.
     pong_every: Duration,
     clock: ConnectionClock,
     replies: FrameWriter,
@@ -239,8 +234,8 @@ impl Receiver {
             if !self.frames.has_frame() {
                 let now = Instant::now();
                 self.liveness.record(now);
-                // A ping may be behind a lot of data. So send a pong without one while data
-                // arrives, unless a recent reply shows that this node is alive.
+                // A ping may be queued after a lot of data. So send unsolicited pongs while data
+                // arrives, unless a reply was sent recently.
                 let silence = now - pong_at;
                 if silence >= self.pong_every {
                     pong_at = now;
@@ -252,7 +247,7 @@ impl Receiver {
             }
             match Kind::split(frame)? {
                 (Kind::Ping, _) => {
-                    // If the queue is full, the frames in it serve as well.
+                    // If the queue is full, its frames serve as keep-alives.
                     let _ = self.replies.try_send(self.clock.pong());
                 }
                 (kind, body) => on_frame(kind, body)?,
@@ -325,10 +320,10 @@ async fn handle_call(from: NodeId, handler: &dyn PeerHandler, call: Call) -> Rep
     reply.unwrap_or_else(|error| Reply::failed(&error))
 }
 
-/// Hands commands to the leader's queue one after the other, in the order of their origin.
+/// Passes commands to the leader's queue in sending order.
 ///
-/// A command that was underway for longer than `underway_max` is rejected. A copy of it on another
-/// node may have taken effect and be forgotten. The origin sends it again unless it has expired.
+/// A command that was in transit for longer than `underway_max` is rejected: a duplicate on another
+/// node may have taken effect and been forgotten. The origin resends it unless it has expired.
 async fn forward(
     from: &Contact,
     clock: ConnectionClock,
@@ -338,8 +333,8 @@ async fn forward(
     replies: FrameWriter,
 ) {
     let mut batch = Vec::new();
-    // The newest accepted command without a reply. One reply stands for all before it, and does not
-    // hurry: the origin waits for the outcome, which it learns from its own log.
+    // The newest accepted command without a reply. Replies are cumulative and not urgent: the
+    // origin learns the outcome from its own log.
     let mut accepted = None;
     let mut reply_due = pin!(sleep(Duration::ZERO));
     loop {
@@ -378,8 +373,8 @@ async fn forward(
                     }
                     ForwardReply::NotLeader { leader } => ForwardVerdict::NotLeader(leader),
                 },
-                // The connection is kept. An attacker may have inserted this command, and the peer's
-                // own commands must still get through.
+                // The connection is kept. An attacker may have inserted this command, and the
+                // peer's own commands must still get through.
                 Err(why) => {
                     handler.forged(from.node, why);
                     ForwardVerdict::NotLeader(None)

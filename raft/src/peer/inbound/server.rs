@@ -27,7 +27,7 @@ use crate::peer::transport::{Listen, PeerStream, Side};
 /// The pause after a failed accept, which usually means that no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The accepting half of a node. If it is dropped, all accepted connections are closed.
+/// The peer server of a node. Dropping it closes all accepted connections.
 #[must_use = "dropping it closes every accepted connection"]
 pub struct PeerServer {
     _task: Task,
@@ -99,8 +99,8 @@ impl Server {
         slot: UnauthenticatedConnection,
     ) {
         let stats = &self.endpoint.stats;
-        // Taken first: the peer may send commands as soon as it is authenticated, and this process may
-        // be stopped at any point.
+        // Read the clock first: the peer may send commands as soon as it is authenticated, and this
+        // process may be suspended at any point.
         let accepted = Instant::now();
         // 1. Authenticate the peer. Until then a newer connection can take the slot.
         let limit = self.endpoint.config.handshake;
@@ -121,7 +121,7 @@ impl Server {
             return self.warn("too many peer connections", Some(from));
         };
         PeerStats::count(&stats.accepted);
-        // 2. Serve it until it ends, or until the peer opens another one for the same purpose.
+        // 2. Serve the connection until it closes, or the peer opens another for the same purpose.
         let node = connection.contact.node;
         if purpose != Purpose::Enrol {
             let address = &connection.contact.info.peer;

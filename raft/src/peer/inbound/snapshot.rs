@@ -15,7 +15,7 @@ use crate::peer::codec::messages::{
 use crate::peer::handler::{HandlerError, PeerHandler};
 use crate::peer::limits::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_CHUNKS_IN_FLIGHT_MAX};
 
-/// How often the sender is notified while the snapshot is being installed.
+/// Interval of progress messages to the sender during installation.
 const INSTALLING_EVERY: Duration = Duration::from_secs(5);
 
 /// One frame of a snapshot transfer.
@@ -25,13 +25,11 @@ pub(in crate::peer) enum Piece {
     End,
 }
 
-/// A queue with room for everything that a peer may have in flight: the chunks, the begin and the
-/// end.
+/// Creates a queue that holds everything that a peer may have in flight.
 pub(super) fn queue() -> (mpsc::Sender<Piece>, mpsc::Receiver<Piece>) {
     mpsc::channel(SNAPSHOT_CHUNKS_IN_FLIGHT_MAX + 2)
 }
 
-/// Decodes a frame.
 pub(in crate::peer) fn read(kind: Kind, body: Bytes) -> Result<Piece, MessageError> {
     match kind {
         Kind::SnapshotBegin => Ok(Piece::Begin(decode(&body)?)),

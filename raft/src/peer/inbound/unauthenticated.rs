@@ -11,10 +11,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// The most addresses of peers that are remembered. A cluster has a few.
+/// Maximum number of remembered peer addresses.
 const PEER_ADDRESSES_MAX: usize = 64;
 
-/// See the module's text.
 #[derive(Debug)]
 pub(super) struct UnauthenticatedConnections {
     max: usize,

@@ -41,7 +41,6 @@ struct InFlight {
     _kibibytes: OwnedSemaphorePermit,
 }
 
-/// Why a stream ended before its input.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AppendError {
     #[error("the connection was lost")]
@@ -145,7 +144,7 @@ struct Pipeline<S> {
     connection: Arc<Appends>,
     stream: u64,
     replies: mpsc::UnboundedReceiver<AppendResult>,
-    /// `None` once it has ended.
+    /// `None` once the input is exhausted.
     input: Option<S>,
     /// The remaining frames of a request that was split.
     unsent: VecDeque<Vec<u8>>,
@@ -234,8 +233,8 @@ where
             _request: request,
             _kibibytes: kibibytes,
         });
-        // Under the lock, so that frames are sent in the order in which their replies are expected.
-        // The queue is longer than the window, so there is room unless the connection has ended.
+        // Under the lock, so that frames are sent in the order of their expected replies. The queue
+        // is larger than the window, so this fails only if the connection has closed.
         let sent = self.connection.requests.try_send(frame);
         drop(state);
         if self.outstanding == 0 {

@@ -18,22 +18,22 @@ use super::reconnect::Reconnecting;
 use crate::peer::codec::messages::{Call, Reply};
 use crate::peer::endpoint::PeerEndpoint;
 
-/// Why there is no read index.
+/// An error of a read index request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadIndexError {
     /// The node cannot be reached, or did not reply in time.
     #[error("no read index from the leader: {0}")]
     Unreachable(String),
-    /// The node does not lead.
+    /// The node is not the leader.
     #[error("that node does not lead")]
     NotLeader {
-        /// The leader, if that node knows it.
+        /// The leader that the node reported, if any.
         leader: Option<NodeId>,
     },
 }
 
-/// Open connections to every peer, one for each purpose except snapshots. Cheap to clone; the
-/// connections end with the last clone.
+/// The client side of the peer transport, with one connection per peer and purpose (except
+/// snapshots). Cheap to clone; the connections close when the last clone is dropped.
 #[derive(Clone)]
 pub struct PeerClient(Arc<Inner>);
 
@@ -79,15 +79,16 @@ impl PeerClient {
         connection.map_err(|reason| ForwardError::Unreachable(reason.to_string()))?;
         let (failed, failure) = oneshot::channel();
         self.forward_now(node, command, move |error| drop(failed.send(error)))?;
-        // Without a call, the command was accepted.
+        // The callback is dropped without a call if the command was accepted.
         failure.await.map_or(Ok(()), Err)
     }
 
-    /// Sends a command to the leader on the present connection. Does not wait for one: the machine
-    /// can be suspended meanwhile, and the command expires.
+    /// Sends a command to the leader on the current connection. Does not wait for a connection,
+    /// because the command could expire meanwhile.
     ///
     /// # Errors
-    /// If it was not sent. If it was, and the leader does not accept it, `on_failure` is called.
+    /// If the command was not sent. If it was sent and not accepted, `on_failure` is called
+    /// instead.
     pub fn forward_now(
         &self,
         node: NodeId,
@@ -100,8 +101,8 @@ impl PeerClient {
         connection.forward(command, Box::new(on_failure))
     }
 
-    /// Returns the entry that a linearizable read has to wait for. `node` is asked as the leader,
-    /// and must reply within [`PeerConfig::read_index`](super::super::PeerConfig::read_index).
+    /// Requests the read index from the leader `node`: the entry that a linearizable read must wait
+    /// for. The timeout is [`PeerConfig::read_index`](super::super::PeerConfig::read_index).
     pub async fn read_index(&self, node: NodeId) -> Result<LogId, ReadIndexError> {
         let within = self.endpoint().config.read_index;
         let deadline = Instant::now() + within;
@@ -119,7 +120,7 @@ impl PeerClient {
         }
     }
 
-    /// Asks the leader to transfer its leadership to `to`, or to any node that is fit.
+    /// Requests a leadership transfer to `to`, or to any suitable voter.
     pub(crate) async fn hand_over(
         &self,
         leader: NodeId,
@@ -138,7 +139,8 @@ impl PeerClient {
         }
     }
 
-    /// Tells the connected peers that a committed entry is on this node's disk. Does not wait for them.
+    /// Tells the connected peers that a committed entry is on this node's disk. Does not wait for
+    /// them.
     pub(crate) fn tell_synced(&self, entry: LogIdRecord) {
         let peers: Vec<_> = self.0.peers.lock().values().map(Arc::clone).collect();
         for connection in peers.iter().filter_map(|peer| peer.control.current()) {
@@ -158,7 +160,6 @@ impl PeerClient {
         self.endpoint().forget(node);
     }
 
-    /// The number of peers to which it connects.
     pub(crate) fn connected(&self) -> usize {
         self.0.peers.lock().len()
     }
@@ -174,7 +175,7 @@ impl PeerClient {
         self.endpoint().append_connected.notified().await;
     }
 
-    /// The endpoint of these connections.
+    /// Returns the shared endpoint state.
     pub fn endpoint(&self) -> &Arc<PeerEndpoint> {
         &self.0.endpoint
     }

@@ -27,13 +27,12 @@ use crate::peer::transport::PeerStream;
 /// The requests and replies of one purpose.
 pub(in crate::peer) trait OutboundProtocol: Send + Sync + 'static {
     const PURPOSE: Purpose;
-    /// The most frames that wait to be written.
     const QUEUE_FRAMES: usize;
     /// Called when a connection is open.
     fn open(requests: RequestSender) -> Self;
-    /// Called next. What it sends comes before everything else.
+    /// Called after `open`. Frames sent here precede all others.
     fn on_open(&self, _endpoint: &PeerEndpoint, _peer: &Contact) {}
-    /// Returns whether the peer owes a reply.
+    /// Returns `true` if a reply is outstanding.
     fn is_waiting(&self) -> bool;
     /// Called for each pong, with its body.
     fn on_pong(&self, _body: &[u8]) -> Result<(), MessageError> {
@@ -41,7 +40,7 @@ pub(in crate::peer) trait OutboundProtocol: Send + Sync + 'static {
     }
     /// Called for each other frame from the peer.
     fn on_frame(&self, kind: Kind, body: Bytes) -> Result<(), MessageError>;
-    /// Called once, when the connection has ended.
+    /// Called once, when the connection has closed.
     fn on_close(&self);
 }
 
@@ -78,7 +77,6 @@ impl RequestSender {
         self.writer.send(frame).await
     }
 
-    /// Sends a request if there is room in the queue.
     pub(super) fn try_send(&self, frame: Vec<u8>) -> Result<(), NotQueued> {
         self.activity.note();
         self.writer.try_send(frame)
@@ -105,7 +103,7 @@ pub(super) async fn connect<P: OutboundProtocol>(
     let limit = endpoint.config.dial;
     let mut connected = Err(ConnectionError::NoAddress);
     let own = &endpoint.identity.info.peer;
-    // This node may have taken the address of a lost one.
+    // This node may have taken over the address of a lost member.
     let addresses = endpoint.addresses.all(node).into_iter();
     for address in addresses.filter(|address| address != own) {
         connected = dial(endpoint, &address, node, P::PURPOSE, limit).await;
@@ -135,8 +133,8 @@ pub(super) async fn connect<P: OutboundProtocol>(
 }
 
 impl<P: OutboundProtocol> OutboundConnection<P> {
-    /// Moves frames until the connection ends. The protocol is closed then, or when this is
-    /// dropped.
+    /// Sends and receives frames until the connection closes. The protocol is closed then, or on
+    /// drop.
     pub(super) async fn run(self, config: &PeerConfig) -> ConnectionError {
         let protocol = CloseOnDrop(self.protocol);
         let mut receiver = Receiver {
@@ -176,8 +174,8 @@ struct Receiver<'a, R> {
 }
 
 impl<R: AsyncRead + Unpin> Receiver<'_, R> {
-    /// A connection that owes a reply is pinged after half of [`PeerConfig::stall`] without a
-    /// frame, and is given up after the other half. An idle one is pinged every
+    /// A connection with an outstanding request is pinged after half of [`PeerConfig::stall`]
+    /// without a frame, and closed after the other half. An idle connection is pinged every
     /// [`PeerConfig::keepalive`].
     async fn run<P: OutboundProtocol>(&mut self, protocol: &P) -> ConnectionError {
         let half_stall = self.config.stall / 2;
@@ -224,7 +222,7 @@ impl<R: AsyncRead + Unpin> Receiver<'_, R> {
                         && heard_at.elapsed() < self.config.keepalive;
                     if !is_idle {
                         is_pinged = true;
-                        // If the queue is full, the frames in it serve as well.
+                        // If the queue is full, its frames serve as pings.
                         let _ = self.writer.try_send(Kind::Ping.empty());
                     }
                 }

@@ -22,7 +22,6 @@ pub(in crate::peer) struct Control {
     in_flight: InFlight<Reply>,
 }
 
-/// Why a call has no reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CallError {
     #[error("too many calls are in flight")]
@@ -59,7 +58,7 @@ impl Control {
         })?;
         let id = request.id;
         let frame = Kind::Call.with_at(call.level(), &CallFrame { id, call });
-        // The queue has room for everything that may be in flight.
+        // The queue holds everything that may be in flight.
         self.requests.try_send(frame).map_err(|error| match error {
             NotQueued::Full => CallError::Full,
             NotQueued::Closed => CallError::Lost,

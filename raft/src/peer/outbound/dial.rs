@@ -50,7 +50,7 @@ pub(in crate::peer) async fn dial(
         }
     }
 
-    // 2. Each IP address that DNS has.
+    // 2. Each IP address that DNS returns.
     let mut error = ConnectionError::NoAddress;
     let targets = endpoint.connector.resolve(address, limit).await;
     let targets = targets.unwrap_or_else(|lookup| {

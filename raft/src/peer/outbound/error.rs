@@ -7,7 +7,6 @@ use crate::peer::codec::frame::FrameError;
 use crate::peer::codec::messages::MessageError;
 use crate::peer::handshake::HandshakeError;
 
-/// Why a peer could not be reached, or why a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectionError {
     #[error("its address is not known")]

@@ -15,25 +15,25 @@ use crate::peer::codec::messages::{
 use crate::peer::limits::FORWARDS_IN_FLIGHT_MAX;
 use crate::peer::purpose::Purpose;
 
-/// Why a command was not accepted by the leader.
+/// An error in forwarding a command to the leader.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ForwardError {
-    /// It was not sent.
+    /// The command was not sent, because there is no connection.
     #[error("cannot reach the leader: {0}")]
     Unreachable(String),
-    /// The node rejected it.
+    /// The node is not the leader, and rejected the command.
     #[error("that node does not lead")]
     NotLeader {
-        /// The leader, if that node knows it.
+        /// The leader that the node reported, if any.
         leader: Option<NodeId>,
     },
-    /// The leader rejected it because it was underway for too long.
+    /// The leader rejected the command, because it was in transit for too long.
     #[error("the command reached the leader too late")]
     Late,
-    /// It was sent, and may have been accepted.
+    /// The connection was lost after sending. The command may have been accepted.
     #[error("the connection to the leader was lost")]
     Lost,
-    /// It was not sent: [`FORWARDS_IN_FLIGHT_MAX`] commands are in flight.
+    /// The command was not sent, because [`FORWARDS_IN_FLIGHT_MAX`] commands are in flight.
     #[error("too many commands for the leader are in flight")]
     Busy,
 }
@@ -44,7 +44,7 @@ type OnFailure = Box<dyn FnOnce(ForwardError) + Send>;
 /// The sending side of a forward connection.
 pub(super) struct Forwards {
     requests: RequestSender,
-    /// Commands without a verdict, by id. `None` once the connection has ended.
+    /// Unacknowledged commands by id. `None` once the connection has closed.
     in_flight: Mutex<Option<BTreeMap<u64, OnFailure>>>,
     next_id: AtomicU64,
     /// The leader's newest reading of the connection's clock.
@@ -74,7 +74,7 @@ impl Forwards {
             heard_ms: self.heard_ms.load(Ordering::Relaxed),
             command,
         });
-        // The queue has room for everything that may be in flight.
+        // The queue holds everything that may be in flight.
         self.requests.try_send(frame).map_err(|error| match error {
             NotQueued::Full => ForwardError::Busy,
             NotQueued::Closed => lost(),
@@ -83,7 +83,7 @@ impl Forwards {
         Ok(())
     }
 
-    /// Removes the commands that a verdict is about. An accepted one vouches for all before it.
+    /// Removes the commands that a reply covers. An acceptance also covers all earlier commands.
     fn decided(&self, id: u64, is_accepted: bool) -> Option<OnFailure> {
         let mut in_flight = self.in_flight.lock();
         let open = in_flight.as_mut()?;

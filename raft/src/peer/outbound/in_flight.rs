@@ -11,21 +11,17 @@ pub(super) struct InFlight<T>(Mutex<Table<T>>);
 struct Table<T> {
     next: u64,
     max: usize,
-    /// `None` once the connection has ended.
+    /// `None` once the connection has closed.
     open: Option<BTreeMap<u64, oneshot::Sender<T>>>,
 }
 
-/// Why a request cannot be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NotOpened {
-    /// Too many requests are in flight.
     Full,
-    /// The connection has ended.
     Closed,
 }
 
 impl<T> InFlight<T> {
-    /// Allows `max` requests at a time.
     pub(super) fn new(max: usize) -> Self {
         Self(Mutex::new(Table {
             next: 1,
@@ -34,7 +30,6 @@ impl<T> InFlight<T> {
         }))
     }
 
-    /// Opens a request.
     pub(super) fn open(&self) -> Result<InFlightRequest<T>, NotOpened> {
         let mut table = self.0.lock();
         let id = table.next;
@@ -62,13 +57,12 @@ impl<T> InFlight<T> {
         }
     }
 
-    /// Returns whether a reply is due.
     pub(super) fn is_waiting(&self) -> bool {
         let table = self.0.lock();
         table.open.as_ref().is_some_and(|open| !open.is_empty())
     }
 
-    /// Ends all requests: the connection has ended.
+    /// Fails all requests, because the connection has closed.
     pub(super) fn close(&self) {
         let open = self.0.lock().open.take();
         drop(open);
@@ -83,7 +77,7 @@ pub(super) struct InFlightRequest<T> {
 }
 
 impl<T> InFlightRequest<T> {
-    /// Waits for the reply. `None` if the connection has ended.
+    /// Waits for the reply. `None` if the connection has closed.
     pub(super) async fn reply(self) -> Option<T> {
         self.reply.await.ok()
     }

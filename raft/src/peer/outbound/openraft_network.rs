@@ -1,4 +1,4 @@
-//! openraft's network, over the connections of [`super`].
+//! openraft's network traits, implemented on the outbound connections.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -28,9 +28,9 @@ use crate::peer::auth::origin::is_plausible;
 use crate::peer::codec::append::append_body;
 use crate::peer::codec::messages::{Call, Reply};
 
-/// openraft's first pause before another request to an unreachable peer.
+/// openraft's initial backoff for an unreachable peer.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// Its longest pause. It ends early when the peer is back: see `node::tasks::backoff`.
+/// Maximum backoff. `node::tasks::backoff` resets it when the peer reconnects.
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
 /// Creates a network per peer. `S` is the type of its snapshots.
@@ -40,7 +40,7 @@ pub struct PeerNetworkFactory<S> {
 }
 
 impl<S> PeerNetworkFactory<S> {
-    /// A factory over the connections of `client`.
+    /// Creates a factory that uses the connections of `client`.
     pub fn new(client: PeerClient) -> Self {
         Self {
             client,
@@ -67,8 +67,8 @@ impl<S: SnapshotSource> RaftNetworkFactory<TypeConfig> for PeerNetworkFactory<S>
         self.network(target, false)
     }
 
-    /// openraft sends a heartbeat as an append stream of one request. It takes the control
-    /// connection, where it never waits behind a large request.
+    /// openraft sends a heartbeat as an append stream of one request. It uses the control
+    /// connection, so that large appends cannot delay it.
     async fn new_heartbeat_client(&mut self, target: NodeId, _node: &EmptyNode) -> Self::Network {
         self.network(target, true)
     }
@@ -89,7 +89,7 @@ type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 type AppendStream<'s> = BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>;
 
 impl<S: SnapshotSource> PeerNetwork<S> {
-    /// Sends a call on the control connection. It takes the soft limit of `option` at most.
+    /// Sends a call on the control connection, with the soft timeout of `option`.
     async fn call(&self, call: Call, action: RPCTypes, option: &RPCOption) -> RpcResult<Reply> {
         let within = option.soft_ttl();
         let deadline = Instant::now() + within;
@@ -168,8 +168,8 @@ impl<S: SnapshotSource> PeerNetwork<S> {
     }
 }
 
-/// Checks the vote in a reply to a request of term `asked`. A single reply must not use up the
-/// terms of later elections.
+/// Checks the vote in a reply to a request of term `asked`, so that a single reply cannot exhaust
+/// the term space.
 fn check_reply_vote(vote: Vote, asked: u64) -> RpcResult<Vote> {
     if is_plausible(vote.leader_id.term, asked) {
         Ok(vote)
@@ -223,7 +223,8 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            // It may end during the backoff below, and openraft's stream panics if it is polled after that.
+            // The input may finish during the backoff below, and openraft's stream panics if polled
+            // after that.
             let mut input = input.fuse();
             let (connection, first) = match self.peer.append.ready(option.soft_ttl()).await {
                 Ok(connection) => (connection, None),

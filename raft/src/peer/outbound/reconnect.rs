@@ -15,10 +15,9 @@ use crate::peer::task::Task;
 /// After a connection that lasted this long, the next attempt follows without a pause.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
-/// The nodes of a cluster do not start at the same moment: a peer that is not up yet is no warning.
+/// Nodes do not start simultaneously, so an unreachable peer is not logged for this long.
 const START_TOGETHER: Duration = Duration::from_secs(3);
 
-/// The kind of the warning about a peer that cannot be reached.
 const UNREACHABLE: &str = "unreachable";
 
 enum State<P> {

@@ -20,19 +20,18 @@ use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::limits::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_CHUNKS_IN_FLIGHT_MAX};
 use crate::peer::purpose::Purpose;
 
-/// The most replies that wait to be read. There are never as many.
+/// Capacity of the reply queue, which is never reached.
 const REPLIES_MAX: usize = 64;
 
 /// A snapshot that can be sent.
 pub trait SnapshotSource: Send + Sync + 'static {
     /// The length in bytes. It does not change.
     fn byte_len(&self) -> u64;
-    /// Reads up to `max` bytes at an offset without blocking the thread. Returns nothing only at
-    /// the end.
+    /// Reads up to `max` bytes at an offset without blocking the thread. Returns an empty buffer
+    /// only at the end.
     fn read(&self, offset: u64, max: usize) -> BoxFuture<'_, io::Result<Bytes>>;
 }
 
-/// Why a snapshot was not installed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SendError {
     #[error(transparent)]
@@ -68,7 +67,7 @@ impl OutboundProtocol for Snapshots {
         }
     }
 
-    /// Always, because the connection ends with the snapshot.
+    /// Always true, because the connection closes after the snapshot.
     fn is_waiting(&self) -> bool {
         true
     }

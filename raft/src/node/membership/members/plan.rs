@@ -1,52 +1,49 @@
-//! Decides the next change of the members.
+//! Plans the next membership change.
 //!
-//! The table says what each member is to be, and openraft's membership who gets the log and who votes. The
-//! leader changes the second until it agrees with the first, one step at a time. Each step follows from the
-//! present state alone, so a new leader continues where the last one stopped.
+//! The lock table has each member's target role, and openraft's membership has the actual voters
+//! and learners. The leader reconciles them one step at a time. Each step depends only on the
+//! current state, so a new leader continues where the previous one stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use evermind_lock::command::{ChangeMember, NodeId};
 use evermind_lock::member::{Member, Role};
 
-/// What the leader knows.
+/// The leader's view of the membership.
 #[derive(Debug, Clone, Default)]
 pub(super) struct View {
     pub(super) me: NodeId,
     pub(super) members: BTreeMap<NodeId, Member>,
-    /// The level of the cluster.
+    /// The cluster version.
     pub(super) level: u8,
-    /// A change of the voters has begun and is not finished (Raft paper, section 6).
+    /// True during joint consensus (Raft paper, section 6).
     pub(super) is_joint: bool,
     pub(super) voters: BTreeSet<NodeId>,
-    /// The nodes that get the log, voters included.
+    /// Voters and learners.
     pub(super) nodes: BTreeSet<NodeId>,
-    /// The nodes that answer.
+    /// Nodes that respond.
     pub(super) live: BTreeSet<NodeId>,
     /// The nodes that have kept up for long enough to vote.
     pub(super) ready: BTreeSet<NodeId>,
-    /// The nodes that have been silent for so long that another may take their place.
+    /// Nodes silent for so long that a new node at their address may replace them.
     pub(super) lost: BTreeSet<NodeId>,
-    /// The nodes that have been silent for so long that a learner may vote in their place.
+    /// Nodes silent for so long that a learner may replace them.
     pub(super) dead: BTreeSet<NodeId>,
-    /// The nodes whose clients still wait.
+    /// Nodes that still have waiting clients.
     pub(super) busy: BTreeSet<NodeId>,
 }
 
-/// The next change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
     /// Finish the change that another leader began.
     FinishJoint,
-    /// Send these nodes the log.
     AddLearners(BTreeSet<NodeId>),
-    /// Let exactly these nodes vote.
     SetVoters(BTreeSet<NodeId>),
-    /// Transfer the leadership, because this node is to leave.
+    /// Transfer leadership, because this node is leaving.
     HandOver(NodeId),
-    /// Send these nodes nothing more.
+    /// Stop replicating to these nodes.
     RemoveNodes(BTreeSet<NodeId>),
-    /// Record that a member leaves, because another takes its place.
+    /// Record that a member is leaving, because another replaces it.
     Change(ChangeMember),
     /// Record that a new member leaves, because its address is in use.
     Refuse(NodeId),
@@ -74,7 +71,7 @@ impl View {
         if !missing.is_empty() {
             return Some(Step::AddLearners(missing));
         }
-        // 2. A lost member whose address another node has taken leaves.
+        // 2. Remove a lost member whose address a new node has taken.
         if let Some(old) = self.replaced() {
             return Some(Step::Change(leave(old)));
         }
@@ -94,7 +91,7 @@ impl View {
                 replaces: Some(dead),
             }));
         }
-        // 3. The voters change in one step: a replacement never makes them one more or one less.
+        // 3. Change the voters in one step, so that a replacement never changes their number.
         let mut voters = self.next_voters();
         if voters != self.voters && !voters.is_empty() {
             if !voters.contains(&self.me) {
@@ -102,7 +99,8 @@ impl View {
                 if let Some(next) = fit.find(|node| self.live.contains(node)) {
                     return Some(Step::HandOver(*next));
                 }
-                // Only a voter can lead. So the new ones vote beside this node first.
+                // Only a voter can become leader, so this node stays a voter until the new ones are
+                // added.
                 voters.insert(self.me);
                 if voters == self.voters {
                     return None;
@@ -111,7 +109,7 @@ impl View {
             let is_safe = self.has_majority(&voters) && self.has_majority(&self.voters);
             return is_safe.then_some(Step::SetVoters(voters));
         }
-        // 4. What no longer votes gets no more log, and is then forgotten.
+        // 4. Stop replicating to former voters, then forget them.
         let is_gone = |node: &&NodeId| {
             let member = self.members.get(*node);
             !self.voters.contains(*node) && member.is_none_or(|member| member.role == Role::Leaving)
@@ -127,7 +125,7 @@ impl View {
             .map(Step::Forget)
     }
 
-    /// Returns whether the members are as they are to be.
+    /// Returns `true` if every member has its target role.
     pub(super) fn is_settled(&self) -> bool {
         let is_settled = |member: &Member| {
             let is_voter = self.voters.contains(&member.node);
@@ -156,7 +154,8 @@ impl View {
     }
 
     fn next_voters(&self) -> BTreeSet<NodeId> {
-        // Beside a lost predecessor it would be a fourth voter, and the next loss would cost the majority.
+        // Added next to a lost predecessor, it would be a fourth voter, and the next failure would
+        // lose the quorum.
         let joins = self.wanted(|member| {
             member.role == Role::Voter
                 && self.ready.contains(&member.node)
@@ -165,7 +164,7 @@ impl View {
         let stays = |node: &NodeId| match self.members.get(node).map(|member| member.role) {
             Some(Role::Voter) => true,
             Some(Role::Learner) | None => false,
-            // It votes until the member that takes its place can.
+            // A leaving member votes until its replacement can.
             Some(Role::Leaving) => {
                 let successors = self.successors(*node);
                 !successors.is_empty() && successors.is_disjoint(&joins)
@@ -175,18 +174,18 @@ impl View {
         staying.chain(&joins).copied().collect()
     }
 
-    /// Whether a member is to vote, and does not yet.
+    /// Returns `true` if a member is waiting for promotion to voter.
     fn is_joining(&self, member: &Member) -> bool {
         member.role == Role::Voter && !self.voters.contains(&member.node)
     }
 
-    /// The members that are to vote in the place of `node`. Several if one died before it could.
+    /// Returns the members that replace `node` as voter: several if one failed before promotion.
     fn successors(&self, node: NodeId) -> BTreeSet<NodeId> {
         self.wanted(|member| member.replaces == Some(node) && self.is_joining(member))
     }
 
-    /// The members whose address `member` took when it joined, and that do not leave yet. Several if a disk was lost
-    /// again before its node had caught up.
+    /// Returns the members, not yet leaving, whose address `member` took when it joined: several if
+    /// a disk was lost again before its node had caught up.
     fn predecessors(&self, member: &Member) -> impl Iterator<Item = NodeId> {
         let is_joining = self.is_joining(member);
         let others = self.members.values().filter(move |old| {
@@ -201,14 +200,15 @@ impl View {
         others.map(|old| old.node)
     }
 
-    /// A lost member whose successor has caught up.
+    /// Returns a lost member whose replacement has caught up.
     fn replaced(&self) -> Option<NodeId> {
         let ready = self.ready.iter().filter_map(|node| self.members.get(node));
         let mut old = ready.flat_map(|member| self.predecessors(member));
         old.find(|old| self.lost.contains(old))
     }
 
-    /// A voter whose last successor leaves before it has voted. It stays, unless it is lost.
+    /// Returns a voter whose last replacement is leaving before promotion. It stays unless it is
+    /// lost.
     fn deserted(&self) -> Option<NodeId> {
         let leaving = self.wanted(|member| member.role == Role::Leaving);
         let failed = leaving.difference(&self.voters);
@@ -221,7 +221,8 @@ impl View {
         })
     }
 
-    /// Whether a new member cannot get the log, because the one that it was to replace answers at their address.
+    /// Returns `true` if the member that `new` should replace is responding at their shared
+    /// address.
     fn is_address_in_use(&self, new: &Member) -> bool {
         let is_new = self.is_joining(new) || (new.role == Role::Learner && new.replaces.is_some());
         if !is_new || self.voters.contains(&new.node) || self.live.contains(&new.node) {
@@ -234,14 +235,15 @@ impl View {
         })
     }
 
-    /// The highest level that every member knows, if the cluster is below it.
+    /// Returns the highest cluster version that all members support, if it is above the current
+    /// one.
     pub(super) fn next_level(&self) -> Option<u8> {
         let known = self.members.values().map(|member| member.info.level).min();
         known.filter(|known| *known > self.level)
     }
 
-    /// A dead voter, and a learner that can vote in its place. One at a time, and none that a new node at the old
-    /// address replaces.
+    /// Returns a dead voter and a learner to replace it. Only one replacement runs at a time, and
+    /// none for a voter that a new node at its address is replacing.
     fn vacancy(&self) -> Option<(NodeId, NodeId)> {
         let voters = self.wanted(|member| member.role == Role::Voter);
         let is_vacant = |node: &&NodeId| {
@@ -250,14 +252,14 @@ impl View {
         };
         let dead = self.voters.intersection(&self.dead).find(is_vacant)?;
         let spare = self.spares().intersection(&self.ready).next().copied()?;
-        // A node that died before it could vote must not hold this up for ever.
+        // A node that failed before promotion must not block replacements for ever.
         let is_idle = voters
             .difference(&self.voters)
             .all(|node| self.dead.contains(node));
         (is_idle && self.has_majority(&self.voters)).then_some((*dead, spare))
     }
 
-    /// Whether a learner could take the place of a voter.
+    /// Returns `true` if a learner is available to replace a voter.
     pub(super) fn has_spare(&self) -> bool {
         !self.spares().is_empty()
     }

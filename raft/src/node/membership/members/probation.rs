@@ -1,4 +1,4 @@
-//! The time for which a new version must run before the leader raises the level by itself.
+//! The trial period that a new binary must pass before the leader raises the cluster version.
 
 use std::time::Duration;
 
@@ -6,13 +6,14 @@ use tokio::time::Instant;
 
 use super::plan::View;
 
-/// The level that every member knows, and since when. Each leader counts from its own first look.
+/// The cluster version that all members support, and when this leader first observed that.
 #[derive(Debug, Default)]
 pub(super) struct Probation(Option<(u8, Instant)>);
 
 impl Probation {
-    /// Returns the level to raise the cluster to, once every member has known it for `time`. A lost member restarts
-    /// the time: the new version may be why it is down, and its operator may need the old one.
+    /// Returns the new cluster version once all members have supported it for `time`. A lost member
+    /// restarts the period: the new binary may be the cause, and the operator may need to roll
+    /// back.
     pub(super) fn passed(&mut self, view: &View, time: Duration, now: Instant) -> Option<u8> {
         let before = self.0.take();
         let level = view.next_level().filter(|_| view.lost.is_empty())?;

@@ -1,4 +1,4 @@
-//! How well the nodes follow the leader.
+//! Tracks which nodes keep up with the leader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -8,23 +8,23 @@ use tokio::time::Instant;
 
 use super::Followed;
 
-/// A node keeps up if it lacks at most this many entries, or as many as came in the last [`RECENT`].
+/// A node keeps up if it lags by at most this many entries, or by the entries of the last
+/// [`RECENT`].
 const LAG_MAX: u64 = 1_000;
-/// See [`LAG_MAX`].
 const RECENT: Duration = Duration::from_millis(500);
 
-/// What a leader has observed in its term.
+/// The leader's observations in its current term.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// The end of the log, and when it was there.
+    /// Recent samples of the last log index.
     log: VecDeque<(Instant, u64)>,
     keeping_up_since: BTreeMap<NodeId, Instant>,
     silences: BTreeMap<NodeId, Duration>,
 }
 
 impl Progress {
-    /// Notes the state of all nodes, and the last index of the log of a leader that has led for `leading`. A
-    /// node may be silent for `silence_max` between two answers.
+    /// Records the status of all nodes and the leader's last log index. `leading` is the time since
+    /// its election, and `silence_max` the longest allowed gap between two responses.
     pub(super) fn observe(
         &mut self,
         now: Instant,
@@ -53,19 +53,16 @@ impl Progress {
         }
     }
 
-    /// The nodes that have kept up for so long.
     pub(super) fn kept_up_for(&self, time: Duration, now: Instant) -> BTreeSet<NodeId> {
         let since = self.keeping_up_since.iter();
         let ready = since.filter(|(_, since)| now - **since >= time);
         ready.map(|(node, _)| *node).collect()
     }
 
-    /// The nodes that keep up now.
     pub(super) fn live(&self) -> BTreeSet<NodeId> {
         self.keeping_up_since.keys().copied().collect()
     }
 
-    /// The nodes that have been silent for so long.
     pub(super) fn silent_for(&self, time: Duration) -> BTreeSet<NodeId> {
         let silences = self.silences.iter();
         let lost = silences.filter(|(_, silence)| **silence >= time);
@@ -92,7 +89,7 @@ mod tests {
         };
         assert!(!at(0, 0, Duration::ZERO));
         assert!(!at(9_000, 1_000, Duration::ZERO));
-        // One look at which it lacks more begins the time again.
+        // A single sample with too much lag restarts the period.
         assert!(!at(9_500, 1_001, Duration::ZERO));
         assert!(!at(10_000, 0, Duration::ZERO));
         assert!(!at(12_000, 0, 376 * MS));

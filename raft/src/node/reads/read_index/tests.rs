@@ -100,7 +100,8 @@ impl RaftNetworkV2<TypeConfig> for Followers {
     }
 }
 
-/// The followers may have elected another leader since they replied, and committed what the read must see.
+/// The followers may have elected another leader since they replied, and committed what the read
+/// must see.
 #[tokio::test]
 async fn replies_that_were_sent_before_a_read_do_not_confirm_it() {
     const LONG: Duration = Duration::from_mins(1);

@@ -1,4 +1,4 @@
-//! Resumes a wait that the cluster ended although its client is still connected.
+//! Resumes a wait that the cluster dropped although its client is still connected.
 
 use std::time::Duration;
 
@@ -15,16 +15,16 @@ use crate::node::writes::operations::Answer;
 ///
 /// The table recognises a repetition for [`IDEMPOTENCY_MS`] after the first decision. A client may
 /// repeat a request on another node as soon as it has sent it here, so this node's copy must reach
-/// the log before that decision can be dropped; otherwise it would take effect a second time. Of the
-/// 20 s that are left, 10 are for a body that arrives slowly: the limit counts from its end, and the
-/// repetition may be decided once its head was sent. The others cover the time between the last check
-/// of this limit (`Operations::send`) and the log:
+/// the log before that decision can be dropped; otherwise it would take effect a second time. Of
+/// the 20 s that are left, 10 are for a body that arrives slowly: the limit counts from its end,
+/// and the repetition may be decided once its head was sent. The others cover the time between the
+/// last check of this limit (`Operations::send`) and the log:
 ///
 /// 1. *This machine is suspended.* The limit is on a clock that counts suspended time
 ///    ([`Clocks::since_boot`](crate::node::Clocks::since_boot)), and is checked at every sending,
 ///    not only at the first.
 /// 2. *The command is in the buffers of a connection*, because this machine is suspended, cut off
-///    from the leader, or on a slow link. The leader rejects a command that was underway for more
+///    from the leader, or on a slow link. The leader rejects a command that was in transit for more
 ///    than 8 s ([`PeerConfig::forward_idle`](crate::peer::PeerConfig::forward_idle)).
 /// 3. *The command is in a leader that is suspended*, as its own or as another node's. The leader
 ///    proposes it in its old term. If the others decided anything meanwhile, they did so in a newer
@@ -32,11 +32,11 @@ use crate::node::writes::operations::Answer;
 ///    they did not, no repetition was decided either, and cluster time was stopped.
 pub(super) const SEND_IDEMPOTENT_WITHIN: Duration = Duration::from_millis(IDEMPOTENCY_MS - 20_000);
 
-/// A request that waits, as it came.
+/// The original request of a waiting acquire.
 pub(super) struct Resumable {
     pub(super) acquire: Acquire,
     pub(super) details: Details,
-    /// When it came, by [`Clocks::since_boot`](crate::node::Clocks::since_boot).
+    /// Arrival time, by [`Clocks::since_boot`](crate::node::Clocks::since_boot).
     pub(super) since: Duration,
 }
 

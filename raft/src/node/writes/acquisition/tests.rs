@@ -1,4 +1,3 @@
-//! Tests of [`super`].
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use evermind_lock::claim::Details;
@@ -82,7 +81,7 @@ fn a_wait_with_an_unknown_end_resumes_only_with_an_idempotency_key() {
     let (resume, rest) = resumable(true).resume(&unknown, waited).unwrap();
     assert_eq!(rest, Duration::from_secs(116));
     assert_eq!((resume.waited_ms, resume.attempts), (4_000, 9));
-    // Its client may have released it.
+    // The client may have released the lock.
     assert!(resumable(false).resume(&unknown, waited).is_none());
 }
 

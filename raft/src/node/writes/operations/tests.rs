@@ -1,4 +1,3 @@
-//! Tests of [`super`].
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use evermind_lock::command::Acquire;
@@ -7,7 +6,6 @@ use evermind_lock::outcome::{Granted, Outcome};
 
 use super::*;
 
-/// A time since boot.
 const NOW: Duration = Duration::from_secs(1_000);
 
 const LEADER_2: LeaderHint = LeaderHint::Remote { leader: 2, term: 5 };
@@ -278,8 +276,7 @@ async fn a_stopped_node_opens_no_operation() {
     assert_eq!(refused, Err(NodeError::Stopping));
 }
 
-/// A node that was considered dead submits a command for each of its waits, and one for each
-/// disconnect.
+/// A node that was considered dead submits one command per wait and one per disconnect.
 #[tokio::test]
 async fn an_internal_command_waits_for_room_and_is_not_dropped() {
     let mut operations = Operations::new(1, 1);
@@ -312,7 +309,7 @@ async fn an_internal_command_waits_for_room_and_is_not_dropped() {
     let queue = operations.internal.len() as u64;
     assert_eq!(opened + queue, 2 * waiting.len() as u64);
     assert!(is_full(&mut operations));
-    // The oldest operation is decided, which makes room for all of them.
+    // Deciding the oldest operation frees capacity for all of them.
     operations.decided(first, &granted(), &mut follow_ups);
     assert!(operations.internal.is_empty());
     assert_eq!(operations.due(LEADER_2, NOW).len() as u64, opened + queue);

@@ -17,7 +17,7 @@ fn member(node: NodeId, role: Role, replaces: Option<NodeId>) -> (NodeId, Member
     (node, member)
 }
 
-/// A node joins at the address of `old`, and gets the log.
+/// Adds a learner at the address of `old`.
 fn join_at(view: &mut View, node: NodeId, old: NodeId) {
     let (_, mut new) = member(node, Role::Voter, Some(old));
     new.info = view.members[&old].info.clone();
@@ -123,7 +123,7 @@ fn a_member_that_leaves_votes_until_its_successor_has_caught_up() {
 fn a_node_at_the_address_of_a_lost_member_takes_its_place() {
     let mut view = three();
     join_at(&mut view, 4, 2);
-    // It has caught up, and the other one may come back.
+    // The new node has caught up, but the old one may still come back.
     view.live.insert(4);
     let mut early = view.clone();
     early.ready.insert(4);
