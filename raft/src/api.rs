@@ -153,7 +153,7 @@ pub enum NodeError {
     TooManyOperations,
     /// Too many listings of this identity are waiting.
     #[error(
-        "16 listings of this identity are waiting on this node, and one runs at a time: send fewer at once"
+        "16 listings of this identity are already queued on this node: send fewer concurrently"
     )]
     TooManyListings,
     /// The leadership transfer failed; contains the reason.
@@ -161,7 +161,7 @@ pub enum NodeError {
     NotTransferred(String),
     /// The action needs a higher cluster version.
     #[error(
-        "this needs every node to run the new version: upgrade them, then run `evermind cluster upgrade`"
+        "this feature needs a newer cluster version: upgrade every node, then run `evermind cluster upgrade`"
     )]
     NotUpgraded,
     /// This node is stopping. Nothing was proposed.

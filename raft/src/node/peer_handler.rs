@@ -317,7 +317,7 @@ impl SnapshotSink for Incoming {
             // The file's own metadata is covered by its checksums. The sender's must agree with it.
             if file.snapshot_meta() != meta {
                 return Err(HandlerError(
-                    "the snapshot is not the announced one".to_owned(),
+                    "the snapshot does not match its announced metadata".to_owned(),
                 ));
             }
             let upto = meta.last_log_id;

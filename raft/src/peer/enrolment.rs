@@ -103,7 +103,7 @@ pub(crate) async fn serve_questions(
         let within = endpoint.config.handshake;
         let served = timeout(within, serve_question(endpoint, stream, reply)).await;
         if let Ok(Err(error)) = served {
-            tracing::debug!(%error, "a connection to this node, which belongs to no cluster yet, ended");
+            tracing::debug!(%error, "enrolment connection closed");
         }
     };
     let mut open = FuturesUnordered::new();

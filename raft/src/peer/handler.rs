@@ -28,7 +28,7 @@ pub struct HandlerError(pub String);
 
 /// The error of a node that is not the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this node does not lead")]
+#[error("this node is not the leader")]
 pub struct NotLeader {
     /// The leader, if it is known.
     pub leader: Option<NodeId>,

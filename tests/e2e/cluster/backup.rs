@@ -209,7 +209,7 @@ fn a_backup_goes_through_pipes_and_its_restore_is_reported() {
         "cluster transfer-leader",
         &format!("http://{}", new.http),
     );
-    run(alone, ENDS_WITHIN).failed(1, "no other node votes");
+    run(alone, ENDS_WITHIN).failed(1, "there is no other voter");
 }
 
 #[test]

@@ -53,7 +53,7 @@ fn a_cluster_is_bootstrapped_when_every_node_has_agreed() {
     let list = [1, 2, 3].map(|id| format!("{id}={}", cluster.peer_address(id)));
     cluster.node(1).start();
     cluster.node(3).start();
-    assert!(cluster.log_says(1, "waiting for a founding node node=2", SOON));
+    assert!(cluster.log_says(1, "waiting for an initial member node=2", SOON));
     // Nodes may address each other by different names.
     let spelled = list.join(",").replacen("127.0.0.1", "localhost", 1);
     cluster.node(2).start_with("--initial-cluster", &spelled);

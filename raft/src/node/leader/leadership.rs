@@ -220,7 +220,7 @@ impl LeaderWatch {
             if throttle.allow(leader, UNREACHED) {
                 tracing::warn!(
                     leader,
-                    "the leader cannot reach this node, so this node takes no requests; hint: check that the \
+                    "the leader cannot reach this node, so this node rejects requests; hint: check that the \
                      leader's --initial-cluster has the address of node {}'s --peer-listen, and that the leader \
                      can connect to it",
                     self.state.id
@@ -234,11 +234,11 @@ impl LeaderWatch {
                 tracing::warn!(
                     leader,
                     applied = self.state.applied_index(),
-                    "this node is behind and takes no requests until it has applied what is committed"
+                    "this node is lagging, and rejects requests until it has applied the committed entries"
                 );
             }
         } else if lag.is_zero() && throttle.resolve(leader, BEHIND) {
-            tracing::info!(leader, "this node has caught up and takes requests again");
+            tracing::info!(leader, "this node has caught up and serves requests again");
         }
     }
 }

@@ -37,7 +37,7 @@ impl Node {
         };
         let transferred = match state.leader() {
             LeaderHint::Local { .. } if to.is_none() && !has_other_voter() => {
-                Err("no other node votes".to_owned())
+                Err("there is no other voter".to_owned())
             }
             LeaderHint::Local { .. } => transfer(&self.inner.raft, state, to).await,
             LeaderHint::Remote { leader, .. } => {
@@ -72,7 +72,7 @@ pub(crate) async fn transfer(
         Some(to) if to == me || fit.contains(&to) => to,
         Some(to) => {
             return Err(format!(
-                "node {to} does not vote, or this node does not lead"
+                "node {to} is not a voter, or this node is not the leader"
             ));
         }
     };

@@ -197,7 +197,9 @@ impl Default for Environment {
             connector: Arc::new(Tcp),
             clocks: Arc::new(SystemClocks),
             // Disk ids and handshake proofs are worthless without randomness.
-            random: Arc::new(|bytes| getrandom::fill(bytes).expect("the system gives randomness")),
+            random: Arc::new(|bytes| {
+                getrandom::fill(bytes).expect("the system provides randomness")
+            }),
         }
     }
 }
@@ -206,10 +208,10 @@ impl Default for Environment {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The node id is 0.
-    #[error("a node's id is 1 or more")]
+    #[error("the node id must be 1 or greater")]
     NodeId,
     /// The node is not an initial member.
-    #[error("node {node} is not in the initial cluster, which has {members:?}")]
+    #[error("node {node} is not in the initial cluster, whose members are {members:?}")]
     NotAMember {
         /// The id of this node.
         node: NodeId,
@@ -218,13 +220,13 @@ pub enum StartError {
     },
     /// `--found` is still set on a node that bootstrapped alone and has since been joined by
     /// others. After a disk loss it would bootstrap a second cluster.
-    #[error("--found is set, and other nodes have joined this one")]
+    #[error("--found is still set, but other nodes have joined this node's cluster")]
     StillFounds,
     /// The data directory is empty, and no cluster is configured.
     #[error("the data directory is empty, and neither --initial-cluster nor --join is set")]
     NoCluster,
     /// An initial member refused the bootstrap.
-    #[error("the cluster was not founded, because node {node} refuses: {why}")]
+    #[error("the cluster was not bootstrapped, because node {node} refused: {why}")]
     NotFounded {
         /// The member that refused.
         node: NodeId,
@@ -233,26 +235,26 @@ pub enum StartError {
     },
     /// This node lost its disk and would bootstrap a second cluster.
     #[error(
-        "the cluster was not founded: node {by} belongs to a cluster that has this node as a member"
+        "the cluster was not bootstrapped: node {by} belongs to a cluster that already lists this node as a member"
     )]
     HasCluster {
         /// The peer that lists this node as a member.
         by: NodeId,
     },
     /// The cluster refused the join request.
-    #[error("the cluster does not let this node join: {why}")]
+    #[error("the cluster refused the join request: {why}")]
     NotJoined {
         /// The reason that the cluster gave.
         why: String,
     },
     /// The TLS certificate was issued for another node, so peers would reject it.
-    #[error("the TLS certificate is not that of node {node}, which this node is")]
+    #[error("this is node {node}, but the TLS certificate was issued for another node")]
     WrongCertificate {
         /// The id of this node.
         node: NodeId,
     },
     /// This binary does not support the cluster version.
-    #[error("the cluster is at level {0}, and this program knows levels up to {LEVEL_MAX}")]
+    #[error("the cluster version is {0}, but this binary supports versions up to {LEVEL_MAX}")]
     TooOld(u8),
     /// The data directory cannot be used.
     #[error(transparent)]
@@ -270,7 +272,7 @@ pub enum StartError {
     #[error(transparent)]
     StateMachine(#[from] StateOpenError),
     /// openraft failed to start.
-    #[error("consensus does not start: {0}")]
+    #[error("failed to start Raft: {0}")]
     Consensus(String),
 }
 
@@ -294,7 +296,7 @@ impl StartError {
         match self {
             Self::NodeId => Some("--node-id 1".to_owned()),
             Self::NotAMember { .. } => Some(
-                "--initial-cluster lists every founding node as id=host:port, including this one"
+                "--initial-cluster must list every initial member as id=host:port, including this one"
                     .to_owned(),
             ),
             Self::NoCluster => Some(
@@ -303,7 +305,7 @@ impl StartError {
                     .to_owned(),
             ),
             Self::StillFounds => Some(
-                "remove --found: if this node lost its disk, it would found a second cluster, and grant locks that are \
+                "remove --found: if this node lost its disk, it would bootstrap a second cluster, and grant locks that are \
                  held in this one"
                     .to_owned(),
             ),
@@ -311,17 +313,17 @@ impl StartError {
                 "this node has lost its data: {REPLACE_OR_RESTORE}"
             )),
             Self::NotFounded { .. } => Some(format!(
-                "if the cluster has never served, empty the data directories of all founding nodes and start again; if \
+                "if the cluster has never served, empty the data directories of all initial members and start again; if \
                  this node belonged to it, its data is lost: {REPLACE_OR_RESTORE}"
             )),
             Self::NotJoined { why } if why.starts_with(ADDRESS_IN_USE) => Some(
                 "give this node another --advertise-peer, or stop the other node and use a token that replaces it".to_owned(),
             ),
             Self::NotJoined { .. } => {
-                Some("make a new token with `evermind cluster token`".to_owned())
+                Some("create a new token with `evermind cluster token`".to_owned())
             }
             Self::WrongCertificate { node } => Some(format!(
-                "`evermind tls sign --node {node}=HOST` makes one; then start the node again, with the same data \
+                "`evermind tls sign --node {node}=HOST` issues the right certificate; then start the node again, with the same data \
                  directory"
             )),
             Self::TooOld(_) => Some("start the node with a newer version".to_owned()),

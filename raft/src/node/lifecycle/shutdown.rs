@@ -32,9 +32,9 @@ pub enum StopReason {
     /// openraft stopped with a fatal error.
     #[error("consensus stopped: {0}")]
     Consensus(Fatal<TypeConfig>),
-    /// A peer has recorded another data directory for this node.
+    /// A peer has recorded a different data directory for this node.
     #[error(
-        "node {peer} has recorded another data directory for node {node}: votes and entries that the cluster relies \
+        "node {peer} has recorded a different data directory for node {node}: votes and entries that the cluster relies \
          on may be missing in this one"
     )]
     WrongDataDir {
@@ -103,7 +103,7 @@ impl Shutdown {
         self.reason.send_if_modified(|first| {
             let is_first = first.is_none();
             if is_first {
-                tracing::error!(%reason, "the node stops");
+                tracing::error!(%reason, "stopping the node after a fatal error");
                 *first = Some(reason);
             }
             is_first

@@ -130,7 +130,7 @@ impl Admission for PeerAdmission {
                 if self.state.log_throttle.allow(node, "too old") {
                     tracing::warn!(
                         node,
-                        "a node's version is too old for the cluster; hint: `evermind cluster` shows the versions"
+                        "a node's binary does not support the cluster version; hint: `evermind cluster` shows the versions"
                     );
                 }
             }

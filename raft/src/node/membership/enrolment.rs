@@ -129,7 +129,7 @@ impl Newcomer<'_> {
             EnrolRequest::Propose { cluster, node } => (node, cluster, false),
             EnrolRequest::Found { cluster, node } => (node, cluster, true),
             EnrolRequest::Join { .. } | EnrolRequest::JoinReplacing { .. } => {
-                return EnrolReply::NotNow("it belongs to no cluster itself".to_owned());
+                return EnrolReply::NotNow("the contacted node belongs to no cluster".to_owned());
             }
         };
         if node != me {
@@ -140,13 +140,15 @@ impl Newcomer<'_> {
                 return EnrolReply::Accepted;
             }
             Enrolment::Founder(_) | Enrolment::Member(_) => {
-                return EnrolReply::Refused("it founds or has another cluster".to_owned());
+                return EnrolReply::Refused(
+                    "it is bootstrapping or belongs to another cluster".to_owned(),
+                );
             }
             Enrolment::Proposed(own) if is_final && own == cluster => Enrolment::Member(cluster),
             // The cluster may have run meanwhile, with votes of this node that are now forgotten.
             _ if is_final => {
                 return EnrolReply::Refused(
-                    "it has lost its data directory since the founding began".to_owned(),
+                    "it has lost its data directory since the bootstrap began".to_owned(),
                 );
             }
             Enrolment::Proposed(own) if own < cluster => return EnrolReply::Outbid,
@@ -201,7 +203,7 @@ impl Newcomer<'_> {
             let request = EnrolRequest::Found { cluster, node };
             self.ask_until_accepted(node, address, &request).await?;
         }
-        tracing::info!(nodes = self.founders.len(), "founded the cluster");
+        tracing::info!(nodes = self.founders.len(), "bootstrapped the cluster");
         Ok(true)
     }
 
@@ -224,7 +226,7 @@ impl Newcomer<'_> {
             };
             if logged_at.is_none_or(|at: Instant| at.elapsed() >= LOG_EVERY) {
                 logged_at = Some(Instant::now());
-                tracing::info!(node, address, %why, "waiting for a founding node");
+                tracing::info!(node, address, %why, "waiting for an initial member");
             }
             sleep(RETRY_AFTER).await;
         }

@@ -26,7 +26,7 @@ pub(crate) async fn join(
     let identity = &endpoint.identity;
     let refused = |why: &str| EnrolReply::Refused(why.to_owned());
     let Some(terms) = token.verify(identity.secret.as_ref()) else {
-        return refused("the token was not made with this cluster's secret");
+        return refused("the token was not created with this cluster's secret");
     };
     let Some(cluster) = identity.cluster.filter(|own| *own == terms.cluster) else {
         return refused("the token is for another cluster");
@@ -38,10 +38,10 @@ pub(crate) async fn join(
         (state.table).read(|table| (table.global_prefix().is_some(), table.level()));
     if !is_founded {
         // The ids of the initial members are not recorded yet.
-        return EnrolReply::NotNow("the cluster is being founded".to_owned());
+        return EnrolReply::NotNow("the cluster is still bootstrapping".to_owned());
     }
     if from.info.level < level {
-        return refused("its version is too old for the cluster");
+        return refused("its binary does not support the cluster version");
     }
     let event = match begin_audit(state, from, role, terms.replaces).await {
         Ok(event) => event,
@@ -71,7 +71,7 @@ pub(crate) async fn join(
         if ended.is_err() {
             tracing::warn!(
                 event = event.0,
-                "the audit log has no outcome for a node that joins"
+                "failed to record the outcome of a join in the audit log"
             );
         }
     }

@@ -164,9 +164,12 @@ impl Leader<'_> {
                     .preferred(&ready)
                     .filter(|_| Instant::now() >= hand_over_at)
                 {
-                    tracing::info!(to, "handing over to a node that is preferred as the leader");
+                    tracing::info!(
+                        to,
+                        "transferring leadership to a node with a higher leader priority"
+                    );
                     if let Err(why) = transfer(self.raft, self.state, Some(to)).await {
-                        tracing::warn!(%why, "the preferred node does not lead; trying again later");
+                        tracing::warn!(%why, "leadership transfer to the preferred node failed; retrying later");
                     }
                     hand_over_at = Instant::now() + self.wait;
                 }
@@ -174,9 +177,9 @@ impl Leader<'_> {
                 continue;
             }
             if let Some(step) = view.next() {
-                tracing::info!(?step, "changing the members");
+                tracing::info!(?step, "changing the membership");
                 if let Err(why) = self.take(step).await {
-                    tracing::warn!(%why, "the members did not change; trying again");
+                    tracing::warn!(%why, "the membership change failed; retrying");
                 }
                 stalled_since = None;
             } else if stalled_since.get_or_insert_with(Instant::now).elapsed() >= STALLED_AFTER {
@@ -184,7 +187,7 @@ impl Leader<'_> {
                 let behind: Vec<_> = view.nodes.difference(&view.ready).collect();
                 tracing::warn!(
                     ?behind,
-                    "a change of the members waits for nodes that are down or do not keep up; hint: start or remove them"
+                    "a membership change is waiting for nodes that are down or lagging; hint: start or remove them"
                 );
             }
             sleep(LOOK_EVERY).await;
@@ -197,9 +200,12 @@ impl Leader<'_> {
             && let Some(level) = probation.passed(view, time, Instant::now())
             && self.state.peers.older_than(level).is_none()
         {
-            tracing::info!(level, "every node runs the new version; raising the level");
+            tracing::info!(
+                level,
+                "every node runs the new binary; raising the cluster version"
+            );
             if let Err(why) = self.propose(Action::RaiseLevel(level)).await {
-                tracing::warn!(%why, "the level was not raised; trying again");
+                tracing::warn!(%why, "failed to raise the cluster version; retrying");
             }
         }
     }
@@ -305,7 +311,7 @@ impl Leader<'_> {
         let changed = self.raft.change_membership(change, true).await;
         changed.map(drop).map_err(|error| match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
-                "this node leads no more".to_owned()
+                "this node is no longer the leader".to_owned()
             }
             error => error.to_string(),
         })
@@ -321,7 +327,7 @@ impl Leader<'_> {
             let _ = applied.send(is_rejected);
         };
         if !propose(self.state, self.raft, self.term, command, on_result).await {
-            return Err("this node leads no more".to_owned());
+            return Err("this node is no longer the leader".to_owned());
         }
         match timeout(APPLIED_WITHIN, result).await {
             Ok(Ok(false)) => Ok(()),

@@ -43,10 +43,10 @@ pub(crate) async fn run(state: Arc<NodeState>, log: LogStore, witness: Arc<PeerW
         if is_stalled {
             tracing::error!(
                 "the disk is stalled: a write to the data directory has not completed for 3 s, so this node \
-                 takes no requests and does not lead; hint: check the volume, and whether its file system is frozen"
+                 rejects requests and cannot be the leader; hint: check the volume, and whether its file system is frozen"
             );
         } else {
-            tracing::info!("the disk completes writes again");
+            tracing::info!("the disk is no longer stalled");
         }
     }
 }

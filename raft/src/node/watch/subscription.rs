@@ -52,7 +52,7 @@ pub struct EventBatch {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EventsLost {
     /// This node does not have the events at the requested position.
-    #[error("the events behind this cursor are no longer on this node")]
+    #[error("the events after this cursor are no longer on this node")]
     Gone {
         /// The oldest position from which this node has all events.
         oldest: EventPosition,

@@ -17,7 +17,7 @@ pub enum PeerRejection {
     #[error("it is not the expected node")]
     WrongNode,
     /// The two nodes speak different versions of the protocol.
-    #[error("it speaks another version of the protocol")]
+    #[error("it uses a different protocol version")]
     VersionMismatch,
     /// The secrets differ, or only one of the nodes has one.
     #[error("the cluster secrets differ")]
@@ -27,7 +27,7 @@ pub enum PeerRejection {
     DiskRefused,
     /// The recorded incarnation is higher: the data directory was restored from an older copy. Or
     /// it is a copy of the directory of a node that still runs.
-    #[error("its data directory is an older copy of the one that it ran on last")]
+    #[error("its data directory is an older copy of the directory that it last used")]
     OlderCopy,
     /// The incarnation is implausibly high.
     #[error("its incarnation is implausible")]
@@ -39,16 +39,16 @@ pub enum PeerRejection {
     #[error("it was removed from the cluster")]
     Removed,
     /// One node's binary does not support the other node's cluster version.
-    #[error("its version and the cluster's level do not fit together")]
+    #[error("a node's binary does not support the cluster version")]
     TooOld,
     /// The node belongs to no cluster yet.
     #[error("it belongs to no cluster yet")]
     NotEnrolled,
     /// The rejecting node cannot persist the peer's disk history.
-    #[error("the data directory of the node that refuses cannot be written")]
+    #[error("the rejecting node cannot write to its data directory")]
     NotRecorded,
     /// The peer's certificate was issued for another node.
-    #[error("its certificate is not that of the node that it says it is")]
+    #[error("its certificate does not match its node id")]
     WrongCertificate,
 }
 

@@ -58,7 +58,9 @@ pub struct JoinToken {
 
 /// The error for a string that is not a join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not a join token: it begins with {PREFIX} or {PREFIX_REPLACES}, and is longer")]
+#[error(
+    "not a join token: expected a complete token that starts with {PREFIX} or {PREFIX_REPLACES}"
+)]
 pub struct NotAToken;
 
 impl JoinToken {

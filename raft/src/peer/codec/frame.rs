@@ -16,9 +16,9 @@ const READ_BYTES_MIN: usize = 16 << 10;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
-    #[error("a frame of {length} bytes where 1 to {max} are allowed")]
+    #[error("invalid frame length {length}: expected 1 to {max} bytes")]
     Length { length: u32, max: usize },
-    #[error("the connection was closed within a frame")]
+    #[error("the connection was closed in the middle of a frame")]
     CutShort,
     #[error(transparent)]
     Io(#[from] io::Error),

@@ -49,7 +49,7 @@ pub(crate) enum MessageError {
     OutOfPlace(Kind),
     #[error("a truncated frame")]
     Short,
-    #[error("more is in flight than allowed")]
+    #[error("too many requests in flight")]
     TooMuch,
     #[error("{0}, which this peer must not send")]
     NotItsOwn(&'static str),

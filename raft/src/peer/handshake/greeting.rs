@@ -107,13 +107,13 @@ pub(crate) enum HandshakeMessage {
 /// A frame is not a message of the handshake.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
-    #[error("not our protocol")]
+    #[error("not the Evermind peer protocol")]
     Foreign,
     #[error("protocol version {0}, this node has {PROTOCOL}")]
     Version(u16),
     #[error(transparent)]
     Codec(#[from] codec::CodecError),
-    #[error("{0} bytes about a node")]
+    #[error("the node description is too large: {0} bytes")]
     Info(usize),
 }
 

@@ -139,8 +139,8 @@ impl Server {
                 let what = format!("peer {node} violated the protocol: {error}");
                 self.warn(&what, Some(from));
             }
-            Err(error) => tracing::debug!(node, %purpose, %error, "connection of peer ended"),
-            Ok(()) => tracing::debug!(node, %purpose, "connection of peer ended"),
+            Err(error) => tracing::debug!(node, %purpose, %error, "peer connection closed"),
+            Ok(()) => tracing::debug!(node, %purpose, "peer connection closed"),
         }
     }
 

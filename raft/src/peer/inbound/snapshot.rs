@@ -72,7 +72,9 @@ async fn receive(
 ) -> Result<SnapshotReply, HandlerError> {
     // 1. The metadata. A peer may send a snapshot only under its own vote.
     let Piece::Begin(begin) = next(&mut pieces, idle).await? else {
-        return Err(HandlerError("it does not begin with its metadata".into()));
+        return Err(HandlerError(
+            "the snapshot does not start with its metadata".into(),
+        ));
     };
     let bytes = begin.bytes;
     let (vote, meta) = begin.into_parts();
@@ -88,7 +90,7 @@ async fn receive(
                 received += chunk.len() as u64;
                 if received > bytes {
                     return Err(HandlerError(format!(
-                        "more than the announced {bytes} bytes"
+                        "received more than the announced {bytes} bytes"
                     )));
                 }
                 sink.write(chunk).await.map_err(io)?;
@@ -112,7 +114,9 @@ async fn receive(
                     "expected offset {received}, got {offset}"
                 )));
             }
-            Piece::Begin(_) => return Err(HandlerError("it begins twice".into())),
+            Piece::Begin(_) => {
+                return Err(HandlerError("the snapshot metadata was sent twice".into()));
+            }
         }
     }
     // 3. Install it. That may take longer than the sender waits for a reply, so it is notified

@@ -25,7 +25,7 @@ pub enum ReadIndexError {
     #[error("no read index from the leader: {0}")]
     Unreachable(String),
     /// The node is not the leader.
-    #[error("that node does not lead")]
+    #[error("that node is not the leader")]
     NotLeader {
         /// The leader that the node reported, if any.
         leader: Option<NodeId>,
@@ -132,7 +132,7 @@ impl PeerClient {
         let connection = connection.map_err(|reason| reason.to_string())?;
         match connection.call(Call::HandOver(to), within).await {
             Ok(Reply::HandOver(Ok(()))) => Ok(()),
-            Ok(Reply::HandOver(Err(_))) => Err("that node does not lead".to_owned()),
+            Ok(Reply::HandOver(Err(_))) => Err("that node is not the leader".to_owned()),
             Ok(Reply::Failed(reason)) => Err(reason),
             Ok(_) => Err("unexpected reply".to_owned()),
             Err(error) => Err(error.to_string()),

@@ -104,7 +104,7 @@ pub(in crate::peer) async fn dial(
             address,
             source,
             reason = %error,
-            "DNS does not lead to the peer; using the IP address that it connects from"
+            "the peer is unreachable at its DNS addresses; using the IP address that it connects from"
         );
     }
     Ok(peer)

@@ -9,11 +9,11 @@ use crate::peer::handshake::HandshakeError;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectionError {
-    #[error("its address is not known")]
+    #[error("the peer's address is unknown")]
     NoAddress,
     #[error("{0}")]
     Dns(io::Error),
-    #[error("{error} (DNS has {target} for {address})")]
+    #[error("{error} ({address} resolves to {target})")]
     Resolved {
         address: String,
         target: String,
@@ -27,7 +27,7 @@ pub(crate) enum ConnectionError {
     Handshake(#[from] HandshakeError),
     #[error(transparent)]
     Frame(#[from] FrameError),
-    #[error("it violated the protocol: {0}")]
+    #[error("the peer violated the protocol: {0}")]
     Message(#[from] MessageError),
     #[error("cannot write: {0}")]
     Write(io::Error),

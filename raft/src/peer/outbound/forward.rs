@@ -22,7 +22,7 @@ pub enum ForwardError {
     #[error("cannot reach the leader: {0}")]
     Unreachable(String),
     /// The node is not the leader, and rejected the command.
-    #[error("that node does not lead")]
+    #[error("that node is not the leader")]
     NotLeader {
         /// The leader that the node reported, if any.
         leader: Option<NodeId>,

@@ -40,7 +40,7 @@ pub(crate) enum SendError {
     Lost,
     #[error("no progress for {0:?}")]
     Idle(Duration),
-    #[error("the peer failed to install it: {0}")]
+    #[error("the peer failed to install the snapshot: {0}")]
     Failed(String),
     #[error("cannot read the snapshot: {0}")]
     Read(io::Error),

@@ -10,12 +10,12 @@ pub(crate) const LOG_DAMAGED: &str = "the log is damaged";
 /// A node with an empty data directory waits.
 pub(crate) const NO_CLUSTER: &str = "it belongs to no cluster";
 /// A node with an empty data directory tried to bootstrap a cluster, and its peers refused.
-pub(crate) const NOT_FOUNDED: &str = "the cluster was not founded";
+pub(crate) const NOT_FOUNDED: &str = "the cluster was not bootstrapped";
 pub(crate) const DISK_STALLED: &str = "the disk is stalled: a write";
 /// A DNS look-up failed, or has no answer yet.
 pub(crate) const DNS_FAILED: &str = "DNS look-up of";
 /// A peer was found without DNS.
-pub(crate) const DNS_BYPASSED: &str = "DNS does not lead to the peer";
+pub(crate) const DNS_BYPASSED: &str = "the peer is unreachable at its DNS addresses";
 pub(crate) const NO_SPACE: &str = "No space left";
 pub(crate) const TOO_MANY_FILES: &str = "Too many open files";
 
