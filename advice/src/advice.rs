@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_that_many_need_all_the_time_stands_for_too_much() {
+    fn a_lock_that_is_always_contended_needs_finer_keys() {
         let mut full = lock(5_000);
         full.asked.lease_ms = 3_000;
         full.counts.busy_ms = 810_000;

@@ -36,7 +36,7 @@ pub(super) struct LockRecord {
     /// Parameters of the most recent acquire.
     pub(super) asked: Asked,
     period: u64,
-    present: Period,
+    current: Period,
     last: Period,
     open: Vec<Open>,
     /// Recently expired grants, oldest first.
@@ -52,7 +52,7 @@ impl LockRecord {
             resource,
             asked: Asked::default(),
             period: at_ms / PERIOD_MS,
-            present: Period::default(),
+            current: Period::default(),
             last: Period::default(),
             open: Vec::new(),
             expired: VecDeque::new(),
@@ -67,7 +67,7 @@ impl LockRecord {
         if self.period + 1 < now_ms / PERIOD_MS {
             return 0;
         }
-        let counts = &self.present.counts;
+        let counts = &self.current.counts;
         counts.waited + counts.refused + counts.refused_at_once
     }
 
@@ -75,14 +75,14 @@ impl LockRecord {
     pub(super) fn recent(&mut self, now_ms: u64) -> Period {
         self.turn(now_ms);
         self.count_busy(now_ms);
-        self.last.plus(&self.present)
+        self.last.plus(&self.current)
     }
 
     fn turn(&mut self, now_ms: u64) {
         let period = now_ms / PERIOD_MS;
         while self.period < period {
             self.count_busy((self.period + 1) * PERIOD_MS);
-            self.last = std::mem::take(&mut self.present);
+            self.last = std::mem::take(&mut self.current);
             // Periods before the previous one are discarded.
             self.period = (self.period + 1).max(period - 1);
             self.busy_since_ms = self.busy_since_ms.max(self.period * PERIOD_MS);
@@ -92,7 +92,7 @@ impl LockRecord {
     fn count_busy(&mut self, until_ms: u64) {
         if !self.open.is_empty() {
             let busy_ms = until_ms.saturating_sub(self.busy_since_ms);
-            let counts = &mut self.present.counts;
+            let counts = &mut self.current.counts;
             counts.busy_ms += u32::try_from(busy_ms).unwrap_or(0);
         }
         self.busy_since_ms = self.busy_since_ms.max(until_ms);
@@ -102,7 +102,7 @@ impl LockRecord {
         let (now_ms, asked) = (event.at_ms, event.asked);
         self.turn(now_ms);
         let waited_ms = now_ms.saturating_sub(asked.since_ms);
-        let counts = &mut self.present.counts;
+        let counts = &mut self.current.counts;
         match event.change {
             LockChange::Queued(_) => {
                 self.queue += 1;
@@ -114,7 +114,7 @@ impl LockRecord {
                     counts.waited += 1;
                     self.queue = self.queue.saturating_sub(1);
                 }
-                self.present.waits.add(waited_ms);
+                self.current.waits.add(waited_ms);
                 self.asked = asked;
                 self.open(token, now_ms, asked);
             }
@@ -138,7 +138,7 @@ impl LockRecord {
                     counts.gave_up += 1;
                     ArrivalEnd::GaveUp
                 };
-                self.present.cut_waits.add(waited_ms);
+                self.current.cut_waits.add(waited_ms);
                 self.arrived(asked, end, waited_ms);
             }
             LockChange::Used(LockUse::RefusedAtOnce) => {
@@ -151,7 +151,7 @@ impl LockRecord {
                 counts.extended += 1;
                 let mut open = self.open.iter_mut();
                 if let Some(open) = open.find(|open| open.fencing_token == token) {
-                    (self.present.gaps).add(now_ms.saturating_sub(open.renewed_ms));
+                    (self.current.gaps).add(now_ms.saturating_sub(open.renewed_ms));
                     open.renewed_ms = now_ms;
                     open.is_extended = true;
                 }
@@ -200,12 +200,12 @@ impl LockRecord {
         let held_ms = until_ms.saturating_sub(open.granted_ms);
         let has_worked = matches!(end, ArrivalEnd::Released | ArrivalEnd::ReleasedLate);
         if has_worked && open.is_extended {
-            self.present
+            self.current
                 .gaps
                 .add(until_ms.saturating_sub(open.renewed_ms));
         } else if has_worked {
-            self.present.holds.add(held_ms);
-            let longest_ms = &mut self.present.counts.longest_hold_ms;
+            self.current.holds.add(held_ms);
+            let longest_ms = &mut self.current.counts.longest_hold_ms;
             *longest_ms = (*longest_ms).max(u32::try_from(held_ms).unwrap_or(u32::MAX));
         }
         let end = match end {
@@ -224,13 +224,13 @@ impl LockRecord {
         while let Some(open) = self.expired.pop_front() {
             let after_ms = now_ms.saturating_sub(open.renewed_ms);
             if after_ms <= lease_ms * LATE_LEASES {
-                self.present.counts.too_late += 1;
+                self.current.counts.too_late += 1;
                 self.held(&open, now_ms, ArrivalEnd::ReleasedLate);
                 return;
             }
             // The lease may be far too short, or this may be a retried release. So count the event,
             // but not its time as a hold.
-            self.present.counts.too_late +=
+            self.current.counts.too_late +=
                 u32::from(self.expired.is_empty() && after_ms <= PERIOD_MS);
         }
     }
@@ -240,7 +240,7 @@ impl LockRecord {
         // The longest identity and key, plus their reference counts.
         let name = KEY_BYTES_MAX + IDENTITY_BYTES_MAX + 64;
         let arrivals = self.arrivals.as_ref();
-        name + self.present.heap_bytes()
+        name + self.current.heap_bytes()
             + self.last.heap_bytes()
             + (self.open.capacity() + self.expired.capacity()) * size_of::<Open>()
             + arrivals.map_or(0, |arrivals| size_of::<Arrivals>() + arrivals.heap_bytes())

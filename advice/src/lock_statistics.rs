@@ -59,7 +59,7 @@ pub struct LockStatistics {
     period: u64,
     hot: HotKeys,
     /// Index into `records`, by hash of the lock's name.
-    places: HashMap<u64, usize, BuildHasherDefault<HashedAlready>>,
+    slots: HashMap<u64, usize, BuildHasherDefault<HashedAlready>>,
     records: Vec<LockRecord>,
     /// In the order of `records`.
     uses: Vec<Usage>,
@@ -81,7 +81,7 @@ impl LockStatistics {
             failovers: Failovers::new(),
             period: since_ms / PERIOD_MS,
             hot: HotKeys::new(),
-            places: HashMap::default(),
+            slots: HashMap::default(),
             records: Vec::new(),
             uses: Vec::new(),
             shares: BTreeMap::new(),
@@ -99,13 +99,13 @@ impl LockStatistics {
     /// Counts a lock event.
     pub fn note(&mut self, event: &LockEvent) {
         let hash = self.hasher.hash_one(&event.resource);
-        let known = self.places.get(&hash).copied();
+        let known = self.slots.get(&hash).copied();
         let is_arrival = match event.change {
             LockChange::Granted(_, ticket) => ticket.is_none(),
             LockChange::Queued(_) | LockChange::Used(LockUse::RefusedAtOnce) => true,
             _ => false,
         };
-        let place = if is_arrival {
+        let slot = if is_arrival {
             self.turn(event.at_ms);
             let uses = self.hot.count(hash);
             self.until_search = self.until_search.saturating_sub(1);
@@ -113,15 +113,15 @@ impl LockStatistics {
         } else {
             known
         };
-        let Some(place) = place else {
+        let Some(slot) = slot else {
             return;
         };
         if is_arrival {
-            let uses = &mut self.uses[place].uses;
+            let uses = &mut self.uses[slot].uses;
             *uses = uses.saturating_add(1);
-            self.keep_arrivals(place, event.at_ms);
+            self.keep_arrivals(slot, event.at_ms);
         }
-        self.records[place].note(event);
+        self.records[slot].note(event);
     }
 
     fn turn(&mut self, now_ms: u64) {
@@ -148,26 +148,26 @@ impl LockStatistics {
             uses: uses.saturating_sub(1),
         };
         let record = || LockRecord::new(event.resource.clone(), event.at_ms);
-        let place = if is_full {
+        let slot = if is_full {
             self.until_search = SEARCH_EVERY;
-            let place = self.victim(usage)?;
-            let old = std::mem::replace(&mut self.uses[place], usage);
-            self.places.remove(&old.lock);
+            let slot = self.victim(usage)?;
+            let old = std::mem::replace(&mut self.uses[slot], usage);
+            self.slots.remove(&old.lock);
             self.shares
                 .entry(old.identity)
                 .and_modify(|share| *share -= 1);
             self.shares.retain(|_, share| *share > 0);
-            self.with_arrivals.retain(|other| *other != place);
-            self.records[place] = record();
-            place
+            self.with_arrivals.retain(|other| *other != slot);
+            self.records[slot] = record();
+            slot
         } else {
             self.records.push(record());
             self.uses.push(usage);
             self.records.len() - 1
         };
-        self.places.insert(lock, place);
+        self.slots.insert(lock, slot);
         *self.shares.entry(identity).or_default() += 1;
-        Some(place)
+        Some(slot)
     }
 
     /// Returns the index of the record to evict for `new`. The identity with the most records loses
@@ -186,17 +186,17 @@ impl LockStatistics {
         let candidates = self.uses.iter().enumerate().filter(|(_, old)| may_go(old));
         candidates
             .min_by_key(|(_, old)| old.uses)
-            .map(|(place, _)| place)
+            .map(|(slot, _)| slot)
     }
 
     /// Starts recording a lock's arrivals if there is capacity, or if a less contended lock can be
     /// evicted.
-    fn keep_arrivals(&mut self, place: usize, now_ms: u64) {
-        if self.records[place].arrivals.is_some() {
+    fn keep_arrivals(&mut self, slot: usize, now_ms: u64) {
+        if self.records[slot].arrivals.is_some() {
             return;
         }
         if self.with_arrivals.len() == ARRIVALS_OF_MAX {
-            let contention = self.records[place].contention(now_ms);
+            let contention = self.records[slot].contention(now_ms);
             // A search costs as much as counting a few events, so search only after 64, 128, 256…
             // waits.
             if contention < SEARCH_EVERY || !contention.is_power_of_two() {
@@ -212,8 +212,8 @@ impl LockStatistics {
             let old = self.with_arrivals.swap_remove(at);
             self.records[old].arrivals = None;
         }
-        self.with_arrivals.push(place);
-        self.records[place].arrivals = Some(Box::default());
+        self.with_arrivals.push(slot);
+        self.records[slot].arrivals = Some(Box::default());
     }
 
     /// Returns the number of records. [`Self::summary`] reads them by index.
@@ -226,17 +226,17 @@ impl LockStatistics {
         self.records.is_empty()
     }
 
-    /// Returns the summary of the record at index `place`, if its lock belongs to `identity` and
+    /// Returns the summary of the record at index `slot`, if its lock belongs to `identity` and
     /// its key starts with `prefix`.
     pub fn summary(
         &mut self,
-        place: usize,
+        slot: usize,
         identity: &IdentityId,
         prefix: &str,
         now_ms: u64,
     ) -> Option<LockSummary> {
         let reach_ms = self.reach_ms(now_ms);
-        let record = self.records.get_mut(place)?;
+        let record = self.records.get_mut(slot)?;
         let resource = &record.resource;
         let is_asked = resource.identity == *identity && resource.key.as_str().starts_with(prefix);
         is_asked
@@ -246,9 +246,9 @@ impl LockStatistics {
     /// Returns the lease that [`advise`] recommends for a lock, in ms.
     pub fn better_lease_ms(&mut self, resource: &Resource, now_ms: u64) -> Option<u64> {
         let reach_ms = self.reach_ms(now_ms);
-        let place = *self.places.get(&self.hasher.hash_one(resource))?;
+        let slot = *self.slots.get(&self.hasher.hash_one(resource))?;
         let lock = LockSummary::new(
-            &mut self.records[place],
+            &mut self.records[slot],
             now_ms,
             reach_ms,
             self.failovers.longest_ms(now_ms),
@@ -262,8 +262,8 @@ impl LockStatistics {
     /// Returns up to 4,096 recent acquires of a lock in arrival order. Empty if they are not
     /// recorded.
     pub fn arrivals(&self, resource: &Resource) -> Vec<Arrival> {
-        let place = self.places.get(&self.hasher.hash_one(resource));
-        let record = place.map(|place| &self.records[*place]);
+        let slot = self.slots.get(&self.hasher.hash_one(resource));
+        let record = slot.map(|slot| &self.records[*slot]);
         let arrivals = record.and_then(|record| record.arrivals.as_ref());
         arrivals.map_or_else(Vec::new, |arrivals| arrivals.read())
     }
@@ -282,7 +282,7 @@ impl LockStatistics {
             + self.uses.capacity() * size_of::<Usage>()
             + self.shares.len() * 2 * size_of::<(u64, usize)>()
             // One control byte per bucket, and some buckets stay empty.
-            + self.places.capacity() * 2 * (size_of::<(u64, usize)>() + 1)
+            + self.slots.capacity() * 2 * (size_of::<(u64, usize)>() + 1)
             + self.hot.heap_bytes()
     }
 }

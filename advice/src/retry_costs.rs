@@ -47,7 +47,7 @@ pub struct RetryCosts(Mutex<Periods>);
 
 struct Periods {
     began: Instant,
-    present: Costs,
+    current: Costs,
     /// Start and costs of the previous period.
     last: Option<(Instant, Costs)>,
 }
@@ -57,7 +57,7 @@ impl RetryCosts {
     pub fn new(now: Instant) -> Self {
         Self(Mutex::new(Periods {
             began: now,
-            present: Costs::new(),
+            current: Costs::new(),
             last: None,
         }))
     }
@@ -75,7 +75,7 @@ impl RetryCosts {
         }
         let mut periods = self.0.lock();
         periods.turn(now);
-        let known = &mut periods.present;
+        let known = &mut periods.current;
         if known.len() >= IDENTITIES_MAX && !known.contains_key(wait.identity) {
             return;
         }
@@ -108,7 +108,7 @@ impl RetryCosts {
             .last
             .iter()
             .map(|(_, last)| last)
-            .chain([&periods.present]);
+            .chain([&periods.current]);
         let own = both.filter_map(|period| period.get(identity));
         let mut costs = BTreeMap::<_, Cost>::new();
         for (settings, cost) in own.flat_map(|own| own.under(prefix)) {
@@ -129,8 +129,8 @@ impl Periods {
             return;
         }
         // All counts belong to the first hour: a later wait would have started a new period.
-        let present = std::mem::take(&mut self.present);
-        self.last = (since < 2 * PERIOD).then_some((self.began, present));
+        let current = std::mem::take(&mut self.current);
+        self.last = (since < 2 * PERIOD).then_some((self.began, current));
         self.began += PERIOD * u32::try_from(since.as_secs() / PERIOD.as_secs()).unwrap_or(1);
     }
 }
@@ -225,6 +225,6 @@ mod tests {
             note(&costs, &identity, DEFAULT, 100);
         }
         let periods = costs.0.lock();
-        assert_eq!(periods.present.len(), IDENTITIES_MAX);
+        assert_eq!(periods.current.len(), IDENTITIES_MAX);
     }
 }

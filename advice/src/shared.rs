@@ -64,13 +64,13 @@ impl SharedStatistics {
     /// blocked for long.
     pub fn summary(
         &self,
-        place: usize,
+        slot: usize,
         identity: &IdentityId,
         prefix: &str,
         now_ms: u64,
     ) -> Option<LockSummary> {
         let mut statistics = self.statistics.lock();
-        statistics.summary(place, identity, prefix, now_ms)
+        statistics.summary(slot, identity, prefix, now_ms)
     }
 
     /// See [`LockStatistics::better_lease_ms`].

@@ -52,7 +52,7 @@ pub use evermind_storage::histogram::{BOUNDS_US, Distribution, Histogram};
 
 use self::consensus::Raft;
 use self::lifecycle::shutdown::Resources;
-use self::membership::peer_witness::PeerWitness;
+use self::membership::history_store::HistoryStore;
 use self::reads::listings::ListingQueue;
 use self::reads::read_barrier::ReadBarrier;
 use self::state::NodeState;
@@ -74,7 +74,7 @@ struct Inner {
     state: Arc<NodeState>,
     raft: Raft,
     peers: PeerClient,
-    witness: Arc<PeerWitness>,
+    histories: Arc<HistoryStore>,
     read_barrier: ReadBarrier,
     keep_alives: KeepAlives,
     /// True once a linearizable read has succeeded since the start.
@@ -86,8 +86,8 @@ struct Inner {
 }
 
 impl Node {
-    /// Submits an acquire. `identity` is that of its API key. Dropping the [`Acquisition`] before
-    /// [`Acquisition::delivered`] abandons it.
+    /// Submits an acquire for `identity`, which owns its API key. Dropping the [`Acquisition`]
+    /// before [`Acquisition::delivered`] abandons it.
     pub fn acquire(
         &self,
         identity: &IdentityId,

@@ -50,7 +50,7 @@ pub(crate) struct ServeConfig {
     pub(crate) replace_dead_after: Option<Duration>,
     pub(crate) auto_level_after: Option<Duration>,
     pub(crate) initial_cluster: BTreeMap<NodeId, String>,
-    pub(crate) founds: bool,
+    pub(crate) bootstraps: bool,
     pub(crate) join: Option<JoinConfig>,
     pub(crate) cluster_secret: Option<Secret>,
     pub(crate) tls: Option<tls::Files>,
@@ -102,7 +102,7 @@ impl ServeConfig {
                 join: Some(join_config(members, join_token, settings.learner)?),
                 advertise_peer: joiner_address(settings.advertise_peer, &peer_listen)?,
             },
-            None => founder(
+            None => initial_member(
                 settings.node_id,
                 settings.initial_cluster,
                 settings.advertise_peer,
@@ -145,7 +145,7 @@ impl ServeConfig {
             replace_dead_after: settings.replace_dead_after.map(|after| after.0),
             auto_level_after: settings.auto_level_after.map(|after| after.0),
             initial_cluster,
-            founds: settings.found.unwrap_or_default(),
+            bootstraps: settings.found.unwrap_or_default(),
             join,
             cluster_secret,
             tls,
@@ -207,7 +207,7 @@ struct Place {
 }
 
 /// Validates the settings of an initial member.
-fn founder(
+fn initial_member(
     node_id: Option<u64>,
     initial_cluster: Option<String>,
     advertise_peer: Option<String>,

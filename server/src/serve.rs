@@ -145,7 +145,7 @@ async fn serve(
         replace_dead_after: config.replace_dead_after,
         auto_level_after: config.auto_level_after,
         initial_cluster: config.initial_cluster,
-        founds: config.founds,
+        bootstraps: config.bootstraps,
         join: config.join,
         cluster_secret: config.cluster_secret,
         peer_security,

@@ -1,11 +1,11 @@
 //! The data directory of a node.
 
+mod disk_history;
 mod error;
 mod lock;
 mod node_file;
 mod restored;
 mod small_file;
-mod witness;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,10 +17,10 @@ use self::node_file::NodeFile;
 use crate::disk::{Disk, parent_dir};
 use crate::entry::LogIdRecord;
 
+pub use disk_history::{Contradiction, DiskHistory, PeerHistories};
 pub use error::{DataDirError, REPLACE_OR_RESTORE};
 pub use lock::DirLock;
 pub use restored::{IN_PLACE_DIR, NO_DATA};
-pub use witness::{Contradiction, DiskHistory, Witness};
 
 const LOG_DIR: &str = "log";
 const SNAPSHOT_DIR: &str = "snapshot";
@@ -40,7 +40,7 @@ pub enum Enrolment {
     /// The bootstrapping node has proposed this cluster, and may still abort.
     Proposed(ClusterId),
     /// This node is bootstrapping the cluster, and resumes the bootstrap after a restart.
-    Founder(ClusterId),
+    Bootstrapping(ClusterId),
     /// The node is a member of this cluster.
     Member(ClusterId),
 }
@@ -50,7 +50,7 @@ impl Enrolment {
     pub fn settled(self) -> Option<ClusterId> {
         match self {
             Self::None | Self::Proposed(_) => None,
-            Self::Founder(cluster) | Self::Member(cluster) => Some(cluster),
+            Self::Bootstrapping(cluster) | Self::Member(cluster) => Some(cluster),
         }
     }
 }

@@ -139,7 +139,7 @@ fn contend(statistics: &mut LockStatistics, identity: &str, keys: usize, times: 
 }
 
 #[test]
-fn a_busy_team_leaves_room_for_the_others() {
+fn a_busy_tenant_does_not_evict_the_others() {
     let known = &mut LockStatistics::new(0);
     contend(known, "early", 1, 1, 0);
     contend(known, "busy", 2 * RECORDS_MAX, 100, 0);

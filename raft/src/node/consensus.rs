@@ -55,13 +55,13 @@ fn millis(duration: Duration) -> u64 {
 pub(super) async fn initialize(
     raft: &Raft,
     log: &LogStore,
-    founders: BTreeSet<NodeId>,
+    initial_members: BTreeSet<NodeId>,
 ) -> Result<(), StartError> {
     #[allow(
         clippy::zero_sized_map_values,
         reason = "openraft's type: members are known by id alone"
     )]
-    let members: BTreeMap<_, _> = founders
+    let members: BTreeMap<_, _> = initial_members
         .into_iter()
         .map(|node| (node, EmptyNode::default()))
         .collect();

@@ -2,9 +2,9 @@
 
 pub(super) mod admission;
 pub(super) mod enrolment;
+pub(super) mod history_store;
 pub(super) mod joining;
 pub(super) mod members;
 pub(super) mod peer_directory;
-pub(super) mod peer_witness;
 pub(super) mod preferences;
 pub(super) mod remembered;

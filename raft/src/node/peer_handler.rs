@@ -26,8 +26,8 @@ use super::leader::leader_hint::LeaderHint;
 use super::leader::leader_liveness::Append;
 use super::leader::transfer::transfer;
 use super::lifecycle::shutdown::StopReason;
+use super::membership::history_store::HistoryStore;
 use super::membership::joining::join;
-use super::membership::peer_witness::PeerWitness;
 use super::reads::read_index::confirmed;
 use super::state::NodeState;
 use super::writes::operation_tracker::Forwarded;
@@ -42,7 +42,7 @@ pub(crate) struct Handler {
     pub(crate) raft: Raft,
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) endpoint: Arc<PeerEndpoint>,
-    pub(crate) witness: Arc<PeerWitness>,
+    pub(crate) histories: Arc<HistoryStore>,
 }
 
 impl Handler {
@@ -237,7 +237,7 @@ impl PeerHandler for Handler {
     }
 
     fn synced(&self, from: NodeId, entry: LogIdRecord) {
-        self.witness.synced(from, entry);
+        self.histories.synced(from, entry);
     }
 
     fn leader_preference(&self, from: NodeId, preference: u8) {
@@ -249,12 +249,13 @@ impl PeerHandler for Handler {
         Box::pin(async move {
             match request {
                 // The bootstrapping node restarted before it received this node's confirmation.
-                EnrolRequest::Propose { cluster, node } | EnrolRequest::Found { cluster, node }
+                EnrolRequest::Propose { cluster, node }
+                | EnrolRequest::Bootstrap { cluster, node }
                     if Some(cluster) == self.endpoint.identity.cluster && node == self.state.id =>
                 {
                     EnrolReply::Accepted
                 }
-                EnrolRequest::Propose { .. } | EnrolRequest::Found { .. } => {
+                EnrolRequest::Propose { .. } | EnrolRequest::Bootstrap { .. } => {
                     EnrolReply::Refused("it belongs to a cluster".to_owned())
                 }
                 EnrolRequest::Join { token, role } => {

@@ -18,7 +18,7 @@ pub enum EnrolRequest {
         node: NodeId,
     },
     /// Every initial member has accepted the proposal, so the receiver is now a member.
-    Found {
+    Bootstrap {
         /// The random cluster id.
         cluster: ClusterId,
         /// The id of the receiving node.

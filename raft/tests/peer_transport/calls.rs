@@ -88,7 +88,7 @@ async fn a_peer_with_a_new_address_is_found() {
 
 /// An older version would treat the message as a protocol violation.
 #[tokio::test]
-async fn only_peers_that_know_level_2_are_told_how_much_a_node_is_to_lead() {
+async fn leader_priority_is_sent_only_to_peers_that_support_version_2() {
     let book = AddressBook::default();
     let mut older = identity(2);
     older.info.level = 1;

@@ -62,7 +62,7 @@ fn forged() -> Vec<(&'static str, Command)> {
         ),
         ("the end of leases", doing(Action::Expire)),
         (
-            "a founding",
+            "a bootstrap",
             doing(Action::Bootstrap {
                 global_prefix: "theirs".into(),
                 founders: [3].into(),

@@ -149,7 +149,7 @@ impl Machine {
             leader_preference: self.leader_preference,
             replace_dead_after: None,
             auto_level_after: None,
-            founds: self.id == NODES[0],
+            bootstraps: self.id == NODES[0],
             join: self.join.clone(),
             cluster_secret: Some(Secret::new(*b"a secret of the simulation")),
             peer_security: Arc::new(Plain),

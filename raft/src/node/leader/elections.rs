@@ -28,7 +28,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// Returns `true` if this node may campaign. `open_for` is the time since an election became
 /// possible.
-fn stands(preference: u8, open_for: Duration, timing: Timing) -> bool {
+fn may_campaign(preference: u8, open_for: Duration, timing: Timing) -> bool {
     preference > 0 || open_for >= 3 * timing.election_max
 }
 
@@ -66,7 +66,7 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, prefe
         let open_for = open_since.map_or(Duration::ZERO, |since| since.elapsed());
         // The target of a leadership transfer campaigns regardless of this setting.
         raft.runtime_config()
-            .elect(stands(preference, open_for, timing) && !state.is_disk_stalled());
+            .elect(may_campaign(preference, open_for, timing) && !state.is_disk_stalled());
         raft.runtime_config().tick(is_open);
         let next_check = async {
             match quiet {
@@ -100,10 +100,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_is_to_lead_last_lets_the_others_stand_first() {
+    fn a_node_with_priority_0_lets_the_others_campaign_first() {
         let timing = Timing::LAN;
-        assert!(stands(1, Duration::ZERO, timing));
-        assert!(!stands(0, 2 * timing.election_max, timing));
-        assert!(stands(0, 3 * timing.election_max, timing));
+        assert!(may_campaign(1, Duration::ZERO, timing));
+        assert!(!may_campaign(0, 2 * timing.election_max, timing));
+        assert!(may_campaign(0, 3 * timing.election_max, timing));
     }
 }

@@ -44,7 +44,7 @@ pub(crate) struct Bootstrap {
 
 /// Returns the highest cluster version that all members support, once the table or `actions` has a
 /// record of each.
-fn common_level(table: &LockTable, actions: &[Action]) -> Option<u8> {
+fn common_cluster_version(table: &LockTable, actions: &[Action]) -> Option<u8> {
     let known = |member: &Member| {
         let reported = actions.iter().find_map(|action| match action {
             Action::RecordMember(report) if report.node == member.node => Some(report.info.level),
@@ -256,7 +256,7 @@ impl LeaderTasks {
             }
             // A new cluster has never run an older binary, so its version is raised automatically.
             if self.is_new.load(Ordering::Relaxed)
-                && let Some(level) = common_level(table, &actions)
+                && let Some(level) = common_cluster_version(table, &actions)
             {
                 self.is_new.store(false, Ordering::Relaxed);
                 if level > table.level() {

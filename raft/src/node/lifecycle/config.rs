@@ -50,7 +50,7 @@ pub struct NodeConfig {
     /// addresses are used at every start, the ids only at the first.
     pub initial_cluster: BTreeMap<NodeId, String>,
     /// True if this node bootstraps the cluster when its data directory is empty. One node must.
-    pub founds: bool,
+    pub bootstraps: bool,
     /// The cluster to join if the data directory is empty.
     pub join: Option<JoinConfig>,
     /// The shared secret that authenticates peers.
@@ -221,13 +221,13 @@ pub enum StartError {
     /// `--found` is still set on a node that bootstrapped alone and has since been joined by
     /// others. After a disk loss it would bootstrap a second cluster.
     #[error("--found is still set, but other nodes have joined this node's cluster")]
-    StillFounds,
+    StillBootstraps,
     /// The data directory is empty, and no cluster is configured.
     #[error("the data directory is empty, and neither --initial-cluster nor --join is set")]
     NoCluster,
     /// An initial member refused the bootstrap.
     #[error("the cluster was not bootstrapped, because node {node} refused: {why}")]
-    NotFounded {
+    NotBootstrapped {
         /// The member that refused.
         node: NodeId,
         /// The reason that it gave.
@@ -304,7 +304,7 @@ impl StartError {
                  --join-token-file"
                     .to_owned(),
             ),
-            Self::StillFounds => Some(
+            Self::StillBootstraps => Some(
                 "remove --found: if this node lost its disk, it would bootstrap a second cluster, and grant locks that are \
                  held in this one"
                     .to_owned(),
@@ -312,7 +312,7 @@ impl StartError {
             Self::HasCluster { .. } => Some(format!(
                 "this node has lost its data: {REPLACE_OR_RESTORE}"
             )),
-            Self::NotFounded { .. } => Some(format!(
+            Self::NotBootstrapped { .. } => Some(format!(
                 "if the cluster has never served, empty the data directories of all initial members and start again; if \
                  this node belonged to it, its data is lost: {REPLACE_OR_RESTORE}"
             )),

@@ -26,8 +26,8 @@ use crate::node::leader::leader_tasks::{Bootstrap, LeaderTasks};
 use crate::node::leader::leadership;
 use crate::node::membership::admission::{NoMembers, PeerAdmission};
 use crate::node::membership::enrolment::Newcomer;
+use crate::node::membership::history_store::HistoryStore;
 use crate::node::membership::members;
-use crate::node::membership::peer_witness::PeerWitness;
 use crate::node::peer_handler::Handler;
 use crate::node::reads::read_barrier::ReadBarrier;
 use crate::node::state::NodeState;
@@ -83,10 +83,10 @@ impl Node {
         let _ = storage.observer.0.set(Arc::clone(&state));
 
         // 3. Connect consensus and the peers.
-        let witness = storage.witness;
+        let histories = storage.histories;
         let admission = PeerAdmission {
             state: Arc::clone(&state),
-            witness: Arc::clone(&witness),
+            histories: Arc::clone(&histories),
         };
         let identity = identity(&config, &dir, storage.last);
         let mut endpoint = PeerEndpoint::new(identity, addresses, Arc::new(admission));
@@ -108,14 +108,21 @@ impl Node {
             raft: raft.clone(),
             snapshots: Arc::clone(&snapshots),
             endpoint: Arc::clone(&endpoint),
-            witness: Arc::clone(&witness),
+            histories: Arc::clone(&histories),
         });
         let bootstrap = bootstrap(&config, &dir);
         let bootstrap_key = config.bootstrap_key.as_ref().map(|(key, _)| *key);
         let server = peer::serve(endpoint, config.peer_listener, handler);
         raft.run();
-        let founders = config.initial_cluster.keys().copied().collect();
-        finish_founding(&raft, &storage.log, founders, &mut dir, &*environment.disk).await?;
+        let initial_members = config.initial_cluster.keys().copied().collect();
+        finish_bootstrap(
+            &raft,
+            &storage.log,
+            initial_members,
+            &mut dir,
+            &*environment.disk,
+        )
+        .await?;
 
         // 4. Start the background tasks.
         let background = BackgroundTasks::default();
@@ -123,7 +130,7 @@ impl Node {
         let read_barrier = ReadBarrier::start(Arc::clone(&state), raft.clone(), peers.clone());
         let is_caught_up = Arc::new(AtomicBool::new(false));
         start_cluster_tasks(&background, shared(), terms);
-        start_peer_tasks(&background, &state, &peers, &witness, &storage.log);
+        start_peer_tasks(&background, &state, &peers, &histories, &storage.log);
         {
             let (state, raft, peers) = shared();
             background.spawn(proposer::run(state, raft, peers, queue));
@@ -152,7 +159,7 @@ impl Node {
                 state,
                 raft,
                 peers,
-                witness,
+                histories,
                 read_barrier,
                 is_caught_up,
                 timing: timing.profile,
@@ -171,15 +178,15 @@ impl Node {
 }
 
 /// Writes the first log entry, if this node bootstraps the cluster.
-async fn finish_founding(
+async fn finish_bootstrap(
     raft: &Raft,
     log: &LogStore,
-    founders: BTreeSet<NodeId>,
+    initial_members: BTreeSet<NodeId>,
     dir: &mut DataDir,
     disk: &dyn Disk,
 ) -> Result<(), StartError> {
-    if let Enrolment::Founder(cluster) = dir.enrolment() {
-        initialize(raft, log, founders).await?;
+    if let Enrolment::Bootstrapping(cluster) = dir.enrolment() {
+        initialize(raft, log, initial_members).await?;
         dir.enrol(disk, dir.node(), Enrolment::Member(cluster))?;
     }
     Ok(())
@@ -213,18 +220,18 @@ fn start_peer_tasks(
     background: &BackgroundTasks,
     state: &Arc<NodeState>,
     peers: &PeerClient,
-    witness: &Arc<PeerWitness>,
+    histories: &Arc<HistoryStore>,
     log: &LogStore,
 ) {
-    let (known, synced) = (Arc::clone(witness), log.watch_synced());
+    let (known, synced) = (Arc::clone(histories), log.watch_synced());
     background.spawn(tasks::members::run(Arc::clone(state), peers.clone(), known));
-    background.spawn(tasks::witness::run(
+    background.spawn(tasks::disk_history::run(
         Arc::clone(state),
         peers.clone(),
-        Arc::clone(witness),
+        Arc::clone(histories),
         synced,
     ));
-    let stall = tasks::disk_stall::run(Arc::clone(state), log.clone(), Arc::clone(witness));
+    let stall = tasks::disk_stall::run(Arc::clone(state), log.clone(), Arc::clone(histories));
     background.spawn(stall);
     background.spawn(tasks::log_failure::run(Arc::clone(state), log.clone()));
 }
@@ -303,7 +310,7 @@ async fn enrol(
     has_log: bool,
 ) -> Result<AddressBook, StartError> {
     check_certificate(config, config.node_id.unwrap_or(dir.node()))?;
-    let joined = join_or_found(config, dir, environment, timing, has_log).await?;
+    let joined = join_or_bootstrap(config, dir, environment, timing, has_log).await?;
     check_certificate(config, dir.node())?;
     let mut known = config.initial_cluster.clone();
     known.remove(&dir.node());
@@ -312,7 +319,7 @@ async fn enrol(
 }
 
 /// Returns the peer addresses that a member sent.
-async fn join_or_found(
+async fn join_or_bootstrap(
     config: &mut NodeConfig,
     dir: &mut DataDir,
     environment: &Environment,
@@ -322,7 +329,7 @@ async fn join_or_found(
     let is_enrolled = match dir.enrolment() {
         Enrolment::Member(_) => true,
         // It has written the first entry already.
-        Enrolment::Founder(_) => has_log,
+        Enrolment::Bootstrapping(_) => has_log,
         Enrolment::None | Enrolment::Proposed(_) => false,
     };
     if is_enrolled {
@@ -349,8 +356,8 @@ async fn join_or_found(
     let endpoint = in_environment(endpoint, config, environment, timing);
     let newcomer = Newcomer {
         me: config.node_id.unwrap_or_default(),
-        founders: &config.initial_cluster,
-        founds: config.founds,
+        initial_members: &config.initial_cluster,
+        bootstraps: config.bootstraps,
         join: config.join.as_ref(),
         endpoint: &endpoint,
         nobody: &nobody,

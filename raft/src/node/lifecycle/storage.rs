@@ -15,7 +15,7 @@ use evermind_storage::state_machine::{
 };
 
 use super::config::{Environment, NodeConfig, StartError};
-use crate::node::membership::peer_witness::PeerWitness;
+use crate::node::membership::history_store::HistoryStore;
 use crate::node::state::NodeState;
 
 /// An observer that is connected later: the state machine is opened before the [`NodeState`]
@@ -50,7 +50,7 @@ pub(crate) struct Storage {
     pub(crate) has_log: bool,
     /// The newest entry in the log or a snapshot.
     pub(crate) last: Option<LogIdRecord>,
-    pub(crate) witness: Arc<PeerWitness>,
+    pub(crate) histories: Arc<HistoryStore>,
     pub(crate) log: LogStore,
     pub(crate) state_machine: StateMachine,
     pub(crate) checkpointer: Checkpointer,
@@ -111,11 +111,11 @@ impl Storage {
             return Err(StartError::TooOld(level));
         }
         // With other initial members, the node would check with them before bootstrapping.
-        if config.founds && config.initial_cluster.len() == 1 && members > 1 {
-            return Err(StartError::StillFounds);
+        if config.bootstraps && config.initial_cluster.len() == 1 && members > 1 {
+            return Err(StartError::StillBootstraps);
         }
         dir.mark_initialized(&*environment.disk)?;
-        let witness = PeerWitness::open(
+        let histories = HistoryStore::open(
             Arc::clone(&environment.disk),
             Arc::clone(&environment.executor),
             dir.path().into(),
@@ -125,7 +125,7 @@ impl Storage {
             dir,
             has_log,
             last: recovered.last.max(applied).map(Into::into),
-            witness: Arc::new(witness),
+            histories: Arc::new(histories),
             log,
             state_machine,
             checkpointer,

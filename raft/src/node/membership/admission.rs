@@ -8,7 +8,7 @@ use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::{DiskHistory, REPLACE_OR_RESTORE};
 use openraft::base::BoxFuture;
 
-use super::peer_witness::PeerWitness;
+use super::history_store::HistoryStore;
 use crate::node::lifecycle::shutdown::StopReason;
 use crate::node::state::NodeState;
 use crate::peer::auth::origin::INCARNATION_STEP_MAX;
@@ -16,7 +16,7 @@ use crate::peer::{Admission, Contact, PeerRejection};
 
 pub(crate) struct PeerAdmission {
     pub(crate) state: Arc<NodeState>,
-    pub(crate) witness: Arc<PeerWitness>,
+    pub(crate) histories: Arc<HistoryStore>,
 }
 
 impl PeerAdmission {
@@ -56,7 +56,7 @@ impl Admission for PeerAdmission {
                 // removed nodes.
                 self.state.peers.introduce(peer);
             }
-            match self.witness.meet(peer.node, &peer.history).await {
+            match self.histories.meet(peer.node, &peer.history).await {
                 Ok(met) => met,
                 Err(error) => {
                     let reason = StopReason::DataDir(Arc::new(error));
@@ -68,7 +68,7 @@ impl Admission for PeerAdmission {
     }
 
     fn earlier_start(&self, peer: &Contact) -> Option<u128> {
-        self.witness.earlier_start(peer.node, &peer.history)
+        self.histories.earlier_start(peer.node, &peer.history)
     }
 
     fn level(&self) -> u8 {

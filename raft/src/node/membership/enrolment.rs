@@ -30,7 +30,7 @@ use crate::peer::{
 };
 
 /// Timeout of a request to an initial member.
-const FOUND_WITHIN: Duration = Duration::from_secs(2);
+const BOOTSTRAP_WITHIN: Duration = Duration::from_secs(2);
 
 /// Time for which a single initial member listens first. The members of an existing cluster would
 /// connect several times within it.
@@ -50,8 +50,8 @@ const LOG_EVERY: Duration = Duration::from_mins(1);
 pub(crate) struct Newcomer<'a> {
     /// The configured node id; 0 for a joining node.
     pub(crate) me: NodeId,
-    pub(crate) founders: &'a BTreeMap<NodeId, String>,
-    pub(crate) founds: bool,
+    pub(crate) initial_members: &'a BTreeMap<NodeId, String>,
+    pub(crate) bootstraps: bool,
     pub(crate) join: Option<&'a JoinConfig>,
     pub(crate) disk: &'a dyn Disk,
     pub(crate) dir: Mutex<&'a mut DataDir>,
@@ -75,8 +75,9 @@ impl Newcomer<'_> {
             return self.join(join).await;
         }
         let found = async {
-            let founds = self.founds || matches!(self.enrolment(), Enrolment::Founder(_));
-            if !founds || !self.found(new_cluster).await? {
+            let bootstraps =
+                self.bootstraps || matches!(self.enrolment(), Enrolment::Bootstrapping(_));
+            if !bootstraps || !self.bootstrap(new_cluster).await? {
                 std::future::pending::<()>().await;
             }
             Ok::<_, StartError>(())
@@ -94,7 +95,7 @@ impl Newcomer<'_> {
         };
         tokio::select! {
             biased;
-            founded = found => founded?,
+            result = found => result?,
             () = serve_questions(self.endpoint, listener, reply, is_done) => {}
             () = waiting => {}
         }
@@ -113,7 +114,7 @@ impl Newcomer<'_> {
     }
 
     fn log_waiting(&self) {
-        if !self.founds {
+        if !self.bootstraps {
             tracing::warn!(
                 "this node's data directory is empty, and it belongs to no cluster; hint: for a new cluster, start \
                  one of its nodes with --found; to join a cluster, or to replace a node that lost its disk, get a \
@@ -127,7 +128,7 @@ impl Newcomer<'_> {
         let me = self.me;
         let (node, cluster, is_final) = match *request {
             EnrolRequest::Propose { cluster, node } => (node, cluster, false),
-            EnrolRequest::Found { cluster, node } => (node, cluster, true),
+            EnrolRequest::Bootstrap { cluster, node } => (node, cluster, true),
             EnrolRequest::Join { .. } | EnrolRequest::JoinReplacing { .. } => {
                 return EnrolReply::NotNow("the contacted node belongs to no cluster".to_owned());
             }
@@ -136,10 +137,10 @@ impl Newcomer<'_> {
             return EnrolReply::Refused(format!("it was started as node {me}, not as node {node}"));
         }
         let enrolment = match self.enrolment() {
-            Enrolment::Founder(own) | Enrolment::Member(own) if own == cluster => {
+            Enrolment::Bootstrapping(own) | Enrolment::Member(own) if own == cluster => {
                 return EnrolReply::Accepted;
             }
-            Enrolment::Founder(_) | Enrolment::Member(_) => {
+            Enrolment::Bootstrapping(_) | Enrolment::Member(_) => {
                 return EnrolReply::Refused(
                     "it is bootstrapping or belongs to another cluster".to_owned(),
                 );
@@ -165,19 +166,19 @@ impl Newcomer<'_> {
     }
 
     /// Bootstraps the cluster. Returns `false` if another bootstrapping node wins.
-    async fn found(&self, new_cluster: ClusterId) -> Result<bool, StartError> {
+    async fn bootstrap(&self, new_cluster: ClusterId) -> Result<bool, StartError> {
         let me = self.me;
         let others = || {
-            let founders = self.founders.iter();
-            founders.filter(move |(node, _)| **node != me)
+            let initial_members = self.initial_members.iter();
+            initial_members.filter(move |(node, _)| **node != me)
         };
         let cluster = match self.enrolment() {
             // An id from an earlier start or from another node: both may bootstrap the same
             // cluster.
-            Enrolment::Founder(cluster) | Enrolment::Proposed(cluster) => cluster,
+            Enrolment::Bootstrapping(cluster) | Enrolment::Proposed(cluster) => cluster,
             Enrolment::None | Enrolment::Member(_) => new_cluster,
         };
-        if !matches!(self.enrolment(), Enrolment::Founder(_)) {
+        if !matches!(self.enrolment(), Enrolment::Bootstrapping(_)) {
             self.set(me, Enrolment::Proposed(cluster))?;
             for (node, address) in others() {
                 let node = *node;
@@ -186,7 +187,7 @@ impl Newcomer<'_> {
                     return Ok(false);
                 }
             }
-            if self.founders.len() == 1 {
+            if self.initial_members.len() == 1 {
                 sleep(LISTEN_ALONE).await;
             }
             if let Some(by) = self.nobody.claimed_by() {
@@ -196,14 +197,17 @@ impl Newcomer<'_> {
             if self.enrolment() != Enrolment::Proposed(cluster) {
                 return Ok(false);
             }
-            self.set(me, Enrolment::Founder(cluster))?;
+            self.set(me, Enrolment::Bootstrapping(cluster))?;
         }
         for (node, address) in others() {
             let node = *node;
-            let request = EnrolRequest::Found { cluster, node };
+            let request = EnrolRequest::Bootstrap { cluster, node };
             self.ask_until_accepted(node, address, &request).await?;
         }
-        tracing::info!(nodes = self.founders.len(), "bootstrapped the cluster");
+        tracing::info!(
+            nodes = self.initial_members.len(),
+            "bootstrapped the cluster"
+        );
         Ok(true)
     }
 
@@ -216,10 +220,12 @@ impl Newcomer<'_> {
     ) -> Result<bool, StartError> {
         let mut logged_at = None;
         loop {
-            let why = match ask(self.endpoint, address, request, FOUND_WITHIN).await {
+            let why = match ask(self.endpoint, address, request, BOOTSTRAP_WITHIN).await {
                 Ok(EnrolReply::Accepted) => return Ok(true),
                 Ok(EnrolReply::Outbid) => return Ok(false),
-                Ok(EnrolReply::Refused(why)) => return Err(StartError::NotFounded { node, why }),
+                Ok(EnrolReply::Refused(why)) => {
+                    return Err(StartError::NotBootstrapped { node, why });
+                }
                 Ok(EnrolReply::NotNow(why)) => why,
                 Ok(EnrolReply::Joined { .. }) => "unexpected reply".to_owned(),
                 Err(error) => error.to_string(),
@@ -282,14 +288,14 @@ mod tests {
     use crate::peer::AddressBook;
 
     #[test]
-    fn a_disk_that_has_not_seen_the_proposal_does_not_complete_a_founding() {
+    fn a_disk_that_has_not_seen_the_proposal_does_not_complete_a_bootstrap() {
         let path = tempfile::tempdir().unwrap();
         let mut dir = DataDir::open(&RealDisk, path.path(), Some(1), 1, 1, None).unwrap();
         let nobody = Arc::<NoMembers>::default();
         let newcomer = Newcomer {
             me: 1,
-            founders: &BTreeMap::new(),
-            founds: false,
+            initial_members: &BTreeMap::new(),
+            bootstraps: false,
             join: None,
             disk: &RealDisk,
             dir: Mutex::new(&mut dir),
@@ -302,9 +308,9 @@ mod tests {
             failure: Mutex::default(),
         };
         let (cluster, node) = ([7; 16], 1);
-        let found = || newcomer.reply(&EnrolRequest::Found { cluster, node });
-        assert!(matches!(found(), EnrolReply::Refused(_)));
+        let bootstrap = || newcomer.reply(&EnrolRequest::Bootstrap { cluster, node });
+        assert!(matches!(bootstrap(), EnrolReply::Refused(_)));
         newcomer.reply(&EnrolRequest::Propose { cluster, node });
-        assert!(matches!(found(), EnrolReply::Accepted));
+        assert!(matches!(bootstrap(), EnrolReply::Accepted));
     }
 }

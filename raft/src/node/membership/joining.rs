@@ -34,9 +34,9 @@ pub(crate) async fn join(
     if terms.expires_ms <= state.clock.wall_ms() {
         return refused("the token has expired");
     }
-    let (is_founded, level) =
+    let (is_bootstrapped, level) =
         (state.table).read(|table| (table.global_prefix().is_some(), table.level()));
-    if !is_founded {
+    if !is_bootstrapped {
         // The ids of the initial members are not recorded yet.
         return EnrolReply::NotNow("the cluster is still bootstrapping".to_owned());
     }
@@ -233,7 +233,7 @@ mod tests {
     /// The ids of the initial members are not recorded yet, so the node would get one. It must
     /// retry.
     #[tokio::test]
-    async fn nobody_joins_while_the_cluster_is_being_founded() {
+    async fn nobody_joins_while_the_cluster_is_bootstrapping() {
         let (state, _queue) = testing::state();
         let identity = testing::identity();
         let terms = JoinTerms {

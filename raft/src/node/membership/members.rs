@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::plan::{Step, View};
 use self::probation::Probation;
 use self::progress::Progress;
-use super::preferences::Patience;
+use super::preferences::TransferBackoff;
 use crate::node::consensus::Raft;
 use crate::node::leader::leader_hint::LeaderHint;
 use crate::node::leader::transfer::transfer;
@@ -28,7 +28,7 @@ use crate::node::state::NodeState;
 use crate::node::writes::proposer::propose;
 
 /// Polling interval during a membership change.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// Polling interval while a leadership transfer or a replacement may become due.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
@@ -64,12 +64,12 @@ impl Terms {
 
 pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, terms: Terms) {
     let mut leader_changes = state.leader.subscribe();
-    let mut patience = Patience::default();
+    let mut backoff = TransferBackoff::default();
     loop {
         let leader = *leader_changes.borrow_and_update();
         if let Some(node) = leader.leader(state.id) {
             let is_preferred = state.peers.preferences.borrow().of(node) > terms.preference;
-            patience.observe(node, node != state.id && is_preferred, Instant::now());
+            backoff.observe(node, node != state.id && is_preferred, Instant::now());
         }
         let lead = async {
             if let LeaderHint::Local { term } = leader {
@@ -77,7 +77,7 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, terms: Terms) {
                     state: &state,
                     raft: &raft,
                     terms,
-                    wait: patience.wait(),
+                    wait: backoff.wait(),
                     term,
                     since: Instant::now(),
                 };
@@ -142,12 +142,12 @@ impl Leader<'_> {
             members.mark_unchanged();
             preferences.mark_unchanged();
             let view = self.look(&mut progress);
-            self.raise_level(&view, &mut probation).await;
+            self.raise_cluster_version(&view, &mut probation).await;
             if view.is_settled() {
                 stalled_since = None;
                 let watches_voters = self.terms.replace_dead_after.is_some() && view.has_spare();
                 let watches_level =
-                    self.terms.auto_level_after.is_some() && view.next_level().is_some();
+                    self.terms.auto_level_after.is_some() && view.next_cluster_version().is_some();
                 if !watches_voters && !watches_level && self.preferred(&view.voters).is_none() {
                     // An idle cluster sleeps.
                     progress = Progress::default();
@@ -190,12 +190,12 @@ impl Leader<'_> {
                     "a membership change is waiting for nodes that are down or lagging; hint: start or remove them"
                 );
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_EVERY).await;
         }
     }
 
     /// Raises the cluster version, if automatic upgrades are enabled.
-    async fn raise_level(&self, view: &View, probation: &mut Probation) {
+    async fn raise_cluster_version(&self, view: &View, probation: &mut Probation) {
         if let Some(time) = self.terms.auto_level_after
             && let Some(level) = probation.passed(view, time, Instant::now())
             && self.state.peers.older_than(level).is_none()

@@ -51,7 +51,7 @@ impl Preferences {
 /// The backoff before a transfer to a preferred node. Every node tracks leader changes, so all of
 /// them back off from a preferred node that keeps failing.
 #[derive(Debug)]
-pub(crate) struct Patience {
+pub(crate) struct TransferBackoff {
     wait: Duration,
     leader: Option<Leader>,
 }
@@ -64,7 +64,7 @@ struct Leader {
     is_return: bool,
 }
 
-impl Default for Patience {
+impl Default for TransferBackoff {
     fn default() -> Self {
         Self {
             wait: WAIT_MIN,
@@ -73,7 +73,7 @@ impl Default for Patience {
     }
 }
 
-impl Patience {
+impl TransferBackoff {
     /// Records the current leader. `is_preferred` is true if its priority exceeds this node's.
     pub(crate) fn observe(&mut self, node: NodeId, is_preferred: bool, now: Instant) {
         let before = self.leader.take();
@@ -124,23 +124,23 @@ mod tests {
     #[test]
     fn a_preferred_leader_that_keeps_failing_gets_the_leadership_back_later_each_time() {
         let begin = Instant::now();
-        let mut patience = Patience::default();
+        let mut backoff = TransferBackoff::default();
         // The first leader had no predecessor.
-        patience.observe(9, true, begin);
-        patience.observe(2, false, begin + S);
-        assert_eq!(patience.wait(), 30 * S);
+        backoff.observe(9, true, begin);
+        backoff.observe(2, false, begin + S);
+        assert_eq!(backoff.wait(), 30 * S);
         let mut now = begin + S;
         for expected in [60, 120, 240, 480, 600, 600] {
             now += 100 * S;
-            patience.observe(9, true, now);
+            backoff.observe(9, true, now);
             now += 59 * S;
-            patience.observe(9, true, now);
-            patience.observe(2, false, now);
-            assert_eq!(patience.wait(), expected * S);
+            backoff.observe(9, true, now);
+            backoff.observe(2, false, now);
+            assert_eq!(backoff.wait(), expected * S);
         }
         // The leader was stable, so the backoff is reset.
-        patience.observe(9, true, now);
-        patience.observe(2, false, now + 60 * S);
-        assert_eq!(patience.wait(), 30 * S);
+        backoff.observe(9, true, now);
+        backoff.observe(2, false, now + 60 * S);
+        assert_eq!(backoff.wait(), 30 * S);
     }
 }

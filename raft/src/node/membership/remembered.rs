@@ -32,7 +32,7 @@ impl Node {
             contacts: inner.state.peers.contacts(),
             addresses: inner.peers.endpoint().addresses.nodes().len(),
             connections: inner.peers.connected(),
-            disks: inner.witness.peers(),
+            disks: inner.histories.peers(),
         }
     }
 }

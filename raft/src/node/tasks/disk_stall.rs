@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::node::consensus::Raft;
 use crate::node::leader::transfer::transfer;
-use crate::node::membership::peer_witness::PeerWitness;
+use crate::node::membership::history_store::HistoryStore;
 use crate::node::state::NodeState;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -22,19 +22,19 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const CHECKS_MAX: u32 = 6;
 
 /// Keeps [`NodeState::disk_stalled`] up to date. Sleeps while nothing is written.
-pub(crate) async fn run(state: Arc<NodeState>, log: LogStore, witness: Arc<PeerWitness>) {
+pub(crate) async fn run(state: Arc<NodeState>, log: LogStore, histories: Arc<HistoryStore>) {
     let (mut log_write, mut peers_write) = (PendingWrite::default(), PendingWrite::default());
     loop {
         if log_write.id.is_none() && peers_write.id.is_none() {
             tokio::select! {
                 biased;
                 () = log.write_queued() => {}
-                () = witness.write_began.notified() => {}
+                () = histories.write_began.notified() => {}
             }
         }
         sleep(CHECK_EVERY).await;
         log_write.observe(log.pending_write());
-        peers_write.observe(witness.pending_write());
+        peers_write.observe(histories.pending_write());
         let is_stalled = log_write.is_stalled() || peers_write.is_stalled();
         if is_stalled == state.is_disk_stalled() {
             continue;

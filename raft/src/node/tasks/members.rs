@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use evermind_lock::member::Member;
 
-use crate::node::membership::peer_witness::PeerWitness;
+use crate::node::membership::history_store::HistoryStore;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 
 /// Learns the addresses of new members, and forgets removed ones. Runs until the node stops.
-pub(crate) async fn run(state: Arc<NodeState>, peers: PeerClient, witness: Arc<PeerWitness>) {
+pub(crate) async fn run(state: Arc<NodeState>, peers: PeerClient, histories: Arc<HistoryStore>) {
     let mut changes = state.members.subscribe();
     let book = &peers.endpoint().addresses;
     loop {
@@ -32,7 +32,7 @@ pub(crate) async fn run(state: Arc<NodeState>, peers: PeerClient, witness: Arc<P
             tracing::info!(node, "the node was removed from the cluster");
             peers.forget(node);
             state.peers.forget(node);
-            witness.forget(node);
+            histories.forget(node);
         }
         if changes.changed().await.is_err() {
             return;

@@ -27,10 +27,10 @@ pub(super) struct Signal {
 
 impl Signal {
     /// Signals that there is an event after this position.
-    pub(super) fn set(&self, place: EventPosition) {
+    pub(super) fn set(&self, position: EventPosition) {
         let mut unread = self.unread.lock();
         if unread.is_none() {
-            *unread = Some(place);
+            *unread = Some(position);
             drop(unread);
             self.notify.notify_one();
         }
@@ -84,7 +84,7 @@ impl ByPrefix {
 
 impl Subscribers {
     /// Returns `true` if this identity, or an operator for `None`, may add a subscriber.
-    pub(super) fn has_room(&self, identity: Option<&IdentityId>) -> bool {
+    pub(super) fn has_capacity(&self, identity: Option<&IdentityId>) -> bool {
         let Some(identity) = identity else {
             return self.all.len() < OPERATORS_MAX;
         };
@@ -146,11 +146,11 @@ impl Subscribers {
         }
     }
 
-    /// Wakes the subscribers of this lock. `place` is the position before the event.
-    pub(super) fn wake(&self, resource: &Resource, is_optional: bool, place: EventPosition) {
+    /// Wakes the subscribers of this lock. `position` is the position before the event.
+    pub(super) fn wake(&self, resource: &Resource, is_optional: bool, position: EventPosition) {
         let wants = |signal: &&Arc<Signal>| signal.has_optional || !is_optional;
         for signal in self.all.values().filter(wants) {
-            signal.set(place);
+            signal.set(position);
         }
         let Some(by_prefix) = self.of_identity.get(&resource.identity) else {
             return;
@@ -167,20 +167,20 @@ impl Subscribers {
                 .flat_map(HashMap::values)
                 .filter(wants)
             {
-                signal.set(place);
+                signal.set(position);
             }
         }
     }
 
-    /// Wakes all subscribers, which then find that the events after `place` are gone.
-    pub(super) fn wake_all(&self, place: EventPosition) {
+    /// Wakes all subscribers, which then find that the events after `position` are gone.
+    pub(super) fn wake_all(&self, position: EventPosition) {
         let of_identity = self.of_identity.values();
         let of_identity = of_identity.flat_map(ByPrefix::signals);
         for signal in of_identity
             .flat_map(HashMap::values)
             .chain(self.all.values())
         {
-            signal.set(place);
+            signal.set(position);
         }
     }
 }

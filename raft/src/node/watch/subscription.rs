@@ -85,7 +85,7 @@ impl Subscription {
         after: Option<EventPosition>,
     ) -> Result<Self, EventsLost> {
         let mut state = log.0.lock();
-        if !state.subscribers.has_room(filter.identity.as_ref()) {
+        if !state.subscribers.has_capacity(filter.identity.as_ref()) {
             return Err(EventsLost::TooMany);
         }
         let position = after.unwrap_or(EventPosition::behind(state.upto));

@@ -167,7 +167,7 @@ fn a_long_search_is_done_in_pieces() {
 }
 
 #[test]
-fn a_refusal_is_no_event_and_has_no_place() {
+fn a_refusal_is_no_event_and_has_no_position() {
     let log = Arc::new(LockEventLog::new(0));
     let mut subscription = Subscription::new(&log, of("a", ""), None).unwrap();
     let refused = LockEvent {

@@ -122,18 +122,18 @@ pub(crate) enum Call {
     HandOver(Option<NodeId>),
     /// Tells the peer that this committed entry is on this node's disk.
     Synced(LogIdRecord),
-    /// Reports this node's leader priority, from 0 to 100. Needs [`LEADER_PREFERENCE_LEVEL`].
+    /// Reports this node's leader priority, from 0 to 100. Needs [`LEADER_PREFERENCE_VERSION`].
     LeaderPreference(u8),
 }
 
 /// The first cluster version with [`Call::LeaderPreference`].
-pub(crate) const LEADER_PREFERENCE_LEVEL: u8 = 2;
+pub(crate) const LEADER_PREFERENCE_VERSION: u8 = 2;
 
 impl Call {
     /// Returns the cluster version that a peer must support to understand this call.
     pub(crate) fn level(&self) -> u8 {
         match self {
-            Call::LeaderPreference(_) => LEADER_PREFERENCE_LEVEL,
+            Call::LeaderPreference(_) => LEADER_PREFERENCE_VERSION,
             _ => LEVEL_MIN,
         }
     }

@@ -10,7 +10,7 @@ use super::in_flight::{InFlight, InFlightRequest, NotOpened};
 use crate::peer::auth::identity::Contact;
 use crate::peer::codec::frame_writer::NotQueued;
 use crate::peer::codec::messages::{
-    Call, CallFrame, Kind, LEADER_PREFERENCE_LEVEL, MessageError, Reply, ReplyFrame, decode,
+    Call, CallFrame, Kind, LEADER_PREFERENCE_VERSION, MessageError, Reply, ReplyFrame, decode,
 };
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::limits::CALLS_IN_FLIGHT_MAX;
@@ -79,7 +79,7 @@ impl OutboundProtocol for Control {
     }
 
     fn on_open(&self, endpoint: &PeerEndpoint, peer: &Contact) {
-        if peer.info.level >= LEADER_PREFERENCE_LEVEL {
+        if peer.info.level >= LEADER_PREFERENCE_VERSION {
             self.tell(Call::LeaderPreference(endpoint.leader_preference));
         }
     }

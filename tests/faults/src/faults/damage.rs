@@ -10,7 +10,7 @@ use evermind_harness::until::until_or;
 use crate::context::Context;
 use crate::faults::disk::{last_segment, written_bytes};
 use crate::faults::messages::{
-    CHECKPOINT_UNUSABLE, LOG_DAMAGED, NO_CLUSTER, NOT_FOUNDED, SNAPSHOT_DAMAGED,
+    CHECKPOINT_UNUSABLE, LOG_DAMAGED, NO_CLUSTER, NOT_BOOTSTRAPPED, SNAPSHOT_DAMAGED,
 };
 
 /// Long enough to open the data. A refusal takes less than a second.
@@ -114,7 +114,7 @@ pub(crate) fn wiped(context: &Context<'_>) {
         fs::rename(&data, &aside).expect("the directory can be moved");
         context.record_fault();
         let reports = || {
-            let texts = [NO_CLUSTER, NOT_FOUNDED];
+            let texts = [NO_CLUSTER, NOT_BOOTSTRAPPED];
             texts.map(|text| cluster.reports(victim, text)).iter().sum()
         };
         let before: u64 = reports();

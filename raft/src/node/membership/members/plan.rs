@@ -237,7 +237,7 @@ impl View {
 
     /// Returns the highest cluster version that all members support, if it is above the current
     /// one.
-    pub(super) fn next_level(&self) -> Option<u8> {
+    pub(super) fn next_cluster_version(&self) -> Option<u8> {
         let known = self.members.values().map(|member| member.info.level).min();
         known.filter(|known| *known > self.level)
     }

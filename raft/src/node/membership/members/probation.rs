@@ -16,7 +16,9 @@ impl Probation {
     /// back.
     pub(super) fn passed(&mut self, view: &View, time: Duration, now: Instant) -> Option<u8> {
         let before = self.0.take();
-        let level = view.next_level().filter(|_| view.lost.is_empty())?;
+        let level = view
+            .next_cluster_version()
+            .filter(|_| view.lost.is_empty())?;
         let (_, since) = *self.0.insert(
             before
                 .filter(|(known, _)| *known == level)

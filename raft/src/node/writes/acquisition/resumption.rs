@@ -11,7 +11,7 @@ use evermind_lock::outcome::{Decision, HeldReason, Outcome, Refusal};
 use crate::api::NodeError;
 use crate::node::writes::operations::Answer;
 
-/// How long after its arrival a request with an `Idempotency-Key` may be sent or resumed.
+/// Time after its arrival in which a request with an `Idempotency-Key` may be sent or resumed.
 ///
 /// The table recognises a repetition for [`IDEMPOTENCY_MS`] after the first decision. A client may
 /// repeat a request on another node as soon as it has sent it here, so this node's copy must reach

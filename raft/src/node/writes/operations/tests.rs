@@ -278,7 +278,7 @@ async fn a_stopped_node_opens_no_operation() {
 
 /// A node that was considered dead submits one command per wait and one per disconnect.
 #[tokio::test]
-async fn an_internal_command_waits_for_room_and_is_not_dropped() {
+async fn an_internal_command_waits_for_capacity_and_is_not_dropped() {
     let mut operations = Operations::new(1, 1);
     let mut follow_ups = FollowUps::default();
     let (first, _answered) = open(&mut operations);

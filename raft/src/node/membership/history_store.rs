@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use evermind_lock::command::NodeId;
 use evermind_storage::blocking::{BlockingExecutor, offload};
-use evermind_storage::data_dir::{Contradiction, DataDirError, DiskHistory, Witness};
+use evermind_storage::data_dir::{Contradiction, DataDirError, DiskHistory, PeerHistories};
 use evermind_storage::disk::Disk;
 use evermind_storage::entry::LogIdRecord;
 use parking_lot::Mutex;
@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use crate::peer::PeerRejection;
 
 /// [`PeerHistories`] that are saved without blocking the async runtime.
-pub(crate) struct PeerWitness {
+pub(crate) struct HistoryStore {
     disk: Arc<dyn Disk>,
     executor: Arc<dyn BlockingExecutor>,
     dir: PathBuf,
@@ -32,26 +32,26 @@ pub(crate) struct PeerWitness {
 }
 
 struct Known {
-    witness: Witness,
+    histories: PeerHistories,
     changes: u64,
     /// The change that recorded the current start of each peer, unless it was read from disk.
     starts: BTreeMap<NodeId, u64>,
 }
 
-impl PeerWitness {
+impl HistoryStore {
     /// Reads what was saved in the data directory `dir`. Blocks.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         executor: Arc<dyn BlockingExecutor>,
         dir: PathBuf,
     ) -> Result<Self, DataDirError> {
-        let witness = Witness::read(&*disk, &dir)?;
+        let histories = PeerHistories::read(&*disk, &dir)?;
         Ok(Self {
             disk,
             executor,
             dir,
             known: Mutex::new(Known {
-                witness,
+                histories,
                 changes: 0,
                 starts: BTreeMap::new(),
             }),
@@ -75,7 +75,7 @@ impl PeerWitness {
     ) -> Result<Result<(), PeerRejection>, DataDirError> {
         let recorded_by = {
             let mut known = self.known.lock();
-            match known.witness.meet(node, history) {
+            match known.histories.meet(node, history) {
                 Err(Contradiction::OtherDisk) => return Ok(Err(PeerRejection::DiskRefused)),
                 Err(Contradiction::OlderCopy) => return Ok(Err(PeerRejection::OlderCopy)),
                 Ok(false) => {}
@@ -92,24 +92,24 @@ impl PeerWitness {
     }
 
     pub(crate) fn earlier_start(&self, node: NodeId, history: &DiskHistory) -> Option<u128> {
-        self.known.lock().witness.earlier_start(node, history)
+        self.known.lock().histories.earlier_start(node, history)
     }
 
     /// Records that a committed entry is on a peer's disk. It is saved later.
     pub(crate) fn synced(&self, node: NodeId, entry: LogIdRecord) {
-        if self.change(|known| known.witness.synced(node, entry)) {
+        if self.change(|known| known.histories.synced(node, entry)) {
             self.news.notify_one();
         }
     }
 
     pub(crate) fn peers(&self) -> usize {
-        self.known.lock().witness.peers()
+        self.known.lock().histories.peers()
     }
 
     pub(crate) fn forget(&self, node: NodeId) {
         self.change(|known| {
             known.starts.remove(&node);
-            known.witness.forget(node)
+            known.histories.forget(node)
         });
     }
 
@@ -135,15 +135,15 @@ impl PeerWitness {
         if is_saved() {
             return Ok(());
         }
-        let (witness, changes) = {
+        let (histories, changes) = {
             let known = self.known.lock();
-            (known.witness.clone(), known.changes)
+            (known.histories.clone(), known.changes)
         };
         let (disk, dir) = (Arc::clone(&self.disk), self.dir.clone());
         let saved = Arc::clone(&self.saved);
         self.write_began.notify_one();
         offload(&*self.executor, "save-peers", move || {
-            witness.write(&*disk, &dir)?;
+            histories.write(&*disk, &dir)?;
             saved.store(changes, Ordering::Release);
             drop(writing);
             Ok(())
@@ -169,46 +169,46 @@ mod tests {
     use super::*;
     use crate::node::testing::HeldExecutor;
 
-    fn open(dir: &tempfile::TempDir) -> (PeerWitness, Arc<HeldExecutor>) {
+    fn open(dir: &tempfile::TempDir) -> (HistoryStore, Arc<HeldExecutor>) {
         let held = Arc::new(HeldExecutor::default());
-        let witness = PeerWitness::open(Arc::new(RealDisk), held.clone(), dir.path().into());
-        (witness.unwrap(), held)
+        let histories = HistoryStore::open(Arc::new(RealDisk), held.clone(), dir.path().into());
+        (histories.unwrap(), held)
     }
 
     #[test]
     fn a_write_that_its_caller_gave_up_ends_before_the_next_one() {
         let dir = tempfile::tempdir().unwrap();
-        let (witness, held) = open(&dir);
-        witness.change(|_| true);
+        let (histories, held) = open(&dir);
+        histories.change(|_| true);
         // The handshake that needs the write times out and is cancelled.
-        assert!(witness.save().now_or_never().is_none());
-        witness.change(|_| true);
-        let mut next = Box::pin(witness.save());
+        assert!(histories.save().now_or_never().is_none());
+        histories.change(|_| true);
+        let mut next = Box::pin(histories.save());
         assert!((&mut next).now_or_never().is_none());
 
         for _ in 0..2 {
             assert_eq!(held.run(), 1, "one write at a time");
             let _ = (&mut next).now_or_never();
         }
-        assert_eq!(witness.saved.load(Ordering::Acquire), 2);
+        assert_eq!(histories.saved.load(Ordering::Acquire), 2);
     }
 
     #[test]
     fn only_a_new_start_of_a_peer_waits_for_the_disk() {
         let dir = tempfile::tempdir().unwrap();
-        let (witness, held) = open(&dir);
-        let is_admitted = |history| witness.meet(2, &history).now_or_never().is_some();
+        let (histories, held) = open(&dir);
+        let is_admitted = |history| histories.meet(2, &history).now_or_never().is_some();
         let first = DiskHistory::default();
         assert!(!is_admitted(first));
         assert!(!is_admitted(first), "the start is not on disk yet");
         held.run();
-        assert_eq!(witness.pending_write(), None);
+        assert_eq!(histories.pending_write(), None);
 
         // The disk stalls in a write that concerns no handshake.
         let entry = LogIdRecord { term: 1, index: 1 };
-        witness.synced(2, entry);
-        assert!(witness.save().now_or_never().is_none());
-        assert_eq!(witness.pending_write(), Some(1));
+        histories.synced(2, entry);
+        assert!(histories.save().now_or_never().is_none());
+        assert_eq!(histories.pending_write(), Some(1));
         assert!(is_admitted(first));
         assert!(!is_admitted(DiskHistory {
             incarnation: 1,

@@ -56,9 +56,9 @@ struct Known {
 
 /// The last recorded disk history of each peer.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Witness(BTreeMap<NodeId, Known>);
+pub struct PeerHistories(BTreeMap<NodeId, Known>);
 
-impl Witness {
+impl PeerHistories {
     /// Loads the peers' disk histories from the data directory `dir`. Blocks.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, DataDirError> {
         Ok(FILE.read(disk, dir)?.unwrap_or_default())
@@ -154,49 +154,49 @@ mod tests {
 
     #[test]
     fn a_node_that_restarts_is_the_same() {
-        let mut witness = Witness::default();
-        assert_eq!(witness.meet(2, &history(1, 0, 0)), Ok(true));
-        assert_eq!(witness.meet(2, &history(1, 0, 0)), Ok(false));
-        assert!(witness.synced(2, entry(9)));
-        assert_eq!(witness.meet(2, &history(2, 0, 9)), Ok(true));
+        let mut histories = PeerHistories::default();
+        assert_eq!(histories.meet(2, &history(1, 0, 0)), Ok(true));
+        assert_eq!(histories.meet(2, &history(1, 0, 0)), Ok(false));
+        assert!(histories.synced(2, entry(9)));
+        assert_eq!(histories.meet(2, &history(2, 0, 9)), Ok(true));
         // This node was down during the third start.
-        assert_eq!(witness.meet(2, &history(4, 0, 12)), Ok(true));
+        assert_eq!(histories.meet(2, &history(4, 0, 12)), Ok(true));
     }
 
     #[test]
     fn an_older_copy_is_refused() {
         let older = Err(Contradiction::OlderCopy);
-        let mut witness = Witness::default();
-        assert_eq!(witness.meet(2, &history(5, 0, 20)), Ok(true));
-        assert!(witness.synced(2, entry(30)));
+        let mut histories = PeerHistories::default();
+        assert_eq!(histories.meet(2, &history(5, 0, 20)), Ok(true));
+        assert!(histories.synced(2, entry(30)));
 
         // Copies made before start 4, before start 5, and during start 5.
         let from = |copied: u64, last| DiskHistory {
             previous_start: u128::from(copied),
             ..history(copied + 1, 100, last)
         };
-        assert_eq!(witness.meet(2, &from(3, 30)), older);
-        assert_eq!(witness.meet(2, &from(4, 30)), older);
-        assert_eq!(witness.meet(2, &from(5, 29)), older);
+        assert_eq!(histories.meet(2, &from(3, 30)), older);
+        assert_eq!(histories.meet(2, &from(4, 30)), older);
+        assert_eq!(histories.meet(2, &from(5, 29)), older);
         // A copy from before start 5 that was started twice.
         let twice = DiskHistory {
             previous_start: 105,
             ..history(6, 200, 30)
         };
-        assert_eq!(witness.meet(2, &twice), older);
-        assert_eq!(witness.meet(2, &from(5, 30)), Ok(true));
+        assert_eq!(histories.meet(2, &twice), older);
+        assert_eq!(histories.meet(2, &from(5, 30)), Ok(true));
     }
 
     #[test]
     fn another_disk_is_refused() {
-        let mut witness = Witness::default();
-        assert_eq!(witness.meet(2, &history(1, 0, 0)), Ok(true));
+        let mut histories = PeerHistories::default();
+        assert_eq!(histories.meet(2, &history(1, 0, 0)), Ok(true));
         let other = DiskHistory {
             disk: 8,
             ..history(2, 0, 0)
         };
-        assert_eq!(witness.meet(2, &other), Err(Contradiction::OtherDisk));
-        assert!(witness.forget(2));
-        assert_eq!(witness.meet(2, &other), Ok(true));
+        assert_eq!(histories.meet(2, &other), Err(Contradiction::OtherDisk));
+        assert!(histories.forget(2));
+        assert_eq!(histories.meet(2, &other), Ok(true));
     }
 }

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::node::lifecycle::shutdown::StopReason;
-use crate::node::membership::peer_witness::PeerWitness;
+use crate::node::membership::history_store::HistoryStore;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 
@@ -20,7 +20,7 @@ const EVERY: Duration = Duration::from_millis(500);
 pub(crate) async fn run(
     state: Arc<NodeState>,
     peers: PeerClient,
-    witness: Arc<PeerWitness>,
+    histories: Arc<HistoryStore>,
     mut synced: watch::Receiver<Option<LogId>>,
 ) {
     loop {
@@ -30,7 +30,7 @@ pub(crate) async fn run(
                     return;
                 }
             }
-            () = witness.news.notified() => {}
+            () = histories.news.notified() => {}
         }
         sleep(EVERY).await;
         let on_disk = *synced.borrow_and_update();
@@ -39,7 +39,7 @@ pub(crate) async fn run(
         if let Some(applied) = applied.filter(|applied| on_disk >= Some(*applied)) {
             peers.tell_synced(applied.into());
         }
-        if let Err(error) = witness.save().await {
+        if let Err(error) = histories.save().await {
             state.shutdown.request(StopReason::DataDir(Arc::new(error)));
             return;
         }
