@@ -8,5 +8,4 @@ mod model;
 #[cfg(evermind_mutants)]
 mod mutants;
 mod store;
-mod suite;
 mod support;

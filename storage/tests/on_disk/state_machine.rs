@@ -6,5 +6,4 @@ mod data_dir;
 mod open;
 mod power;
 mod snapshot;
-mod suite;
 mod support;
