@@ -26,6 +26,14 @@ fn open(operations: &mut Operations) -> (OpId, AnswerReceiver) {
     (id, answered)
 }
 
+/// Returns operations with one acquire that was sent to [`LEADER_2`].
+fn one_sent() -> (Operations, OpId, AnswerReceiver) {
+    let mut operations = Operations::new(1, 1);
+    let (id, answered) = open(&mut operations);
+    operations.send(id.sequence, LEADER_2, NOW);
+    (operations, id, answered)
+}
+
 fn acquire() -> Action {
     Action::Acquire(Acquire {
         caller: KeyId(1),
@@ -149,9 +157,7 @@ async fn answered_below_never_passes_an_open_operation() {
 
 #[tokio::test]
 async fn a_grant_whose_caller_cancelled_before_the_decision_is_released() {
-    let mut operations = Operations::new(1, 1);
-    let (id, answered) = open(&mut operations);
-    operations.send(id.sequence, LEADER_2, NOW);
+    let (mut operations, id, answered) = one_sent();
     drop(answered);
     assert!(
         operations.cancel(id.sequence).is_none(),
@@ -178,9 +184,7 @@ async fn a_cancelled_acquire_is_dropped_once_it_can_no_longer_take_effect() {
 
 #[tokio::test]
 async fn an_operation_that_was_never_sent_was_never_proposed() {
-    let mut operations = Operations::new(1, 1);
-    let (sent, _answered) = open(&mut operations);
-    operations.send(sent.sequence, LEADER_2, NOW);
+    let (mut operations, sent, _answered) = one_sent();
     assert!(!operations.cancel_unless_proposed(sent.sequence));
     operations.sending_lost(sent.sequence);
     assert!(
@@ -197,9 +201,7 @@ async fn an_operation_that_was_never_sent_was_never_proposed() {
 
 #[tokio::test]
 async fn a_wait_ends_by_its_event() {
-    let mut operations = Operations::new(1, 1);
-    let (id, answered) = open(&mut operations);
-    operations.send(id.sequence, LEADER_2, NOW);
+    let (mut operations, id, answered) = one_sent();
     operations.decided(id, &queued(), &mut FollowUps::default());
     assert_eq!(operations.waits.len(), 1);
     operations.wait_ended(id, &resource(), granted(), &mut FollowUps::default());
@@ -211,9 +213,7 @@ async fn a_wait_ends_by_its_event() {
 /// after it.
 #[tokio::test]
 async fn a_wait_that_began_within_a_snapshot_is_answered_by_its_end() {
-    let mut operations = Operations::new(1, 1);
-    let (id, answered) = open(&mut operations);
-    operations.send(id.sequence, LEADER_2, NOW);
+    let (mut operations, id, answered) = one_sent();
     operations.mark_all_unconfirmed();
     let mut follow_ups = FollowUps::default();
     operations.wait_ended(id, &resource(), granted(), &mut follow_ups);
@@ -228,9 +228,7 @@ async fn a_wait_that_began_within_a_snapshot_is_answered_by_its_end() {
 /// The resend is decided before the wait ends: the table repeats its first decision.
 #[tokio::test]
 async fn a_wait_that_began_within_a_snapshot_and_was_sent_again_is_answered_once() {
-    let mut operations = Operations::new(1, 1);
-    let (id, answered) = open(&mut operations);
-    operations.send(id.sequence, LEADER_2, NOW);
+    let (mut operations, id, answered) = one_sent();
     operations.mark_all_unconfirmed();
     let mut follow_ups = FollowUps::default();
     operations.decided(id, &queued(), &mut follow_ups);
@@ -266,9 +264,7 @@ async fn a_grant_without_a_known_caller_is_released() {
 
 #[tokio::test]
 async fn a_stopped_node_opens_no_operation() {
-    let mut operations = Operations::new(1, 1);
-    let (first, answered) = open(&mut operations);
-    operations.send(first.sequence, LEADER_2, NOW);
+    let (mut operations, first, answered) = one_sent();
     operations.stop();
     assert_eq!(answered.await.unwrap(), Err(NodeError::Unknown));
     let (caller, _answered) = oneshot::channel();
