@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 
 use evermind_lock::lock_event::Asked;
 
-/// Maximum number of acquires kept per lock.
 pub(super) const ARRIVALS_MAX: usize = 4_096;
 /// Number of low bits of an outcome that store its duration, up to 37 h.
 const LASTED_BITS: u32 = 27;
@@ -176,7 +175,6 @@ impl Arrivals {
         self.dropped.wrapping_add(count)
     }
 
-    /// Records the outcome of a grant.
     pub(super) fn end(&mut self, number: u32, end: ArrivalEnd, lasted_ms: u64) {
         if let Some(record) = self.record(number) {
             let lasted_ms = u32::try_from(lasted_ms).unwrap_or(u32::MAX).min(LASTED_MAX);

@@ -16,7 +16,6 @@ fn bucket(ms: u64) -> usize {
     usize::try_from(bucket).map_or(BUCKETS - 1, |bucket| bucket.min(BUCKETS - 1))
 }
 
-/// The longest duration in a bucket.
 fn upper_ms(bucket: usize) -> u64 {
     let bucket = bucket as u64;
     let octave = (bucket / STEPS).saturating_sub(1);

@@ -18,7 +18,6 @@ const EXPIRED_MAX: usize = 8;
 /// A client that has not returned after this many lease lengths has probably failed.
 const LATE_LEASES: u64 = 10;
 
-/// A grant that is still held.
 #[derive(Debug)]
 struct Open {
     fencing_token: u64,

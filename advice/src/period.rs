@@ -2,7 +2,6 @@
 
 use crate::histogram::Histogram;
 
-/// Length of a period, in ms of cluster time.
 pub(super) const PERIOD_MS: u64 = 15 * 60 * 1_000;
 
 #[derive(Debug, Clone, Default)]

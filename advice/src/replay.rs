@@ -151,7 +151,6 @@ pub fn run(jobs: &[Job], asked: Asked, watch: &mut dyn FnMut(&LockEvent)) -> Rep
     run.replay
 }
 
-/// A scheduled action of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Release,
@@ -178,7 +177,6 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Runs everything that is due before `until_ms`.
     fn advance(&mut self, until_ms: u64) {
         loop {
             let end_ms = self.timers.peek().map_or(u64::MAX, |Reverse((ms, ..))| *ms);
@@ -237,7 +235,6 @@ impl Run<'_> {
         }
     }
 
-    /// Handles the outcome of an acquire.
     fn answered(&mut self, number: usize, outcome: &Outcome) {
         let job = self.jobs[number];
         match outcome {

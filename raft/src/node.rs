@@ -61,7 +61,6 @@ use self::writes::operation_handle::OperationHandle;
 use crate::api::{Consistency, NodeError};
 use crate::peer::{JoinToken, PeerClient, Replaces};
 
-/// Timeout for detaching waiting clients during shutdown.
 const DETACH_MAX: Duration = Duration::from_secs(1);
 
 /// A handle to a running Raft node. Cheap to clone.

@@ -67,7 +67,6 @@ impl CostsByPrefix {
         }
     }
 
-    /// Returns the rows whose locks all start with `prefix`.
     pub(super) fn under(&self, prefix: &str) -> impl Iterator<Item = (RetrySettings, &Cost)> {
         let rows = self
             .0

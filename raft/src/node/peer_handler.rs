@@ -290,7 +290,6 @@ impl SnapshotSource for SnapshotFile {
     }
 }
 
-/// A snapshot that is being received.
 struct Incoming {
     receiver: SnapshotReceiver,
     raft: Raft,

@@ -45,7 +45,6 @@ pub(crate) struct NodeState {
     pub(crate) disk_stalled: watch::Sender<bool>,
     /// Notified when this node's snapshot could not be read, or a peer rejected it.
     pub(crate) snapshot_failed: Notify,
-    /// The index of the newest applied entry.
     pub(crate) applied: watch::Sender<u64>,
     /// Number of membership changes: see [`LockTable::member_changes`].
     pub(crate) members: watch::Sender<u64>,

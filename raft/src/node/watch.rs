@@ -101,7 +101,6 @@ impl LockEventLog {
             .checked_sub(self.0.lock().grant_times.granted_ms(token)?)
     }
 
-    /// Clears the log after a snapshot has replaced the table.
     pub(crate) fn restart(&self, upto: u64) {
         let mut state = self.0.lock();
         evermind_lock::mutant!(EventsLostOverSnapshot: state.upto = upto; return);

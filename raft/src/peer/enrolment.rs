@@ -57,7 +57,6 @@ pub(crate) async fn answers_at(endpoint: &PeerEndpoint, node: NodeId, address: &
         .is_ok()
 }
 
-/// Serves the single request of a connection.
 pub(super) async fn answer<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     reader: &mut FrameReader<R>,
     writer: &mut W,

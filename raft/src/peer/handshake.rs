@@ -73,7 +73,6 @@ impl From<ReadError> for HandshakeError {
     }
 }
 
-/// A stream during its handshake.
 pub(super) struct Handshake<'a, R, W> {
     pub(super) endpoint: &'a PeerEndpoint,
     /// The session of the transport, if it is secure.
@@ -83,7 +82,6 @@ pub(super) struct Handshake<'a, R, W> {
 }
 
 impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
-    /// Runs the side that connected to `to`.
     pub(super) async fn dial(
         &mut self,
         to: NodeId,
@@ -145,7 +143,6 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         self.complete(*theirs, refusal)
     }
 
-    /// Runs the side that accepted the connection.
     pub(super) async fn accept(&mut self) -> Result<(Contact, Purpose), HandshakeError> {
         self.accept_unless(|_| std::future::ready(false)).await
     }
@@ -280,7 +277,6 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
     }
 }
 
-/// Admits or rejects an authenticated peer.
 async fn decide(endpoint: &PeerEndpoint, theirs: &Hello) -> Option<PeerRejection> {
     if theirs.purpose == Purpose::Enrol {
         return None;

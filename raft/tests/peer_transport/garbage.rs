@@ -10,7 +10,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::{TestNode, identity, pair, until};
 
-/// Sends `bytes` and waits until the peer closes the connection.
 async fn closed_after(address: &str, bytes: &[u8]) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let _ = stream.write_all(bytes).await;

@@ -29,10 +29,8 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-/// The longest wait of a test.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Polls until `holds` returns true.
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + DEADLINE;
     while !holds() {
@@ -41,7 +39,6 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Records the results of handshakes.
 #[derive(Default)]
 pub(crate) struct Gate {
     pub(crate) disks: Mutex<BTreeMap<NodeId, u128>>,
@@ -335,7 +332,6 @@ impl TestNode {
         }
     }
 
-    /// Accepts connections again at the same address.
     pub(crate) async fn serve_again(&mut self) {
         let deadline = Instant::now() + DEADLINE;
         let listener = loop {

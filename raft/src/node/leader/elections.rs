@@ -23,7 +23,6 @@ use crate::node::state::NodeState;
 /// Ticks start this long before the earliest possible election.
 const MARGIN: Duration = Duration::from_millis(50);
 
-/// Interval of the checks for a leader while ticks are enabled.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// Returns `true` if this node may campaign. `open_for` is the time since an election became

@@ -19,7 +19,6 @@ pub(crate) const LAG_MAX: Duration = Duration::from_secs(3);
 pub(crate) struct Append {
     pub(crate) leader: NodeId,
     pub(crate) term: u64,
-    /// The leader's commit index.
     pub(crate) committed: u64,
 }
 

@@ -22,7 +22,6 @@ use crate::peer::PeerClient;
 /// start.
 const WARN_UNREACHED_AFTER: Duration = Duration::from_secs(3);
 
-/// Polling interval while there is no leader.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Runs until consensus stops, then requests shutdown.

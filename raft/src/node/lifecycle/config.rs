@@ -183,7 +183,6 @@ pub struct Environment {
     pub random: Random,
 }
 
-/// See [`Environment::random`].
 pub(crate) type Random = Arc<dyn Fn(&mut [u8]) + Send + Sync>;
 
 impl Default for Environment {

@@ -129,7 +129,6 @@ impl Shutdown {
 /// Set to `None` at shutdown.
 pub(crate) type SharedCheckpoints = Arc<Mutex<Option<CheckpointTask>>>;
 
-/// Tasks that are cancelled at shutdown.
 #[derive(Default)]
 pub(crate) struct BackgroundTasks {
     tasks: TaskTracker,

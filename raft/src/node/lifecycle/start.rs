@@ -215,7 +215,6 @@ fn info(config: &NodeConfig) -> NodeInfo {
     }
 }
 
-/// Starts the tasks that monitor the peers and this node's disk.
 fn start_peer_tasks(
     background: &BackgroundTasks,
     state: &Arc<NodeState>,
@@ -236,7 +235,6 @@ fn start_peer_tasks(
     background.spawn(tasks::log_failure::run(Arc::clone(state), log.clone()));
 }
 
-/// Starts the tasks that elect a leader and change the voters.
 fn start_cluster_tasks(
     background: &BackgroundTasks,
     (state, raft, peers): (Arc<NodeState>, Raft, PeerClient),

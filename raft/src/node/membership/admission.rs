@@ -20,7 +20,6 @@ pub(crate) struct PeerAdmission {
 }
 
 impl PeerAdmission {
-    /// Compares a peer with the replicated state.
     fn check(&self, peer: &Contact) -> Result<(), PeerRejection> {
         let node = peer.node;
         let DiskHistory {

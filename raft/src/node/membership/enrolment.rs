@@ -29,7 +29,6 @@ use crate::peer::{
     Contact, EnrolReply, EnrolRequest, Listen, PeerEndpoint, Replaces, ask, serve_questions,
 };
 
-/// Timeout of a request to an initial member.
 const BOOTSTRAP_WITHIN: Duration = Duration::from_secs(2);
 
 /// Time for which a single initial member listens first. The members of an existing cluster would
@@ -41,7 +40,6 @@ const JOIN_WITHIN: Duration = Duration::from_secs(12);
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// Delay before the first log message about waiting.
 const LOG_AFTER: Duration = Duration::from_secs(5);
 
 const LOG_EVERY: Duration = Duration::from_mins(1);

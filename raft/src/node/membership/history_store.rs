@@ -113,7 +113,6 @@ impl HistoryStore {
         });
     }
 
-    /// Saves all changes up to now.
     pub(crate) async fn save(&self) -> Result<(), DataDirError> {
         let wanted = self.known.lock().changes;
         self.save_up_to(wanted).await

@@ -27,7 +27,6 @@ use crate::node::lifecycle::config::{ADDRESS_IN_USE, NodeConfig, Timing};
 use crate::node::state::NodeState;
 use crate::node::writes::proposer::propose;
 
-/// Polling interval during a membership change.
 const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// Polling interval while a leadership transfer or a replacement may become due.
@@ -41,11 +40,9 @@ const STALLED_AFTER: Duration = Duration::from_mins(10);
 
 type Change = ChangeMembers<NodeId, EmptyNode>;
 
-/// This node's membership settings.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Terms {
     pub(crate) timing: Timing,
-    /// Leader priority.
     pub(crate) preference: u8,
     pub(crate) replace_dead_after: Option<Duration>,
     pub(crate) auto_level_after: Option<Duration>,
@@ -94,7 +91,6 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, terms: Terms) {
     }
 }
 
-/// Replication status of one node, as seen by the leader.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Followed {
     /// Replication lag in log entries.

@@ -15,7 +15,6 @@ pub(crate) struct PeerDirectory {
     addresses: AddressBook,
     /// The last handshake with each peer.
     contacts: Mutex<BTreeMap<NodeId, Contact>>,
-    /// The leader priority that each peer reported.
     pub(crate) preferences: watch::Sender<Preferences>,
 }
 
@@ -47,7 +46,6 @@ impl PeerDirectory {
         }
     }
 
-    /// Records a peer's leader priority.
     pub(crate) fn prefer(&self, node: NodeId, preference: u8) {
         self.preferences
             .send_if_modified(|known| known.set(node, preference));
@@ -67,7 +65,6 @@ impl PeerDirectory {
         self.contacts.lock().len()
     }
 
-    /// The incarnation of a peer at the last handshake.
     pub(crate) fn incarnation(&self, node: NodeId) -> Option<u64> {
         self.contacts
             .lock()

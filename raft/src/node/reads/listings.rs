@@ -12,7 +12,6 @@ use tokio::sync::oneshot;
 
 use crate::api::NodeError;
 
-/// Maximum number of queued listings per identity.
 const WAITING_MAX: usize = 16;
 
 #[derive(Default)]

@@ -18,7 +18,6 @@ use crate::node::state::NodeState;
 use crate::node::writes::operation_handle::LEADER_WAIT_MAX;
 use crate::peer::PeerClient;
 
-/// Delay before retrying with the same leader.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 type Done = oneshot::Sender<Result<(), NodeError>>;

@@ -11,7 +11,6 @@ use tokio::time::{sleep, timeout};
 use crate::node::reads::read_barrier::ReadBarrier;
 use crate::node::state::NodeState;
 
-/// The pause between two attempts at the first linearizable read.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// Timeout for the cluster's settings and the bootstrap key to appear. A full key table or a

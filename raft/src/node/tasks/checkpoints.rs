@@ -9,7 +9,6 @@ use tokio::time::sleep;
 
 use crate::node::lifecycle::shutdown::SharedCheckpoints;
 
-/// The shortest time between two checkpoints.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
 /// A checkpoint is delayed by one period per this many changed records, so that records that change

@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use super::clock::{Clocks, TermClock};
 use super::wall_clock::WallClock;
 
-/// Combines the machine's clocks with the times that were applied.
 pub(crate) struct ClusterClock {
     clocks: Arc<dyn Clocks>,
     /// `None` while this node does not lead.
@@ -68,7 +67,6 @@ impl ClusterClock {
         }
     }
 
-    /// Records the times of newly applied entries.
     pub(crate) fn applied(&self, progress: &Progress) {
         self.wall
             .lock()

@@ -40,7 +40,6 @@ pub(super) struct Ring {
 }
 
 impl Ring {
-    /// Creates an empty ring that starts after the entry `upto`.
     pub(super) fn new(upto: u64) -> Self {
         Self {
             events: VecDeque::new(),

@@ -16,7 +16,6 @@ pub const SUBSCRIBERS_PER_IDENTITY_MAX: usize = SUBSCRIBERS_MAX / 4;
 /// Maximum number of additional subscribers with an admin token.
 const OPERATORS_MAX: usize = 64;
 
-/// Notifies one subscriber of new events.
 #[derive(Debug, Default)]
 pub(super) struct Signal {
     /// The position before the first unread event; `None` if everything was read.
@@ -26,7 +25,6 @@ pub(super) struct Signal {
 }
 
 impl Signal {
-    /// Signals that there is an event after this position.
     pub(super) fn set(&self, position: EventPosition) {
         let mut unread = self.unread.lock();
         if unread.is_none() {
@@ -92,7 +90,6 @@ impl Subscribers {
         own < SUBSCRIBERS_PER_IDENTITY_MAX && self.with_key_count < SUBSCRIBERS_MAX
     }
 
-    /// Adds a subscriber, and returns its id.
     pub(super) fn add(
         &mut self,
         identity: Option<&IdentityId>,

@@ -184,7 +184,6 @@ impl State {
         once(&self.changes).chain(filter.has_optional.then_some(&self.optional))
     }
 
-    /// Returns the events of these rings after a position, in log order.
     fn after<'a>(
         &'a self,
         filter: &EventFilter,

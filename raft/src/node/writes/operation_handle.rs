@@ -19,7 +19,6 @@ pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Time after its wait window at which a request fails with an unknown outcome.
 const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
 
-/// An operation whose decision a client waits for.
 pub(crate) struct OperationHandle {
     state: Arc<NodeState>,
     id: OpId,

@@ -24,7 +24,6 @@ pub(crate) struct Forwarded {
     pub(crate) command: Command,
 }
 
-/// This node's operations, from their submission to their answer.
 pub(crate) struct OperationTracker {
     node: NodeId,
     table: StateMachineHandle,
@@ -148,7 +147,6 @@ impl OperationTracker {
         }
     }
 
-    /// Answers the callers of a batch of applied entries.
     pub(crate) fn applied(&self, batch: &[Applied], events: &[(u64, Event)], applied: u64) {
         let mut follow_ups = FollowUps::default();
         let mut operations = self.lock();
@@ -186,7 +184,6 @@ impl OperationTracker {
         }
     }
 
-    /// Handles a snapshot that replaced the table up to the entry `applied`.
     pub(crate) fn table_replaced(&self, applied: u64) {
         self.lock().mark_all_unconfirmed();
         self.resolve_unconfirmed(applied);

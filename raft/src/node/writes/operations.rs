@@ -39,7 +39,6 @@ pub(crate) type Answer = Result<Decision, NodeError>;
 
 pub(crate) type AnswerReceiver = oneshot::Receiver<Answer>;
 
-/// An operation without a decision.
 struct OpenOperation {
     action: Action,
     /// `answered_below` when it was first sent. It only rises, so later sendings carry at least
@@ -62,7 +61,6 @@ impl OpenOperation {
         self.sent.is_some() || self.maybe_logged
     }
 
-    /// The error for a caller whose operation ends without a decision.
     fn undecided(&self, if_never_proposed: NodeError) -> NodeError {
         if self.maybe_proposed() {
             NodeError::Unknown
@@ -175,7 +173,6 @@ impl Operations {
         id
     }
 
-    /// Records the attachment of an acquire, which contains its id.
     pub(crate) fn attach(&mut self, attachment: Attachment) {
         let sequence = attachment.operation.sequence;
         if let Some(open) = self.slot(sequence) {

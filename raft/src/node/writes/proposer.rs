@@ -193,7 +193,6 @@ pub(crate) async fn propose(
         .is_ok()
 }
 
-/// Sends a command to another node that leads.
 fn forward(
     state: &Arc<NodeState>,
     peers: &PeerClient,

@@ -37,7 +37,6 @@ impl Secret {
         &self.first
     }
 
-    /// Returns all accepted secrets, in order.
     pub(crate) fn accepted(&self) -> impl Iterator<Item = &[u8]> {
         let second = self.second.iter();
         std::iter::once(&self.first).chain(second).map(|key| &**key)

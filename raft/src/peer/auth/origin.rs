@@ -17,7 +17,6 @@ const TERM_STEP_MAX: u64 = 1 << 32;
 /// Maximum increase of a node's incarnation over the recorded one.
 pub(crate) const INCARNATION_STEP_MAX: u64 = NODE_STEP_MAX;
 
-/// Checks that this peer may send `command`.
 pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'static str> {
     let Some(operation) = command.operation else {
         return Err("a command of the cluster itself");
@@ -84,7 +83,6 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
     }
 }
 
-/// Checks that a vote is the peer's own.
 pub(crate) fn check_vote(from: NodeId, vote: &Vote) -> Result<(), &'static str> {
     if vote.leader_id.voted_for == from {
         Ok(())

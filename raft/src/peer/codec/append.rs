@@ -128,7 +128,6 @@ pub(crate) fn read_append(
     Ok((stream, request))
 }
 
-/// Splits off a part that begins with its length.
 fn take<'a>(body: &mut &'a [u8]) -> Result<&'a [u8], MessageError> {
     let length = body.try_get_u32_le().map_err(|_| MessageError::Short)?;
     let length = usize::try_from(length).map_err(|_| MessageError::Short)?;

@@ -38,7 +38,6 @@ pub(crate) struct FrameReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// A reader that rejects frames of more than `max` bytes.
     pub(crate) fn new(stream: R, max: usize) -> Self {
         Self {
             stream,
@@ -49,7 +48,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Allows frames of `max` bytes from now on.
     pub(crate) fn allow(&mut self, max: usize) {
         self.max = max;
     }
@@ -83,7 +81,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Returns whether the next frame has arrived already.
     pub(crate) fn has_frame(&self) -> bool {
         self.wanted()
             .is_ok_and(|wanted| wanted > PREFIX_BYTES && self.buffer.len() >= wanted)
@@ -105,7 +102,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// Yields to the other futures of this task.
 async fn pause() {
     let mut paused = false;
     std::future::poll_fn(|context| {
@@ -118,7 +114,6 @@ async fn pause() {
     .await;
 }
 
-/// Builds a frame whose body `fill` writes.
 pub(crate) fn frame(fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut out = Vec::with_capacity(128);
     out.extend_from_slice(&[0; PREFIX_BYTES]);

@@ -40,7 +40,6 @@ pub(crate) enum Kind {
     SnapshotReply = 12,
 }
 
-/// A peer sent an invalid message.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MessageError {
     #[error("a frame of unknown kind {0}")]
@@ -58,7 +57,6 @@ pub(crate) enum MessageError {
 }
 
 impl Kind {
-    /// Splits a frame into its kind and its body.
     pub(crate) fn split(mut frame: Bytes) -> Result<(Self, Bytes), MessageError> {
         let kind = match frame.try_get_u8().map_err(|_| MessageError::Short)? {
             1 => Kind::Ping,
@@ -99,7 +97,6 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, MessageError
     Ok(codec::decode(body)?)
 }
 
-/// A request on a control connection.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CallFrame {
     pub id: u64,
@@ -226,7 +223,6 @@ impl Reply {
     }
 }
 
-/// Truncates an error message for sending.
 pub(crate) fn reason(text: &str) -> String {
     text[..text.floor_char_boundary(REASON_BYTES_MAX)].to_owned()
 }
@@ -365,7 +361,6 @@ pub(crate) enum ForwardVerdict {
     Late,
 }
 
-/// The metadata and length of a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotBegin {
     pub vote: VoteRecord,
@@ -413,7 +408,6 @@ pub(crate) fn snapshot_chunk(offset: u64, bytes: &[u8]) -> Vec<u8> {
     })
 }
 
-/// Reads the body of a snapshot chunk. Returns its offset and bytes.
 pub(crate) fn read_snapshot_chunk(mut body: Bytes) -> Result<(u64, Bytes), MessageError> {
     let offset = body.try_get_u64_le().map_err(|_| MessageError::Short)?;
     Ok((offset, body))

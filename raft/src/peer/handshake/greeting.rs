@@ -104,7 +104,6 @@ pub(crate) enum HandshakeMessage {
     Refused(PeerRejection),
 }
 
-/// A frame is not a message of the handshake.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
     #[error("not the Evermind peer protocol")]
@@ -127,7 +126,6 @@ impl HandshakeMessage {
         })
     }
 
-    /// Reads the body of a frame.
     pub(crate) fn read(body: &[u8]) -> Result<Self, ReadError> {
         let (head, rest) = body
             .split_first_chunk::<HEAD_BYTES>()

@@ -79,7 +79,6 @@ impl Requests {
     }
 }
 
-/// Serves streams until the connection ends.
 pub(super) async fn run(
     from: NodeId,
     handler: &dyn PeerHandler,

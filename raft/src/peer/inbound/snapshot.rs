@@ -18,7 +18,6 @@ use crate::peer::limits::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_CHUNKS_IN_FLIGHT_MA
 /// Interval of progress messages to the sender during installation.
 const INSTALLING_EVERY: Duration = Duration::from_secs(5);
 
-/// One frame of a snapshot transfer.
 pub(in crate::peer) enum Piece {
     Begin(SnapshotBegin),
     Chunk(u64, Bytes),
@@ -45,7 +44,6 @@ pub(in crate::peer) fn read(kind: Kind, body: Bytes) -> Result<Piece, MessageErr
     }
 }
 
-/// Receives and installs one snapshot.
 pub(super) async fn run(
     from: NodeId,
     handler: &dyn PeerHandler,

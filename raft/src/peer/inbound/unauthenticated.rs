@@ -11,7 +11,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// Maximum number of remembered peer addresses.
 const PEER_ADDRESSES_MAX: usize = 64;
 
 #[derive(Debug)]

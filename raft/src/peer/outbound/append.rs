@@ -139,7 +139,6 @@ impl OutboundProtocol for Appends {
     }
 }
 
-/// One stream of requests.
 struct Pipeline<S> {
     connection: Arc<Appends>,
     stream: u64,

@@ -42,7 +42,6 @@ struct Inner {
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
 }
 
-/// The connections to one peer.
 pub(in crate::peer) struct Peer {
     pub(in crate::peer) append: Reconnecting<Appends>,
     pub(in crate::peer) control: Reconnecting<Control>,

@@ -28,23 +28,19 @@ use crate::peer::transport::PeerStream;
 pub(in crate::peer) trait OutboundProtocol: Send + Sync + 'static {
     const PURPOSE: Purpose;
     const QUEUE_FRAMES: usize;
-    /// Called when a connection is open.
     fn open(requests: RequestSender) -> Self;
     /// Called after `open`. Frames sent here precede all others.
     fn on_open(&self, _endpoint: &PeerEndpoint, _peer: &Contact) {}
     /// Returns `true` if a reply is outstanding.
     fn is_waiting(&self) -> bool;
-    /// Called for each pong, with its body.
     fn on_pong(&self, _body: &[u8]) -> Result<(), MessageError> {
         Ok(())
     }
-    /// Called for each other frame from the peer.
     fn on_frame(&self, kind: Kind, body: Bytes) -> Result<(), MessageError>;
     /// Called once, when the connection has closed.
     fn on_close(&self);
 }
 
-/// Sends the requests of a protocol.
 pub(in crate::peer) struct RequestSender {
     writer: FrameWriter,
     activity: Arc<Activity>,
@@ -93,7 +89,6 @@ pub(super) struct OutboundConnection<P: OutboundProtocol> {
     liveness: LivenessRecorder,
 }
 
-/// Connects to `node` and completes the handshake.
 pub(super) async fn connect<P: OutboundProtocol>(
     endpoint: &PeerEndpoint,
     node: NodeId,

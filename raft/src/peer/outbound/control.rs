@@ -16,7 +16,6 @@ use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::limits::CALLS_IN_FLIGHT_MAX;
 use crate::peer::purpose::Purpose;
 
-/// The calling side of a control connection.
 pub(in crate::peer) struct Control {
     requests: RequestSender,
     in_flight: InFlight<Reply>,
@@ -33,7 +32,6 @@ pub(crate) enum CallError {
 }
 
 impl Control {
-    /// Sends a call and waits for the reply up to `within`.
     pub(in crate::peer) async fn call(
         &self,
         call: Call,

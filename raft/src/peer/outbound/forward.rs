@@ -38,10 +38,8 @@ pub enum ForwardError {
     Busy,
 }
 
-/// Called if the leader does not accept a command.
 type OnFailure = Box<dyn FnOnce(ForwardError) + Send>;
 
-/// The sending side of a forward connection.
 pub(super) struct Forwards {
     requests: RequestSender,
     /// Unacknowledged commands by id. `None` once the connection has closed.

@@ -62,7 +62,6 @@ impl<T> InFlight<T> {
         table.open.as_ref().is_some_and(|open| !open.is_empty())
     }
 
-    /// Fails all requests, because the connection has closed.
     pub(super) fn close(&self) {
         let open = self.0.lock().open.take();
         drop(open);

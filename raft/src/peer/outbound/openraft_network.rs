@@ -28,7 +28,6 @@ use crate::peer::auth::origin::is_plausible;
 use crate::peer::codec::append::append_body;
 use crate::peer::codec::messages::{Call, Reply};
 
-/// openraft's initial backoff for an unreachable peer.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum backoff. `node::tasks::backoff` resets it when the peer reconnects.
 const BACKOFF_MAX: Duration = Duration::from_millis(100);

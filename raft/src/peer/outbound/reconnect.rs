@@ -28,14 +28,12 @@ enum State<P> {
     Down(Arc<str>),
 }
 
-/// The connection to one peer for one purpose.
 pub(in crate::peer) struct Reconnecting<P: OutboundProtocol> {
     state: watch::Receiver<State<P>>,
     _task: Task,
 }
 
 impl<P: OutboundProtocol> Reconnecting<P> {
-    /// Starts to connect.
     pub(super) fn start(endpoint: Arc<PeerEndpoint>, node: NodeId) -> Self {
         let (sender, state) = watch::channel(State::Connecting);
         Self {

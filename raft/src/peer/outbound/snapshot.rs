@@ -46,7 +46,6 @@ pub(crate) enum SendError {
     Read(io::Error),
 }
 
-/// The sending side of a snapshot connection.
 struct Snapshots {
     requests: RequestSender,
     reply_sender: mpsc::Sender<SnapshotReply>,

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use evermind_lock::command::{ChangeMember, NodeId};
 use evermind_lock::member::{Member, Role};
 
-/// The leader's view of the membership.
 #[derive(Debug, Clone, Default)]
 pub(super) struct View {
     pub(super) me: NodeId,
@@ -19,7 +18,6 @@ pub(super) struct View {
     /// True during joint consensus (Raft paper, section 6).
     pub(super) is_joint: bool,
     pub(super) voters: BTreeSet<NodeId>,
-    /// Voters and learners.
     pub(super) nodes: BTreeSet<NodeId>,
     /// Nodes that respond.
     pub(super) live: BTreeSet<NodeId>,

@@ -13,7 +13,6 @@ use super::Followed;
 const LAG_MAX: u64 = 1_000;
 const RECENT: Duration = Duration::from_millis(500);
 
-/// The leader's observations in its current term.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// Recent samples of the last log index.

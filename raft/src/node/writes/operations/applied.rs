@@ -20,7 +20,6 @@ impl Operations {
         operation.node == self.node && operation.incarnation == self.incarnation
     }
 
-    /// Handles the decision of an applied entry.
     pub(crate) fn decided(
         &mut self,
         operation: OpId,
@@ -74,7 +73,6 @@ impl Operations {
         }
     }
 
-    /// Handles an event of an applied entry.
     pub(crate) fn on_event(&mut self, log_index: u64, event: &Event, follow_ups: &mut FollowUps) {
         match event {
             Event::WaitEnded {
@@ -92,7 +90,6 @@ impl Operations {
         }
     }
 
-    /// Answers a caller whose wait for `resource` ended.
     pub(crate) fn wait_ended(
         &mut self,
         operation: OpId,
@@ -148,7 +145,6 @@ impl Operations {
         }
     }
 
-    /// Returns whether the end of any wait may have been missed.
     pub(crate) fn has_unconfirmed(&self) -> bool {
         self.unconfirmed > 0
     }
