@@ -13,7 +13,7 @@ pub(crate) enum ConnectionError {
     NoAddress,
     #[error("{0}")]
     Dns(io::Error),
-    #[error("{error} ({address} resolves to {target})")]
+    #[error("{error} (DNS resolves {address} to {target})")]
     Resolved {
         address: String,
         target: String,

@@ -264,7 +264,7 @@ async fn a_grant_without_a_known_caller_is_released() {
 
 #[tokio::test]
 async fn a_stopped_node_opens_no_operation() {
-    let (mut operations, first, answered) = one_sent();
+    let (mut operations, _, answered) = one_sent();
     operations.stop();
     assert_eq!(answered.await.unwrap(), Err(NodeError::Unknown));
     let (caller, _answered) = oneshot::channel();
