@@ -146,7 +146,7 @@ impl EventCursor {
     pub(crate) fn text(&self) -> String {
         let EventPosition { log_index, count } = self.position;
         let text = format!("{}-{log_index}", self.cluster);
-        if self.position == EventPosition::behind(log_index) {
+        if self.position == EventPosition::after_entry(log_index) {
             return text;
         }
         format!("{text}-{count}")
@@ -268,7 +268,7 @@ mod tests {
     fn a_cursor_is_read_as_it_was_written() {
         let cluster = [0xab; 16];
         for (position, text) in [
-            (EventPosition::behind(7), "abababab-7"),
+            (EventPosition::after_entry(7), "abababab-7"),
             (
                 EventPosition {
                     log_index: 7,

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use evermind_raft::log_throttle::LogThrottle;
 use evermind_protocol::Code;
+use evermind_raft::log_throttle::LogThrottle;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 
 use crate::contract::problem::LockOperation;

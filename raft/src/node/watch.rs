@@ -54,7 +54,7 @@ impl LockEventLog {
     pub fn append(&self, events: &mut Vec<(u64, LockEvent)>, upto: u64) {
         let mut state = self.0.lock();
         let state = &mut *state;
-        let mut last = EventPosition::behind(state.upto);
+        let mut last = EventPosition::after_entry(state.upto);
         for (log_index, event) in events.drain(..) {
             if matches!(event.change, LockChange::Used(_)) {
                 continue;

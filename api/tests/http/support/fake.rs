@@ -268,7 +268,7 @@ impl Backend for Fake {
         self.state.send_modify(|state| state.listings.push(listing));
         let table = self.read(consistency, LockTable::freeze).await?;
         let page = table.locks(identity, prefix, after, size);
-        Ok((page, EventPosition::behind(9)))
+        Ok((page, EventPosition::after_entry(9)))
     }
 
     fn events(&self) -> Events {

@@ -45,7 +45,7 @@ impl Node {
         let list = move || {
             let (view, progress) = node.inner.state.table.freeze();
             let page = view.locks(&owner, &prefix, after.as_ref(), size);
-            (page, EventPosition::behind(applied_index(&progress)))
+            (page, EventPosition::after_entry(applied_index(&progress)))
         };
         self.run_listing(identity, list).await
     }

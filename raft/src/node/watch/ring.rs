@@ -22,7 +22,7 @@ pub struct EventPosition {
 
 impl EventPosition {
     /// Returns the position after all events of an entry.
-    pub fn behind(log_index: u64) -> Self {
+    pub fn after_entry(log_index: u64) -> Self {
         Self {
             log_index,
             count: u32::MAX,
@@ -44,7 +44,7 @@ impl Ring {
         Self {
             events: VecDeque::new(),
             bytes: 0,
-            oldest: EventPosition::behind(upto),
+            oldest: EventPosition::after_entry(upto),
         }
     }
 

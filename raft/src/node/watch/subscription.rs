@@ -88,9 +88,9 @@ impl Subscription {
         if !state.subscribers.has_capacity(filter.identity.as_ref()) {
             return Err(EventsLost::TooMany);
         }
-        let position = after.unwrap_or(EventPosition::behind(state.upto));
+        let position = after.unwrap_or(EventPosition::after_entry(state.upto));
         state.check(&filter, position)?;
-        evermind_lock::mutant!(CursorSkipsEntry: let position = EventPosition::behind(position.log_index));
+        evermind_lock::mutant!(CursorSkipsEntry: let position = EventPosition::after_entry(position.log_index));
         let subscribers = &mut state.subscribers;
         let (number, signal) = subscribers.add(
             filter.identity.as_ref(),
@@ -117,7 +117,7 @@ impl Subscription {
         is_wanted: impl Fn(LockChange) -> bool,
     ) -> Result<EventBatch, EventsLost> {
         let state = self.log.0.lock();
-        let newest = EventPosition::behind(state.upto);
+        let newest = EventPosition::after_entry(state.upto);
         let mut batch = EventBatch {
             events: Vec::new(),
             upto: self.position.max(newest),
@@ -203,7 +203,7 @@ impl State {
         match self.rings(filter).map(|ring| ring.oldest).max() {
             Some(oldest) if position < oldest => Err(EventsLost::Gone {
                 oldest,
-                newest: EventPosition::behind(self.upto),
+                newest: EventPosition::after_entry(self.upto),
             }),
             _ => Ok(()),
         }

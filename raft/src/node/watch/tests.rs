@@ -128,7 +128,7 @@ fn a_quiet_client_misses_nothing_when_others_fill_the_log() {
 #[test]
 fn a_client_may_come_from_a_node_that_is_ahead() {
     let log = Arc::new(LockEventLog::new(3));
-    let ahead = Some(EventPosition::behind(5));
+    let ahead = Some(EventPosition::after_entry(5));
     let mut client = Subscription::new(&log, of("a", ""), ahead).unwrap();
     for index in 4..8 {
         log.append(&mut vec![(index, event("a", "k", index))], index);
@@ -154,7 +154,7 @@ fn a_long_search_is_done_in_pieces() {
         log.append(&mut vec![(index, event("a", "other", index))], index);
     }
     log.append(&mut vec![(20_001, event("a", "mine", 7))], 20_001);
-    let begin = Some(EventPosition::behind(0));
+    let begin = Some(EventPosition::after_entry(0));
     let mut client = Subscription::new(&log, of("a", "mine"), begin).unwrap();
     assert!(client.is_outrun(client.position()));
     let mut pieces = 0;
@@ -192,7 +192,7 @@ fn extensions_come_in_order_on_request_and_displace_nothing_else() {
         has_optional: true,
         ..of("a", "")
     };
-    let from_start = |filter| Subscription::new(&log, filter, Some(EventPosition::behind(0)));
+    let from_start = |filter| Subscription::new(&log, filter, Some(EventPosition::after_entry(0)));
     let extended = |token| LockEvent {
         change: LockChange::Extended(token),
         ..event("a", "k", 0)
