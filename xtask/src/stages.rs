@@ -86,7 +86,7 @@ const TYPOS: Need = Need {
 #[rustfmt::skip]
 const STAGES: &[Stage] = &[
     Stage::new("fmt", Part::Lint, Extent::Quick, &[RUSTFMT], lint::fmt),
-    Stage::new("tidy", Part::Lint, Extent::Quick, &[], architecture),
+    Stage::new("tidy", Part::Lint, Extent::Quick, &[GIT], architecture),
     Stage::new("references", Part::Lint, Extent::Usual, &[GIT], text::references),
     Stage::new("spelling", Part::Lint, Extent::Usual, &[TYPOS], text::spelling),
     Stage::new("shell", Part::Lint, Extent::Usual, &[GIT, SHELLCHECK], lint::shell),
