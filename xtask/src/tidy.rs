@@ -8,6 +8,7 @@ mod layout;
 mod mutants;
 mod sources;
 mod tree;
+mod words;
 
 use anyhow::{Result, ensure};
 
@@ -29,7 +30,12 @@ pub(crate) fn check(workspace: &Workspace) -> Result<String> {
         files.contains(&"Cargo.toml"),
         "control: git does not list Cargo.toml"
     );
-    let problems = layout::problems(&files);
+    let mut problems = layout::problems(&files);
+    for file in &files {
+        // Binary files are skipped.
+        let text = std::fs::read_to_string(workspace.root().join(file)).unwrap_or_default();
+        problems.extend(words::problems(file, &text));
+    }
     ensure!(
         problems.is_empty(),
         "{} problems:\n{}",
