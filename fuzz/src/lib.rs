@@ -5,7 +5,6 @@
 
 pub mod certificates;
 mod damage;
-mod entries;
 pub mod handshakes;
 pub mod lock_table;
 pub mod log_records;

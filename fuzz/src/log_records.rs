@@ -5,22 +5,25 @@
 //! exception.
 
 mod history;
+// Shared with the tests of the log.
+#[allow(dead_code, reason = "the tests use the rest")]
+#[path = "../../storage/tests/on_disk/log/model.rs"]
 mod model;
+#[allow(dead_code, reason = "the tests use the rest")]
+#[path = "../../storage/tests/on_disk/log/support.rs"]
+mod support;
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use arbitrary::{Arbitrary, Unstructured};
-use evermind_storage::log::{LogOpenError, LogOptions, LogStore, fuzzing};
-use evermind_storage::testing::{InlineExecutor, SimDisk};
-use evermind_storage::types::TypeConfig;
-use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::type_config::TypeConfigExt;
+use evermind_storage::log::{LogOpenError, fuzzing};
+use evermind_storage::testing::SimDisk;
+use openraft::storage::RaftLogStorage;
 
 use self::history::History;
 use self::model::{Model, Op};
+use self::support::{append_synced, dir, entry, open, segments};
 use crate::damage::{Damage, SECTOR_BYTES, damaged};
-use crate::entries::entry;
 use crate::memory::{LENGTH_PREFIX_BYTES, Memory};
 use crate::runtime;
 
@@ -94,32 +97,6 @@ pub fn run(input: &[u8]) {
     }
 }
 
-fn dir() -> PathBuf {
-    "/log".into()
-}
-
-/// Segments of sixteen sectors, frames of up to six, and a cache of a few entries.
-fn open(disk: &SimDisk) -> Result<LogStore, LogOpenError> {
-    let options = LogOptions {
-        segment_bytes: 8 << 10,
-        frame_bytes_max: 3 << 10,
-        cache_bytes_max: 300,
-    };
-    LogStore::open(
-        &dir(),
-        Arc::new(disk.clone()),
-        Arc::new(InlineExecutor),
-        options,
-    )
-}
-
-/// Returns the segments on a disk, oldest first.
-fn segments(disk: &SimDisk) -> Vec<PathBuf> {
-    let mut files = disk.files();
-    files.retain(|path| path.extension().is_some_and(|suffix| suffix == "log"));
-    files
-}
-
 async fn damage(steps: &[Step], end: &End, damages: &[Damage]) {
     let mut history = History::new();
     for step in steps.iter().take(STEPS_MAX) {
@@ -158,7 +135,7 @@ async fn damage(steps: &[Step], end: &End, damages: &[Damage]) {
         }
         Err(error) => panic!("no faults: {error}"),
     };
-    let found = Model::read(&mut log).await;
+    let found = Model::read(&mut log).await.expect("no faults");
     let Some(kept) = history.prefix(&found) else {
         panic!("no prefix of {:?} gives {found:?}", history.ops);
     };
@@ -180,16 +157,15 @@ async fn damage(steps: &[Step], end: &End, damages: &[Damage]) {
 
     // The log continues from there, durably.
     let next = entry(history.term + 1, found.next_index(), 300);
-    let (sender, ack) = TypeConfig::oneshot();
-    let appended = log.append([next.clone()], IOFlushed::signal(sender)).await;
-    appended.expect("no faults");
-    ack.await.expect("the callback runs").expect("no faults");
+    append_synced(&mut log, vec![next.clone()])
+        .await
+        .expect("no faults");
     drop(log);
     let disk = disk.power_cut(7);
     let mut log = open(&disk).expect("a second start succeeds");
     let mut now = found;
     now.apply(&Op::Append(next));
-    assert_eq!(Model::read(&mut log).await, now);
+    assert_eq!(Model::read(&mut log).await.expect("no faults"), now);
     log.shutdown().await;
 }
 
@@ -232,11 +208,11 @@ async fn forge(payloads: &[Payload<'_>]) {
     memory.at_most(OPENING_BYTES);
     match opened {
         Ok(mut log) => {
-            let found = Model::read(&mut log).await;
+            let found = Model::read(&mut log).await.expect("no faults");
             log.shutdown().await;
             // A second start accepts the log too, with the same contents.
             let mut log = open(&disk.kill()).expect("a second start succeeds");
-            assert_eq!(Model::read(&mut log).await, found);
+            assert_eq!(Model::read(&mut log).await.expect("no faults"), found);
             log.shutdown().await;
         }
         Err(LogOpenError::Damaged { .. }) => assert!(disk.contents(&file) == bytes),

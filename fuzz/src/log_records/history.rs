@@ -4,14 +4,13 @@ use std::path::PathBuf;
 
 use evermind_storage::log::LogStore;
 use evermind_storage::testing::SimDisk;
-use evermind_storage::types::{Entry, LogId, TypeConfig, Vote};
-use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::type_config::TypeConfigExt;
+use evermind_storage::types::{Entry, LogId, Vote};
+use openraft::storage::RaftLogStorage;
 
 use super::model::{Model, Op};
-use super::{End, Step, open, segments};
+use super::support::{append, append_synced, entry, open, segments};
+use super::{End, Step};
 use crate::damage::SECTOR_BYTES;
-use crate::entries::entry;
 
 /// The end of a log: the path of its last segment, and a sector of it.
 type Place = (PathBuf, usize);
@@ -72,10 +71,9 @@ impl History {
         match step {
             Step::Append(lengths) => {
                 let batch = self.batch(lengths);
-                let (sender, ack) = TypeConfig::oneshot();
-                let appended = self.log.append(batch, IOFlushed::signal(sender)).await;
-                appended.expect("no faults");
-                ack.await.expect("the callback runs").expect("no faults");
+                append_synced(&mut self.log, batch)
+                    .await
+                    .expect("no faults");
             }
             Step::Vote(node) => {
                 self.term += 1;
@@ -140,7 +138,10 @@ impl History {
     async fn reopen(&mut self, disk: SimDisk) {
         self.disk = disk;
         self.log = open(&self.disk).expect("nothing is damaged");
-        assert_eq!(Model::read(&mut self.log).await, self.now);
+        assert_eq!(
+            Model::read(&mut self.log).await.expect("no faults"),
+            self.now
+        );
     }
 
     /// Stops the last process and closes the log.
@@ -152,18 +153,13 @@ impl History {
             }
             End::PowerCut { entries, seed } => {
                 let batch = self.batch(entries);
-                let (sender, ack) = TypeConfig::oneshot();
                 // The batch is written but never synced.
                 let calls = self.disk.calls();
                 self.disk
                     .fail_at(calls + 1, evermind_storage::testing::Fault::PowerOff);
-                let appended = self.log.append(batch, IOFlushed::signal(sender)).await;
-                appended.expect("only queued");
-                if let Ok(Ok(())) = ack.await {
-                    // The batch took more than one frame, or none.
-                    self.disk = self.disk.power_cut((*seed).into());
-                    return self;
-                }
+                let ack = append(&mut self.log, batch).await.expect("only queued");
+                // The append fails, unless the batch took more than one frame, or none.
+                _ = ack.await;
                 self.disk = self.disk.power_cut((*seed).into());
             }
         }
