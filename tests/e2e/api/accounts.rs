@@ -34,9 +34,7 @@ fn creating_and_deleting_a_key_applies_on_every_node_immediately() {
     let licence = cluster.licence("team", &json!({}));
     let history = History::default();
     let ((), report) = under_load(&cluster, 4, &history, |load| {
-        until("the load runs", Duration::from_secs(20), || {
-            (load.cycles() > 50).then_some(())
-        });
+        load.await_cycles(50);
         for round in 0..6 {
             let maker = round % 3 + 1;
             let key = cluster.make_key(maker, &licence);
@@ -253,7 +251,7 @@ fn no_key_is_written_to_disk_or_to_a_log() {
     until("every node has a snapshot", Duration::from_secs(30), || {
         NODES
             .iter()
-            .all(|id| has_snapshot(&cluster, *id))
+            .all(|id| cluster.node(*id).snapshot("built").is_some())
             .then_some(())
     });
     // Their prefixes may be stored separately.
@@ -285,13 +283,6 @@ fn has_any(file: &Path, texts: &Path) -> bool {
     let status = grep.args([texts, file]).status().unwrap();
     assert!(matches!(status.code(), Some(0 | 1)), "grep: {status}");
     status.success()
-}
-
-fn has_snapshot(cluster: &TestCluster, id: u64) -> bool {
-    let files = files_under(&cluster.node(id).data_dir.join("snapshot"));
-    files
-        .iter()
-        .any(|file| file.extension().is_some_and(|end| end == "built"))
 }
 
 fn files_under(directory: &Path) -> Vec<PathBuf> {

@@ -192,10 +192,7 @@ fn reload(cluster: &TestCluster, times: usize) {
 
 fn restart_each(cluster: &TestCluster, load: &Load, command: impl Fn(u64) -> Command) {
     for id in NODES {
-        let cycles = load.cycles();
-        until("the load runs", SOON, || {
-            (load.cycles() > cycles + 50).then_some(())
-        });
+        load.await_cycles(50);
         assert!(cluster.terminate(id, SOON).is_some());
         cluster.node(id).start_as(command(id));
         cluster.await_ready();

@@ -217,15 +217,10 @@ fn a_cluster_that_lost_all_disks_continues_from_a_backup() {
     let cluster = TestCluster::start();
     let history = History::default();
     let ((file, kept), report) = under_load(&cluster, 8, &history, |load| {
-        until("the load runs", Duration::from_secs(20), || {
-            (load.cycles() > 100).then_some(())
-        });
+        load.await_cycles(100);
         let kept = cluster.client(1).take("kept", "keeper", 120_000);
         let file = save(&cluster);
-        let cycles = load.cycles();
-        until("the load continues", Duration::from_secs(20), || {
-            (load.cycles() > cycles + 100).then_some(())
-        });
+        load.await_cycles(100);
         (file, kept)
     });
     assert!(report.failures.is_empty(), "{:#?}", report.failures);

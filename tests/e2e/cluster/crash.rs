@@ -27,9 +27,7 @@ fn every_grant_survives_a_crash_of_all_nodes_under_load() {
     let history = History::default();
     let mut kept = Vec::new();
     let ((), report) = under_load(&cluster, 8, &history, |load| {
-        until("the load runs", Duration::from_secs(20), || {
-            (load.cycles() > 200).then_some(())
-        });
+        load.await_cycles(200);
         for n in 0..60_u64 {
             let client = cluster.client(n % 3 + 1);
             let (key, uuid) = (format!("kept-{n}"), format!("keeper-{n}"));
@@ -165,10 +163,7 @@ fn repeated_crashes_of_single_nodes_fail_no_operation() {
     let history = History::default();
     let ((), report) = under_load(&cluster, 8, &history, |load| {
         for id in [1, 2, 3, 1, 2, 3] {
-            let cycles = load.cycles();
-            until("the load runs", Duration::from_secs(20), || {
-                (load.cycles() > cycles + 50).then_some(())
-            });
+            load.await_cycles(50);
             cluster.kill(id);
             cluster.restart(id);
         }

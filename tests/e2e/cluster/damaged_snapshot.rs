@@ -22,25 +22,17 @@ fn the_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
     cluster.kill(late);
 
     // The writes stop with the first snapshot that is new enough, so no later one replaces it.
-    let dir = cluster.node(leader).data_dir.join("snapshot");
     let mut keys = 0..;
-    let snapshot = until("the leader has a snapshot", WITHIN, || {
-        let mut files = fs::read_dir(&dir).unwrap().flatten();
-        let found = files.find(|file| {
-            let name = file.file_name().into_string().unwrap();
-            let index = name.split('-').next().and_then(|index| index.parse().ok());
-            index > Some(missing_from)
-        });
+    let (_, snapshot) = until("the leader has a snapshot", WITHIN, || {
+        let newest = cluster.node(leader).snapshot("built");
+        let found = newest.filter(|(index, _)| *index > missing_from);
         if found.is_none() {
             let key = keys.next().unwrap().to_string();
             cluster.client(leader).take(&key, "u", 600_000);
         }
         found
     });
-    let file = fs::File::options()
-        .write(true)
-        .open(snapshot.path())
-        .unwrap();
+    let file = fs::File::options().write(true).open(snapshot).unwrap();
     let middle = file.metadata().unwrap().len() / 2;
     file.write_all_at(&[0xff; 8], middle).unwrap();
 

@@ -58,10 +58,7 @@ fn a_killed_leader_is_replaced_within_a_second_and_a_half() {
     let (mut took, report) = under_load(&cluster, CLIENTS, &history, |load| {
         (0..ROUNDS)
             .map(|round| {
-                let cycles = load.cycles();
-                until("the load runs", Duration::from_secs(20), || {
-                    (load.cycles() > cycles + 100).then_some(())
-                });
+                load.await_cycles(100);
                 let (grant_after, hoarded) = kill_the_leader(&cluster, round, &history);
                 kept.extend(hoarded);
                 grant_after

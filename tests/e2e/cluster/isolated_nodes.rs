@@ -169,12 +169,6 @@ fn a_wait_continues_after_its_node_received_a_snapshot() {
         assert_eq!(client.waiting(key), Some(0), "it returned to {key}");
     }
 
-    let snapshots = cluster.node(frozen).data_dir.join("snapshot");
-    let mut files = std::fs::read_dir(snapshots).unwrap().flatten();
-    let was_sent = files.any(|file| {
-        file.path()
-            .extension()
-            .is_some_and(|end| end == "installed")
-    });
+    let was_sent = cluster.node(frozen).snapshot("installed").is_some();
     assert!(was_sent, "the node got log entries instead of a snapshot");
 }

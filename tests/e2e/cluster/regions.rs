@@ -77,10 +77,7 @@ fn a_rolling_restart_changes_the_timing_under_load() {
     let ((), report) = under_load(&cluster, 8, &history, |load| {
         for profile in ["wan", "lan"] {
             for id in NODES {
-                let cycles = load.cycles();
-                until("the load runs", Duration::from_secs(20), || {
-                    (load.cycles() > cycles + 50).then_some(())
-                });
+                load.await_cycles(50);
                 let status = cluster.terminate(id, Duration::from_secs(10));
                 assert!(status.is_some_and(|status| status.success()), "{status:?}");
                 cluster.node(id).start_with("--timing", profile);

@@ -28,10 +28,7 @@ fn a_rolling_restart_under_load_fails_no_operation() {
         order.push(0);
         let mut exits = Vec::new();
         for id in order {
-            let cycles = load.cycles();
-            until("the load runs", Duration::from_secs(20), || {
-                (load.cycles() > cycles + 100).then_some(())
-            });
+            load.await_cycles(100);
             let id = if id == 0 { cluster.leader() } else { id };
             let asked = Instant::now();
             let status = cluster.terminate(id, EXIT_WITHIN);

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::caller::{Caller, Failed};
 use super::cluster::{NODES, TestCluster};
 use super::history::History;
+use super::until::until;
 
 /// The number of locks that all clients share. Each client also uses a lock of its own.
 const SHARED_KEYS: u64 = 4;
@@ -66,6 +67,15 @@ impl Load {
     /// The completed cycles so far.
     pub fn cycles(&self) -> u64 {
         self.cycles.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the clients have completed more than `count` further cycles. Panics after 20 s.
+    #[track_caller]
+    pub fn await_cycles(&self, count: u64) {
+        let target = self.cycles() + count;
+        until("the load runs", Duration::from_secs(20), || {
+            (self.cycles() > target).then_some(())
+        });
     }
 }
 

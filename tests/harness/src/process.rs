@@ -185,6 +185,23 @@ impl NodeProcess {
         })
     }
 
+    /// Returns the last log index and the path of the newest snapshot with this extension: `built`
+    /// by this node, or `installed` from the leader.
+    pub fn snapshot(&self, extension: &str) -> Option<(u64, PathBuf)> {
+        let files = fs::read_dir(self.data_dir.join("snapshot")).ok()?.flatten();
+        let snapshots = files.filter_map(|file| {
+            let name = file.file_name().into_string().ok()?;
+            let index = name
+                .strip_suffix(extension)?
+                .split('-')
+                .next()?
+                .parse()
+                .ok()?;
+            Some((index, file.path()))
+        });
+        snapshots.max()
+    }
+
     pub fn pid(&self) -> u32 {
         // Release the lock before the possible panic, which would poison it.
         let pid = self.child.lock().unwrap().as_ref().map(Child::id);

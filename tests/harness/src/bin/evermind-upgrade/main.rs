@@ -5,7 +5,6 @@
 
 mod workload;
 
-use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
@@ -87,10 +86,7 @@ fn rolling_upgrade() -> bool {
     let history = History::default();
     let ((), report) = under_load(&cluster, clients, &history, |load| {
         let mut switch = |id, name, binary| {
-            let cycles = load.cycles();
-            until("the load runs", Duration::from_secs(20), || {
-                (load.cycles() > cycles + CYCLES).then_some(())
-            });
+            load.await_cycles(CYCLES);
             println!(
                 "node {id} restarts with the {name} binary; node {} leads",
                 cluster.leader()
@@ -157,14 +153,6 @@ fn rolling_upgrade() -> bool {
 fn snapshots() {
     let cluster = old_cluster(&["--log-bytes-kept", "20000", "--log-entries-kept", "1"]);
     let mut workload = Workload::new(&cluster);
-    // The name of a snapshot file starts with its last log index.
-    let newest = |id| {
-        let files = fs::read_dir(cluster.node(id).data_dir.join("snapshot")).ok()?;
-        let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
-        names
-            .filter_map(|name| name.split('-').next()?.parse::<u64>().ok())
-            .max()
-    };
     for (follower, binary, direction) in [(2, evermind(), "old to new"), (3, old(), "new to old")] {
         workload.across(follower, || {
             stop(&cluster, follower);
@@ -175,13 +163,18 @@ fn snapshots() {
             let leader = cluster.leader();
             let client = cluster.client(leader);
             let missed = client.get("/v1/cluster").number("appliedIndex") + 10;
-            let index = until("the leader has a snapshot", WITHIN, || {
+            until("the leader has a snapshot", WITHIN, || {
                 client.settle();
-                newest(leader).filter(|index| *index > missed)
+                cluster
+                    .node(leader)
+                    .snapshot("built")
+                    .filter(|(index, _)| *index > missed)
             });
-            cluster.node(follower).start_as(binary);
+            let node = cluster.node(follower);
+            node.start_as(binary);
             until("the follower installs the snapshot", WITHIN, || {
-                newest(follower).filter(|own| *own == index || Some(*own) == newest(leader))
+                node.snapshot("installed")
+                    .filter(|(index, _)| *index > missed)
             });
             cluster.await_ready();
         });
