@@ -185,7 +185,7 @@ fn opening_requests_delayed_by_59_61_and_120_s() {
     }
 
     // All scenarios run concurrently, because each takes minutes of simulated time.
-    let mut host = Host::new(rng.named("stories"), HostClock::default());
+    let mut host = Host::new(rng.named("cases"), HostClock::default());
     host.start(async {});
     let mut scenarios = Vec::new();
     for (case, known, forgotten) in EXPECTED {
