@@ -1,5 +1,5 @@
-//! Arbitrary log entries, including those of a malicious peer. Every invariant of the table must
-//! hold after each entry, and all replicas must end up with the same table.
+//! Arbitrary log entries, including entries from a malicious peer. Every invariant of the table
+//! must hold after each entry, and all replicas must end up with the same table.
 
 mod steps;
 

@@ -38,8 +38,7 @@ impl Connection {
         open.with_context(|| format!("connecting to {}", self.target))
     }
 
-    /// Sends a request. Any status other than 200 is an error, including that of a lock that was
-    /// not granted.
+    /// Sends a request. Any status other than 200 is an error, including a refusal of the lock.
     pub(crate) async fn post(&mut self, path: &str, headers: &str, body: &[u8]) -> Result<()> {
         let mut open = self.ready().await?;
         let answer = open.post(path, headers, body).await.context("HTTP")?;

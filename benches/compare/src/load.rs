@@ -80,7 +80,7 @@ impl Done {
 
 /// State shared by the clients, which run on one thread.
 struct Board {
-    /// Distinguishes the owners of this run from those of others.
+    /// Makes the owners unique across runs.
     run: u64,
     is_over: Cell<bool>,
     is_measured: Cell<bool>,

@@ -1,5 +1,4 @@
-//! The rounds: each group of rows gets new servers, which are stopped before those of the next
-//! group start.
+//! The rounds: each group of rows gets new servers, which are stopped before the next group starts.
 
 use std::fs;
 

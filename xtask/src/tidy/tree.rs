@@ -119,7 +119,7 @@ pub(super) fn check(workspace: &Workspace) -> Result<usize> {
     Ok(absent)
 }
 
-/// The names of a package's dependencies, without those of its tests.
+/// The names of a package's dependencies, without dev-dependencies.
 fn reached(workspace: &Workspace, package: &str, depth: Depth) -> Result<BTreeSet<String>> {
     let mut command = workspace.cargo(&[
         "tree", "--locked", "-e", "normal", "--prefix", "none", "-p", package,

@@ -106,8 +106,8 @@ fn unix_seconds(line: &str) -> Option<u64> {
     Some((days - 719_469) * 86_400 + hour * 3_600 + minute * 60 + second)
 }
 
-/// All clocks of one node run 10% fast, those of another 10% slow, and each of them leads in turn.
-/// No lease may end before its length divided by 1.1, measured with the right clock.
+/// All clocks of one node run 10% fast, all clocks of another node 10% slow, and each of them leads
+/// in turn. No lease may end before its length divided by 1.1, measured with the right clock.
 pub(crate) fn rate(context: &Context<'_>) {
     let cluster = context.cluster;
     let leaders = [
