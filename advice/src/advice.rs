@@ -147,7 +147,7 @@ fn round_up(ms: u64) -> u64 {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
-    use evermind_lock::lock_event::Asked;
+    use evermind_lock::lock_event::AcquireParams;
     use evermind_lock::names::{IdentityId, Key, Resource};
 
     use super::*;
@@ -163,7 +163,7 @@ mod tests {
             },
             reach_ms: 1_000_000,
             failover_ms: 1_000,
-            asked: Asked {
+            asked: AcquireParams {
                 since_ms: 0,
                 lease_ms: 10_000,
                 window_ms: 5_000,

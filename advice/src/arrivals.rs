@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use evermind_lock::lock_event::Asked;
+use evermind_lock::lock_event::AcquireParams;
 
 pub(super) const ARRIVALS_MAX: usize = 4_096;
 /// Number of low bits of an outcome that store its duration, up to 37 h.
@@ -105,7 +105,7 @@ pub(super) struct Arrivals {
 impl Arrivals {
     /// Records a decided acquire, or merges it into the refused acquire that it retries. Returns
     /// its sequence number.
-    pub(super) fn add(&mut self, asked: Asked, end: ArrivalEnd, lasted_ms: u64) -> u32 {
+    pub(super) fn add(&mut self, asked: AcquireParams, end: ArrivalEnd, lasted_ms: u64) -> u32 {
         let number = self
             .repeat(asked)
             .unwrap_or_else(|| self.push(asked.since_ms));
@@ -126,7 +126,7 @@ impl Arrivals {
         number
     }
 
-    fn repeat(&mut self, asked: Asked) -> Option<u32> {
+    fn repeat(&mut self, asked: AcquireParams) -> Option<u32> {
         let place = self.refused.iter().position(|refused| {
             refused.caller == asked.caller
                 && (refused.at_ms..=refused.at_ms + PAUSE_MS_MAX).contains(&asked.since_ms)
@@ -215,18 +215,18 @@ mod tests {
     use super::*;
 
     /// Parameters of a client that never retries.
-    fn at(since_ms: u64) -> Asked {
-        Asked {
+    fn at(since_ms: u64) -> AcquireParams {
+        AcquireParams {
             since_ms,
             caller: u32::try_from(since_ms).unwrap_or(0),
-            ..Asked::default()
+            ..AcquireParams::default()
         }
     }
 
     #[test]
     fn the_tries_of_a_refused_client_are_one_arrival() {
         let mut arrivals = Arrivals::default();
-        let by = |caller, since_ms| Asked {
+        let by = |caller, since_ms| AcquireParams {
             caller,
             ..at(since_ms)
         };

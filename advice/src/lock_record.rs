@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 #[cfg(test)]
 use evermind_lock::limits::{IDENTITY_BYTES_MAX, KEY_BYTES_MAX};
-use evermind_lock::lock_event::{Asked, LockChange, LockEvent, LockUse, WaitEnd};
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, LockUse, WaitEnd};
 use evermind_lock::names::Resource;
 use evermind_lock::outcome::HeldReason;
 
@@ -33,7 +33,7 @@ struct Open {
 pub(super) struct LockRecord {
     pub(super) resource: Resource,
     /// Parameters of the most recent acquire.
-    pub(super) asked: Asked,
+    pub(super) asked: AcquireParams,
     period: u64,
     current: Period,
     last: Period,
@@ -49,7 +49,7 @@ impl LockRecord {
     pub(super) fn new(resource: Resource, at_ms: u64) -> Self {
         Self {
             resource,
-            asked: Asked::default(),
+            asked: AcquireParams::default(),
             period: at_ms / PERIOD_MS,
             current: Period::default(),
             last: Period::default(),
@@ -158,12 +158,12 @@ impl LockRecord {
         }
     }
 
-    fn arrived(&mut self, asked: Asked, end: ArrivalEnd, lasted_ms: u64) -> Option<u32> {
+    fn arrived(&mut self, asked: AcquireParams, end: ArrivalEnd, lasted_ms: u64) -> Option<u32> {
         let arrivals = self.arrivals.as_mut()?;
         Some(arrivals.add(asked, end, lasted_ms))
     }
 
-    fn open(&mut self, fencing_token: u64, now_ms: u64, asked: Asked) {
+    fn open(&mut self, fencing_token: u64, now_ms: u64, asked: AcquireParams) {
         let arrival = self.arrived(asked, ArrivalEnd::Holds, 0);
         if self.open.is_empty() {
             self.busy_since_ms = now_ms;

@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 
 use evermind_lock::command::{
-    Acquire, Action, Command, KeyHash, KeyId, OpId, Operation, Release, Stamp,
+    Acquire, Action, Claim, Command, KeyHash, KeyId, OpId, Operation, Release, Stamp,
 };
 use evermind_lock::limits::LEASE_MS_MAX;
-use evermind_lock::lock_event::{Asked, LockChange, LockEvent};
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
 use evermind_lock::names::{Holder, IdentityId, Key};
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
 use evermind_lock::table::{EntryContext, LockTable};
@@ -126,7 +126,7 @@ pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
 }
 
 /// Replays `jobs`, which must be sorted by time. `watch` receives each lock event.
-pub fn run(jobs: &[Job], asked: Asked, watch: &mut dyn FnMut(&LockEvent)) -> Replay {
+pub fn run(jobs: &[Job], asked: AcquireParams, watch: &mut dyn FnMut(&LockEvent)) -> Replay {
     let mut run = Run {
         table: LockTable::new(),
         log_index: 0,
@@ -171,7 +171,7 @@ struct Run<'a> {
     waiting: HashMap<u64, usize>,
     /// Number of retries so far, by job.
     repeated: Vec<u16>,
-    asked: Asked,
+    asked: AcquireParams,
     jobs: &'a [Job],
     watch: &'a mut dyn FnMut(&LockEvent),
 }
@@ -208,9 +208,8 @@ impl Run<'_> {
         };
         let acquire = Acquire {
             caller: KeyId(1),
-            key: Key::new("k").expect("valid"),
+            claim: Claim::exclusive(Key::new("k").expect("valid"), lease_ms),
             holder: holder(number),
-            lease_ms,
             window_ms: if job.patience_ms == 0 {
                 0
             } else {
@@ -267,7 +266,7 @@ impl Run<'_> {
     fn release(&mut self, number: usize) {
         let release = Release {
             caller: KeyId(1),
-            key: Key::new("k").expect("valid"),
+            keys: Key::new("k").expect("valid").into(),
             holder: holder(number),
             idempotency: None,
         };

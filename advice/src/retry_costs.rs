@@ -29,7 +29,7 @@ pub struct Wait<'a> {
     /// Key of the lock; the first key of a multi-key request.
     pub key: &'a Key,
     /// Number of keys in the request. Each key is billed.
-    pub width: u32,
+    pub key_count: u32,
     /// Retry settings of the request.
     pub settings: RetrySettings,
     /// Maximum wait that the settings allowed, in ms.
@@ -67,7 +67,7 @@ impl RetryCosts {
         let (window_ms, attempts) = (wait.window_ms, wait.settings.attempts);
         let charged = |attempts| {
             let waited_ms = wait.waited_ms.unwrap_or(window_ms);
-            wait.width * (1 + retries(waited_ms, attempts, window_ms))
+            wait.key_count * (1 + retries(waited_ms, attempts, window_ms))
         };
         if wait.attempts != charged(attempts) {
             // This request is one part of a longer wait, so its cost cannot be compared.
@@ -156,7 +156,7 @@ mod tests {
             &Wait {
                 identity,
                 key: &Key::new("k").unwrap(),
-                width: 1,
+                key_count: 1,
                 settings,
                 window_ms,
                 waited_ms: (waited_ms < window_ms).then_some(waited_ms),

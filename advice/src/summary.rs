@@ -1,6 +1,6 @@
 //! Summary statistics of one lock.
 
-use evermind_lock::lock_event::Asked;
+use evermind_lock::lock_event::AcquireParams;
 use evermind_lock::names::Resource;
 
 use crate::histogram::Histogram;
@@ -43,7 +43,7 @@ pub struct LockSummary {
     /// The longest recent failover, or the expected failover time, in ms.
     pub failover_ms: u64,
     /// Parameters of the most recent acquire.
-    pub asked: Asked,
+    pub asked: AcquireParams,
     /// Event counts.
     pub counts: Counts,
     /// Hold times of grants that were released without an extension.

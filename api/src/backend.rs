@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
-use evermind_lock::claim::Details;
 use evermind_lock::command::{Acquire, Action, NodeId};
 use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::names::{IdentityId, Key};
@@ -25,7 +24,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     type Pending: PendingAcquire;
 
     /// Proposes an acquire. `identity` is the identity of the caller's API key.
-    fn acquire(&self, identity: &IdentityId, acquire: Acquire, details: Details) -> Self::Pending;
+    fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Self::Pending;
 
     /// Proposes any action other than an acquire, and waits for its decision.
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send;
@@ -135,8 +134,8 @@ pub struct NewJoinToken {
 impl Backend for Node {
     type Pending = Acquisition;
 
-    fn acquire(&self, identity: &IdentityId, acquire: Acquire, details: Details) -> Acquisition {
-        Node::acquire(self, identity, acquire, details)
+    fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Acquisition {
+        Node::acquire(self, identity, acquire)
     }
 
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send {

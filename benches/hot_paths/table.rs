@@ -1,7 +1,8 @@
 //! The cost of one entry in the lock table, which has ten thousand other leases.
 
 use evermind_lock::command::{
-    Acquire, Action, Attachment, Command, Extend, KeyHash, KeyId, OpId, Operation, Release, Stamp,
+    Acquire, Action, Attachment, Claim, Command, Extend, KeyHash, KeyId, OpId, Operation, Release,
+    Stamp,
 };
 use evermind_lock::limits::{WAITERS_PER_RESOURCE_MAX, WINDOW_MS_MAX};
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
@@ -94,9 +95,8 @@ impl Scribe {
 pub(crate) fn acquire_of(key: &Key, holder: &Holder, lease_ms: u64) -> Action {
     Action::Acquire(Acquire {
         caller: CALLER,
-        key: key.clone(),
+        claim: Claim::exclusive(key.clone(), lease_ms),
         holder: holder.clone(),
-        lease_ms,
         retry_attempts: 10,
         window_ms: 5_000,
         fifo: false,
@@ -107,7 +107,7 @@ pub(crate) fn acquire_of(key: &Key, holder: &Holder, lease_ms: u64) -> Action {
 fn extend_of(key: &Key, holder: &Holder) -> Action {
     Action::Extend(Extend {
         caller: CALLER,
-        key: key.clone(),
+        keys: key.clone().into(),
         holder: holder.clone(),
         extend_by_ms: 1,
         idempotency: None,
@@ -117,7 +117,7 @@ fn extend_of(key: &Key, holder: &Holder) -> Action {
 fn release_of(key: &Key, holder: &Holder) -> Action {
     Action::Release(Release {
         caller: CALLER,
-        key: key.clone(),
+        keys: key.clone().into(),
         holder: holder.clone(),
         idempotency: None,
     })

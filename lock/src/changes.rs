@@ -4,7 +4,7 @@ use crate::description::ClaimId;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::names::Resource;
 use crate::record::{ClientKey, RecordKey};
-use crate::request::KeptId;
+use crate::request::DedupId;
 use crate::state::changed::Changed;
 
 /// The keys of records that were added, changed or dropped. A lock that was added and dropped in
@@ -14,7 +14,7 @@ pub struct Changes {
     pub(crate) meta: bool,
     pub(crate) locks: Changed<Resource>,
     pub(crate) node_records: Changed<NodeId>,
-    pub(crate) idempotency: Changed<KeptId>,
+    pub(crate) idempotency: Changed<DedupId>,
     pub(crate) api_keys: Changed<KeyHash>,
     pub(crate) members: Changed<NodeId>,
     pub(crate) licences: Changed<LicenceId>,
@@ -111,7 +111,7 @@ mod tests {
         changes.node_records.insert(2);
         changes.node_records.insert(1);
         changes.members.insert(1);
-        changes.idempotency.insert(KeptId::Digest(DigestId {
+        changes.idempotency.insert(DedupId::Digest(DigestId {
             digest: KeyDigest([1; 16]),
             identity: IdentityId::new("acme").expect("allowed"),
             operation: OperationKind::Acquire,

@@ -1,153 +1,107 @@
-//! Applies the actions. `t` is the [`Transition`] that it works on.
+//! Applies the actions. `t` is the [`Transition`] of the current entry.
 //!
-//! A refusal is an error inside a command, which can stop anywhere with it, and an outcome outside.
+//! Inside a command a refusal is an error, so that `?` can return it. Outside it is an outcome.
 
 use crate::command::Action;
-use crate::ids::OpId;
-use crate::outcome::{Outcome, Refusal};
+use crate::ids::{NodeId, OpId};
+use crate::outcome::{MemberRefusal, Outcome, Refusal};
 use crate::transition::Transition;
 
 mod abandon;
 mod accounts;
 mod acquire;
 mod attach;
+mod classify;
 mod detach_node;
 mod extend;
 mod force;
 mod idempotency;
-mod members;
 mod reattach;
 mod release;
 mod request;
-mod resume;
 mod session;
 
 use request::Progress;
 
 /// Runs an action. `operation` is its id, if it must take effect at most once.
-pub(crate) fn run(t: &mut Transition<'_>, operation: Option<OpId>, action: Action) -> Outcome {
-    // Nearly all entries are one of these. The others are elsewhere, so that this function stays small and fast.
-    let outcome = match action {
-        // Without an id it could take effect twice, and nothing waits for its outcome.
-        Action::Extend(_) | Action::Release(_) if operation.is_none() => Ok(Outcome::Stale),
-        Action::Acquire(acquire) => match operation {
-            Some(operation) => acquire::run(t, operation, acquire),
-            None => Ok(Outcome::Stale),
-        },
-        Action::Extend(extend) => extend::run(t, extend, None),
-        Action::Release(release) => release::run(t, release, None),
-        other => run_other(t, operation, other),
+pub(crate) fn run(t: &mut Transition<'_>, operation: Option<OpId>, mut action: Action) -> Outcome {
+    // Nearly all entries are one of these. The rest is out of line to keep this function small.
+    let outcome = match (&mut action, operation) {
+        (Action::Acquire(acquire), Some(id)) => acquire::run(t, id, acquire, Progress::default()),
+        (Action::Resume(resume), Some(id)) => {
+            let progress = Progress::of(resume);
+            acquire::run(t, id, &mut resume.acquire, progress)
+        }
+        (Action::Extend(extend), Some(_)) => extend::run(t, extend),
+        (Action::Release(release), Some(_)) => release::run(t, release),
+        _ => run_other(t, action),
     };
     outcome.unwrap_or_else(Outcome::Refused)
 }
 
 #[inline(never)]
-fn run_other(
-    t: &mut Transition<'_>,
-    operation: Option<OpId>,
-    action: Action,
-) -> Result<Outcome, Refusal> {
-    match (action, operation) {
-        (Action::AcquireAs(detailed), Some(operation)) => {
-            let (acquire, details) = (detailed.request, detailed.details);
-            acquire::run_from(
-                t,
-                operation,
-                acquire,
-                Some(Box::new(details)),
-                Progress::default(),
-            )
+fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal> {
+    let state = &mut *t.state;
+    match action {
+        // Without an id these could take effect twice, and no client waits for their outcome.
+        Action::Acquire(_) | Action::Resume(_) | Action::Extend(_) | Action::Release(_) => {
+            return Ok(Outcome::Stale);
         }
-        (Action::ExtendSeveral(several), Some(_)) => {
-            extend::run(t, several.request, Some(&several.keys))
+        Action::Session(command) => return session::run(t, *command),
+        Action::KeepSessions(all) => return Ok(session::keep_all(t, all)),
+        Action::ForceRelease(force) => return force::release(t, force),
+        Action::SetLimit(set) => return force::set_limit(t, set),
+        Action::CreateLicence(create) => {
+            let created = state.accounts.create(create, state.wall_ms);
+            return created.map(Outcome::LicenceCreated);
         }
-        (Action::ReleaseSeveral(several), Some(_)) => {
-            release::run(t, several.request, Some(&several.keys))
+        Action::CreateApiKey {
+            licence,
+            hash,
+            terms,
+        } => {
+            let created = (state.accounts).create_key(&licence, hash, terms, state.wall_ms);
+            return created.map(Outcome::ApiKeyCreated);
         }
-        (Action::Resume(resume), Some(operation)) => resume::run(t, operation, resume, None),
-        (Action::ResumeAs(detailed), Some(operation)) => {
-            let details = Some(Box::new(detailed.details));
-            resume::run(t, operation, detailed.request, details)
+        Action::BeginAudit(entry) => {
+            return Ok(Outcome::Audited(state.audit_log.add(entry, state.wall_ms)));
         }
-        // Without an id they could take effect twice, and nothing waits for their outcome. With one, `run` has the first
-        // three.
-        (Action::Acquire(_) | Action::Extend(_) | Action::Release(_), _)
-        | (
-            Action::AcquireAs(_)
-            | Action::Resume(_)
-            | Action::ResumeAs(_)
-            | Action::ExtendSeveral(_)
-            | Action::ReleaseSeveral(_),
-            None,
-        ) => Ok(Outcome::Stale),
-        (Action::Session(command), _) => session::run(t, *command),
-        (Action::KeepSessions(all), _) => Ok(session::keep_all(t, all)),
-        (Action::ForceRelease(force), _) => force::release(t, force),
-        (Action::EvictWaiter(evict), _) => force::evict(t, evict),
-        (Action::SetLimit(set), _) => force::set_limit(t, set),
-        (Action::AddApiKey { hash, identity }, _) => accounts::add_api_key(t, hash, &identity),
-        (Action::CreateLicence(create), _) => accounts::create_licence(t, create),
-        (Action::UpdateLicence(update), _) => accounts::update_licence(t, update),
-        (Action::RevokeLicence(id), _) => accounts::revoke_licence(t, id),
-        (Action::CreateApiKey { licence, hash }, _) => {
-            accounts::create_api_key(t, &licence, hash, None)
+        Action::AddMember(add) => return state.cluster.add(add).map(Outcome::MemberAdded),
+        Action::ReserveNode { token } => {
+            return state.cluster.reserve(token).map(Outcome::NodeReserved);
         }
-        (Action::CreateLimitedKey(create), _) => {
-            accounts::create_api_key(t, &create.licence, create.hash, Some(create.terms))
-        }
-        (Action::DeleteApiKey { licence, hash }, _) => accounts::delete_api_key(t, &licence, hash),
-        (Action::DeleteApiKeyById { licence, key }, _) => {
-            accounts::delete_api_key_by_id(t, licence, key)
-        }
-        (Action::BeginAudit(entry), _) => {
-            let at_ms = t.state.wall_ms;
-            Ok(Outcome::Audited(t.state.audit_log.add(entry, at_ms)))
-        }
-        (Action::EndAudit { event, outcome }, _) => {
-            t.state.audit_log.end(event, outcome);
-            Ok(Outcome::Done)
-        }
-        (Action::RecordMember(report), _) => {
-            let recorded = t.state.cluster.record(report);
-            recorded.map(|()| Outcome::Done)
-        }
-        (Action::AddMember(add), _) => t.state.cluster.add(add).map(Outcome::MemberAdded),
-        (Action::ReserveNode { token }, _) => {
-            let reserved = t.state.cluster.reserve(token);
-            reserved.map(Outcome::NodeReserved)
-        }
-        (Action::ChangeMember(change), _) => {
-            let changed = t.state.cluster.change(change);
-            changed.map(|()| Outcome::Done)
-        }
-        (Action::RemoveMember(node), _) => members::remove(t, node),
-        (Action::RaiseLevel(level), _) => {
-            let raised = t.state.cluster.raise_level(level);
-            raised.map(|()| Outcome::Done)
-        }
-        (
-            Action::Bootstrap {
-                global_prefix,
-                founders,
-            },
-            _,
-        ) => {
-            t.state.cluster.bootstrap(global_prefix, founders);
-            Ok(Outcome::Done)
-        }
-        (Action::Abandon(attachment), _) => {
-            abandon::run(t, &attachment);
-            Ok(Outcome::Done)
-        }
-        (Action::Reattach(attachment), _) => {
-            reattach::run(t, &attachment);
-            Ok(Outcome::Done)
-        }
-        (Action::DetachNode { node, incarnation }, _) => {
-            detach_node::run(t, node, incarnation);
-            Ok(Outcome::Done)
-        }
-        // Every entry removes expired leases and waits. An expire has a larger budget for it.
-        (Action::Expire, _) => Ok(Outcome::Done),
+        Action::EvictWaiter(evict) => force::evict(t, evict)?,
+        Action::AddApiKey { hash, identity } => accounts::add_api_key(t, hash, &identity)?,
+        Action::UpdateLicence(update) => accounts::update_licence(t, update)?,
+        Action::RevokeLicence(id) => accounts::revoke_licence(t, id)?,
+        Action::DeleteApiKey { licence, hash } => accounts::delete_api_key(t, &licence, hash)?,
+        Action::DeleteApiKeyById { licence, key } => accounts::delete_by_id(t, licence, key)?,
+        Action::EndAudit { event, outcome } => state.audit_log.end(event, outcome),
+        Action::RecordMember(report) => state.cluster.record(report)?,
+        Action::ChangeMember(change) => state.cluster.change(change)?,
+        Action::RemoveMember(node) => remove_member(t, node)?,
+        Action::RaiseLevel(level) => state.cluster.raise_level(level)?,
+        Action::Bootstrap {
+            global_prefix,
+            founders,
+        } => state.cluster.bootstrap(global_prefix, founders),
+        Action::Abandon(attachment) => abandon::run(t, &attachment),
+        Action::Reattach(attachment) => reattach::run(t, &attachment),
+        Action::DetachNode { node, incarnation } => detach_node::run(t, node, incarnation),
+        // Every entry removes expired leases and waits. This one only has a larger budget.
+        Action::Expire => {}
     }
+    Ok(Outcome::Done)
+}
+
+/// Removes a leaving member and its deduplication record. Its late operations are ignored.
+///
+/// Its waits must have ended first: the leader detaches them, and their tickets expire.
+fn remove_member(t: &mut Transition<'_>, node: NodeId) -> Result<(), Refusal> {
+    if t.state.attachments.has_requests_of(node) {
+        return Err(Refusal::Member(MemberRefusal::HasWaits));
+    }
+    t.state.cluster.remove(node)?;
+    t.state.node_records.remove(node);
+    Ok(())
 }

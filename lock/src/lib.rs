@@ -31,9 +31,8 @@
 //! let acquire = |holder: Holder| {
 //!     Action::Acquire(Acquire {
 //!         caller: KeyId(1),
-//!         key: Key::new("backup").unwrap(),
+//!         claim: Claim::exclusive(Key::new("backup").unwrap(), 30_000),
 //!         holder,
-//!         lease_ms: 30_000,
 //!         window_ms: 60_000,
 //!         retry_attempts: 60,
 //!         fifo: true,
@@ -45,7 +44,7 @@
 //!
 //! let events = apply(Action::Release(Release {
 //!     caller: KeyId(1),
-//!     key: Key::new("backup")?,
+//!     keys: Key::new("backup")?.into(),
 //!     holder: Holder::new("first")?,
 //!     idempotency: None,
 //! }));
@@ -63,9 +62,9 @@
 //! # Ok::<(), evermind_lock::names::NameError>(())
 //! ```
 //!
-//! The files build on each other in this order: [`names`], [`limits`], [`level`], [`key_set`] and [`member`], `request`, [`command`] and
-//! [`outcome`], the stores in `state/`, the `transition` that brings them together, one file for
-//! each action in `commands/`, and [`table`].
+//! The folders depend on each other in this order: `collections/`, `model/` (plain data),
+//! `state/` (the stores), `transition/` (steps that span stores), `commands/` (one file for each
+//! action), `format/` (the stored layouts) and `table/`.
 
 // See clippy.toml.
 #![cfg_attr(not(test), deny(clippy::disallowed_types, clippy::disallowed_methods))]

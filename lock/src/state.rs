@@ -18,15 +18,15 @@ use locks::grant::Grant;
 use locks::hold_off::HoldOff;
 use locks::lock::Lock;
 use locks::pinned_limits::PinnedLimits;
-use locks::queue::Waiter;
+use locks::waiter::Waiter;
 use sessions::Sessions;
 
-use crate::claim::Share;
+use crate::claim::LockMode;
 use crate::collections::HashKey;
 use crate::ids::SessionId;
-use crate::key_set::KeySet;
-use crate::lock_event::{Asked, LockChange, LockEvent, LockUse};
-use crate::names::{Holder, IdentityId, Resource};
+use crate::key_set::LockKeys;
+use crate::lock_event::{AcquireParams, LockChange, LockEvent, LockUse};
+use crate::names::{Holder, Resource};
 use crate::outcome::Refusal;
 
 pub(crate) mod accounts;
@@ -88,20 +88,35 @@ impl State {
     pub(crate) fn note(
         &mut self,
         resource: &Resource,
-        (holder, share): (&Holder, Share),
+        holder: &Holder,
+        mode: LockMode,
         waiter: Option<&Waiter>,
         change: LockChange,
     ) {
         let description = self.descriptions.get(resource, holder);
-        let has_details = description.is_some() || share != Share::Exclusive;
+        let has_details = description.is_some() || mode != LockMode::Exclusive;
         self.lock_events.push(LockEvent {
             resource: resource.clone(),
             change,
             at_ms: self.now_ms,
             details: has_details
-                .then(|| Box::new((description.cloned().unwrap_or_default(), share))),
-            asked: waiter.map_or_else(Asked::default, |waiter| waiter.asked(description)),
+                .then(|| Box::new((description.cloned().unwrap_or_default(), mode))),
+            asked: waiter.map_or_else(AcquireParams::default, |waiter| waiter.params(description)),
         });
+    }
+
+    /// Emits an event for each key of a waiter's claim.
+    #[inline]
+    pub(crate) fn note_waiter(&mut self, resource: &Resource, waiter: &Waiter, change: LockChange) {
+        for resource in resource.each(waiter.keys()) {
+            self.note(
+                &resource,
+                &waiter.holder,
+                waiter.mode(),
+                Some(waiter),
+                change,
+            );
+        }
     }
 
     /// Removes a session that is over and has nothing left.
@@ -115,13 +130,13 @@ impl State {
                 is_closed: session.closed_ms.is_some(),
             },
             at_ms: self.now_ms,
-            details: Some(Box::new((session.description, Share::Exclusive))),
-            asked: Asked::default(),
+            details: Some(Box::new((session.description, LockMode::Exclusive))),
+            asked: AcquireParams::default(),
         });
     }
 
     /// Notes what is only for statistics.
-    pub(crate) fn note_use(&mut self, resource: &Resource, used: LockUse, asked: Asked) {
+    pub(crate) fn note_use(&mut self, resource: &Resource, used: LockUse, asked: AcquireParams) {
         self.lock_events.push(LockEvent {
             resource: resource.clone(),
             change: LockChange::Used(used),
@@ -134,7 +149,7 @@ impl State {
     /// Notes that a client wanted to use a grant that has ended, if this refusal says so.
     pub(crate) fn note_if_late(&mut self, resource: &Resource, refusal: &Refusal) {
         if matches!(refusal, Refusal::LockNotFound | Refusal::NotOwner) {
-            self.note_use(resource, LockUse::CameTooLate, Asked::default());
+            self.note_use(resource, LockUse::CameTooLate, AcquireParams::default());
         }
     }
 
@@ -167,35 +182,24 @@ impl State {
         }))
     }
 
-    /// Whether a uuid holds any of these keys, or waits for it, with another set of keys.
+    /// Returns `true` if a request names several keys, and its uuid holds or waits for one of them
+    /// as part of a different claim. `resource` supplies the identity.
+    #[inline]
     pub(crate) fn has_other_keys(
-        &self,
-        identity: &IdentityId,
-        holder: &Holder,
-        keys: &KeySet,
-    ) -> bool {
-        keys.resources(identity).any(|resource| {
-            self.locks.get(&resource).is_some_and(|lock| {
-                let held = lock.grants.of(holder).map(|_| lock.grants.keys());
-                let own = held.or_else(|| lock.queue.of(holder).map(Waiter::keys));
-                own.is_some_and(|own| own != Some(keys))
-            })
-        })
-    }
-
-    /// Refuses an operation on several keys, unless the uuid holds exactly these or waits for them.
-    pub(crate) fn check_keys(
         &self,
         resource: &Resource,
         holder: &Holder,
-        keys: Option<&KeySet>,
-    ) -> Result<(), Refusal> {
-        match keys {
-            Some(keys) if self.has_other_keys(&resource.identity, holder, keys) => {
-                Err(Refusal::NotOwner)
-            }
-            _ => Ok(()),
-        }
+        keys: &LockKeys,
+    ) -> bool {
+        keys.set().is_some_and(|keys| {
+            keys.iter().any(|key| {
+                self.locks.get(&resource.with_key(key)).is_some_and(|lock| {
+                    let held = lock.grants.of(holder).map(|_| lock.grants.keys());
+                    let own = held.or_else(|| lock.queue.of(holder).map(Waiter::keys));
+                    own.is_some_and(|own| own != Some(keys))
+                })
+            })
+        })
     }
 
     /// The last ms of a grant, in cluster time.

@@ -207,7 +207,7 @@ fn run(t: &mut Transition<'_>, command: Command) -> Decision {
 /// Applies a duplicate of an acquire. One that waits is left alone: its wait would count it twice.
 #[cfg(evermind_mutants)]
 fn zombie(t: &mut Transition<'_>, operation: Operation, action: &Action) -> Option<Decision> {
-    let is_acquire = matches!(action, Action::Acquire(_));
+    let is_acquire = matches!(action, Action::Acquire(acquire) if acquire.claim.is_plain());
     let waits = t.state.attachments.get(operation.id).is_some();
     (is_acquire && !waits).then(|| Decision {
         log_index: t.log_index,

@@ -4,9 +4,9 @@
 //! The commands use them all.
 
 use crate::command::Operation;
-use crate::ids::{LicenceId, OpId};
-use crate::key_set::KeySet;
+use crate::ids::OpId;
 use crate::limits::ANSWER_COST;
+use crate::metering::Bill;
 use crate::names::Resource;
 use crate::outcome::{Decision, Event, Outcome};
 use crate::state::State;
@@ -36,23 +36,6 @@ pub(crate) struct Transition<'a> {
 impl Transition<'_> {
     pub(crate) fn now_ms(&self) -> u64 {
         self.state.now_ms
-    }
-
-    /// Does something for the lock of a claim: once, or for each of its keys.
-    pub(crate) fn for_each_key(
-        &mut self,
-        resource: &Resource,
-        keys: Option<&KeySet>,
-        mut change: impl FnMut(&mut Self, &Resource),
-    ) {
-        match keys {
-            None => change(self, resource),
-            Some(keys) => {
-                for resource in keys.resources(&resource.identity) {
-                    change(self, &resource);
-                }
-            }
-        }
     }
 
     fn spend(&mut self) {
@@ -91,9 +74,14 @@ impl Transition<'_> {
         node_records.admit(self.log_index, operation, state.now_ms, detach)
     }
 
-    /// Charges attempts to a licence.
-    pub(crate) fn charge(&mut self, licence: LicenceId, attempts: u32) {
-        let wall_ms = self.state.wall_ms;
-        self.state.accounts.charge(licence, attempts, wall_ms);
+    /// Charges the unpaid part of an acquire's total `attempts`.
+    pub(crate) fn charge(&mut self, bill: Bill, attempts: u32) {
+        let (due, wall_ms) = (attempts.saturating_sub(bill.paid), self.state.wall_ms);
+        self.state.accounts.charge(bill.licence, due, wall_ms);
+    }
+
+    /// Charges the first poll of an acquire.
+    pub(crate) fn charge_first(&mut self, bill: Bill) {
+        self.charge(bill, bill.attempts(0));
     }
 }

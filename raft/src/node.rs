@@ -27,7 +27,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use evermind_lock::claim::Details;
 use evermind_lock::command::{Acquire, Action, NodeId, SessionStep};
 use evermind_lock::names::{IdentityId, Resource};
 use evermind_lock::outcome::{Decision, MemberRefusal, Outcome, Refusal};
@@ -87,17 +86,12 @@ struct Inner {
 impl Node {
     /// Submits an acquire for `identity`, which owns its API key. Dropping the [`Acquisition`]
     /// before [`Acquisition::delivered`] abandons it.
-    pub fn acquire(
-        &self,
-        identity: &IdentityId,
-        acquire: Acquire,
-        details: Details,
-    ) -> Acquisition {
+    pub fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Acquisition {
         let resource = Resource {
             identity: identity.clone(),
-            key: acquire.key.clone(),
+            key: acquire.claim.keys.first().clone(),
         };
-        Acquisition::start(&self.inner.state, acquire, resource, details)
+        Acquisition::start(&self.inner.state, acquire, resource)
     }
 
     /// Proposes a client action other than an acquire, and returns its decision. Once proposed, it

@@ -6,7 +6,7 @@ use evermind_advice::replay::{ARRIVALS_MIN, Replay, jobs, run};
 use evermind_advice::{Arrival, ArrivalEnd};
 use evermind_client::{Client, KeyStatistics};
 use evermind_lock::limits::{LEASE_MS_MAX, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
-use evermind_lock::lock_event::Asked;
+use evermind_lock::lock_event::AcquireParams;
 use evermind_lock::metering::fewest_retries;
 use evermind_process::exit::Failure;
 use serde_json::{Value, json};
@@ -51,11 +51,11 @@ impl FromStr for Changes {
 }
 
 impl Changes {
-    fn apply(&self, now: Asked) -> Asked {
+    fn apply(&self, now: AcquireParams) -> AcquireParams {
         let window_ms = self.window_ms.unwrap_or(now.window_ms);
         let fewest = |window_ms: u32| fewest_retries(window_ms.into());
         let retries = self.window_ms.map_or(now.retry_attempts, fewest);
-        Asked {
+        AcquireParams {
             lease_ms: self.lease_ms.unwrap_or(now.lease_ms),
             window_ms,
             retry_attempts: self.retries.unwrap_or(retries),
@@ -65,8 +65,8 @@ impl Changes {
     }
 }
 
-fn asked(lock: &KeyStatistics) -> Asked {
-    Asked {
+fn asked(lock: &KeyStatistics) -> AcquireParams {
+    AcquireParams {
         since_ms: 0,
         lease_ms: lock.lease,
         window_ms: lock.window,
@@ -121,7 +121,7 @@ pub(super) async fn compare(
     let jobs = jobs(&arrivals);
     let then = changes.apply(now);
     let [before, after] = [now, then].map(|asked| run(&jobs, asked, &mut |_| ()));
-    let side = |asked: Asked, replay: &Replay| {
+    let side = |asked: AcquireParams, replay: &Replay| {
         json!({
             "lease": asked.lease_ms, "window": asked.window_ms, "retries": asked.retry_attempts, "fifo": asked.fifo,
             "attempts": replay.attempts, "granted": replay.granted, "refused": replay.refused,
@@ -138,8 +138,8 @@ pub(super) async fn compare(
     ))
 }
 
-fn text(key: &str, acquires: usize, sides: [(Asked, &Replay); 2]) -> String {
-    let row = |name: &str, value: fn(&Asked, &Replay) -> String| {
+fn text(key: &str, acquires: usize, sides: [(AcquireParams, &Replay); 2]) -> String {
+    let row = |name: &str, value: fn(&AcquireParams, &Replay) -> String| {
         let [before, after] = sides.map(|(asked, replay)| value(&asked, replay));
         vec![name.to_owned(), before, after]
     };
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn settings_that_are_not_named_stay() {
-        let now = Asked {
+        let now = AcquireParams {
             since_ms: 0,
             lease_ms: 10_000,
             window_ms: 5_000,
@@ -188,7 +188,7 @@ mod tests {
         let then = |text: &str| text.parse::<Changes>().unwrap().apply(now);
         assert_eq!(
             then("lease=3000"),
-            Asked {
+            AcquireParams {
                 lease_ms: 3_000,
                 ..now
             }

@@ -1,4 +1,4 @@
-use evermind_lock::lock_event::{Asked, LockChange, LockEvent, LockUse, WaitEnd};
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, LockUse, WaitEnd};
 use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::HeldReason;
 
@@ -19,7 +19,7 @@ fn happens(statistics: &mut LockStatistics, at_ms: u64, since_ms: u64, change: L
         change,
         at_ms,
         details: None,
-        asked: Asked {
+        asked: AcquireParams {
             since_ms,
             lease_ms: 1_000,
             window_ms: 5_000,
@@ -133,7 +133,7 @@ fn contend(statistics: &mut LockStatistics, identity: &str, keys: usize, times: 
             change: LockChange::Used(LockUse::RefusedAtOnce),
             at_ms,
             details: None,
-            asked: Asked::default(),
+            asked: AcquireParams::default(),
         });
     }
 }
@@ -204,7 +204,7 @@ fn the_hottest_of_a_million_locks_are_known_in_12_mib() {
             change: LockChange::Granted(at_ms, None),
             at_ms,
             details: None,
-            asked: Asked::default(),
+            asked: AcquireParams::default(),
         };
         for change in changes {
             event.change = *change;

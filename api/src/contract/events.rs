@@ -41,7 +41,7 @@ pub(crate) fn change(
         metadata: description.and_then(metadata),
         cluster_ms: Some(event.at_ms),
         held_ms,
-        share: share_fields(event.share()),
+        share: share_fields(event.mode()),
         ..EventReply::new(kind(event.change))
     };
     (reply.fencing_token, reply.ticket) = match event.change {
@@ -76,7 +76,7 @@ pub(crate) fn held<'a>(key: &'a Key, grant: &'a GrantView) -> EventReply<'a> {
         expires_in_ms: Some(grant.expires_in_ms),
         owner: owner(&grant.description),
         metadata: metadata(&grant.description),
-        share: share_fields(grant.share),
+        share: share_fields(grant.mode),
         ..EventReply::new(EventType::Held)
     }
 }

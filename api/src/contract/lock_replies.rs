@@ -1,6 +1,6 @@
 //! Converts locks and waiters to their JSON form. The results borrow from the model.
 
-use evermind_lock::claim::Share;
+use evermind_lock::claim::LockMode;
 use evermind_lock::command::{Description, KeySet};
 use evermind_lock::names::{Holder, Key, Metadata, Owner};
 use evermind_lock::view::{self, GrantView, LockView, WaiterView};
@@ -26,9 +26,9 @@ fn key_names(keys: &KeySet) -> Vec<&str> {
     keys.iter().map(Key::as_str).collect()
 }
 
-pub(crate) fn share_fields(share: Share) -> protocol::Share {
+pub(crate) fn share_fields(share: LockMode) -> protocol::Share {
     protocol::Share {
-        mode: (share == Share::Shared).then_some(Mode::Shared),
+        mode: (share == LockMode::Shared).then_some(Mode::Shared),
         permits: share.limit().map(|_| share.permits()),
         limit: share.limit(),
     }
@@ -36,8 +36,8 @@ pub(crate) fn share_fields(share: Share) -> protocol::Share {
 
 pub(crate) fn lock_info(view: &LockView) -> LockInfo<&str, &RawValue> {
     let grant = view.oldest();
-    let is_shared = grant.share != Share::Exclusive;
-    let mut share = share_fields(grant.share);
+    let is_shared = grant.mode != LockMode::Exclusive;
+    let mut share = share_fields(grant.mode);
     let permits = u32::try_from(view.permits).unwrap_or(u32::MAX);
     share.permits = share.limit.map(|_| permits);
     let holders = view.grants.iter().filter(|_| is_shared);
@@ -62,7 +62,7 @@ fn shared_holder(grant: &GrantView) -> SharedHolder<&str, &RawValue> {
     SharedHolder {
         fencing_token: grant.fencing_token,
         expires_in_ms: grant.expires_in_ms,
-        permits: share_fields(grant.share).permits,
+        permits: share_fields(grant.mode).permits,
         owner: owner(&grant.description),
         metadata: metadata(&grant.description),
     }
@@ -91,7 +91,7 @@ fn waiter_info(waiter: &WaiterView) -> WaiterInfo<&str, &RawValue> {
         connected: waiter.connected,
         owner: owner(&waiter.description),
         metadata: metadata(&waiter.description),
-        share: share_fields(waiter.share),
+        share: share_fields(waiter.mode),
         keys: waiter.keys.as_ref().map(key_names),
     }
 }

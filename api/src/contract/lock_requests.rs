@@ -1,7 +1,7 @@
 //! The bodies of lock requests, as types that are always valid.
 
-use evermind_lock::claim::{ClaimTerms, Share};
-use evermind_lock::command::{KeySet, SessionId};
+use evermind_lock::claim::{Claim, Lifetime, LockMode};
+use evermind_lock::command::{Description, KeySet, LockKeys, SessionId};
 use evermind_lock::limits::{
     LEASE_MS_MAX, LOCK_DELAY_MS_MAX, RETRY_ATTEMPTS_MAX, RETRY_STEP_MS_MAX, SEVERAL_WINDOW_MS_MAX,
     WINDOW_MS_MAX,
@@ -130,26 +130,34 @@ impl AcquireBody {
         Ok(body)
     }
 
-    /// Returns the options of the acquire.
-    pub(crate) fn terms(&self) -> ClaimTerms {
-        let (permits, max_hold_ms) = (self.permits.unwrap_or(1), self.max_hold_ms);
-        let share = match (self.mode, self.limit) {
-            (Some(Mode::Shared), _) => Share::Shared,
-            (_, None) => Share::Exclusive,
-            (_, Some(limit)) => Share::Permits { permits, limit },
-        };
-        ClaimTerms {
-            share,
-            max_hold_ms,
+    /// Returns the lock mode that `mode`, `limit` and `permits` describe.
+    pub(crate) fn lock_mode(&self) -> LockMode {
+        let permits = self.permits.unwrap_or(1);
+        match (self.mode, self.limit) {
+            (Some(Mode::Shared), _) => LockMode::Shared,
+            (_, None) => LockMode::Exclusive,
+            (_, Some(limit)) => LockMode::Permits { permits, limit },
+        }
+    }
+
+    /// Returns the claim for the lock table.
+    pub(crate) fn claim(&self) -> Claim {
+        Claim {
+            keys: LockKeys::new(self.key.clone(), self.keys.clone()),
+            mode: self.lock_mode(),
+            lifetime: Lifetime::new(self.lease_ms, self.session),
+            max_hold_ms: self.max_hold_ms,
             lock_delay_ms: self.lock_delay_ms,
-            session: self.session,
-            keys: self.keys.clone(),
+            description: Description {
+                owner: self.owner.clone(),
+                metadata: self.metadata.clone(),
+            },
         }
     }
 
     pub(crate) fn fingerprint(&self) -> [u8; 16] {
-        let terms = self.terms();
-        let terms = (terms != ClaimTerms::default()).then(|| terms_text(&terms));
+        let claim = self.claim();
+        let terms = claim.has_options().then(|| terms_text(&claim));
         let session = self.session.map(session_text);
         Fingerprint::new("acquire")
             .text(Some(self.key.as_str()))
@@ -274,25 +282,25 @@ fn key_or_keys<const N: usize>(fields: &Fields<'_, N>) -> Result<(Key, Option<Ke
 
 /// Formats the options of an acquire for its fingerprint. Fingerprints are replicated, so this text
 /// must never change: a retry across a rolling upgrade would be rejected as a different request.
-fn terms_text(terms: &ClaimTerms) -> String {
-    let mode = match terms.share {
-        Share::Exclusive => "Exclusive".to_owned(),
-        Share::Shared => "Shared".to_owned(),
-        Share::Permits { permits, limit } => {
+fn terms_text(claim: &Claim) -> String {
+    let mode = match claim.mode {
+        LockMode::Exclusive => "Exclusive".to_owned(),
+        LockMode::Shared => "Shared".to_owned(),
+        LockMode::Permits { permits, limit } => {
             format!("Permits {{ permits: {permits}, limit: {limit} }}")
         }
     };
     let optional = |text: Option<String>| text.map_or("None".to_owned(), |t| format!("Some({t})"));
-    let max_hold = optional(terms.max_hold_ms.map(|ms| ms.to_string()));
-    let session = optional(terms.session.map(|_| "SessionId(..)".to_owned()));
-    let keys = optional(terms.keys.as_ref().map(|keys| {
+    let max_hold = optional(claim.max_hold_ms.map(|ms| ms.to_string()));
+    let session = optional(claim.lifetime.session().map(|_| "SessionId(..)".to_owned()));
+    let keys = optional(claim.keys.set().map(|keys| {
         let keys = keys.iter().map(|key| format!("Key({:?})", key.as_str()));
         format!("KeySet([{}])", keys.collect::<Vec<_>>().join(", "))
     }));
     format!(
         "ClaimTerms {{ share: {mode}, max_hold_ms: {max_hold}, lock_delay_ms: {}, \
          session: {session}, keys: {keys} }}",
-        terms.lock_delay_ms
+        claim.lock_delay_ms
     )
 }
 

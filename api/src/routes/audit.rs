@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{FromRequestParts, State};
-use evermind_lock::command::{Action, AuditEntry, AuditId, CreateLimitedKey, KeyId, LicenceId};
+use evermind_lock::command::{Action, AuditEntry, AuditId, KeyId, LicenceId};
 use evermind_lock::limits::AUDIT_TEXT_BYTES_MAX;
 use evermind_lock::names::AuditText;
 use evermind_lock::outcome::Outcome;
@@ -127,7 +127,9 @@ impl Record {
                 .with_any("limit", update.limit.map(or_none))
                 .with_any("expires", update.expires_ms.map(date))
                 .with_any("name", update.name.as_ref().map(quoted)),
-            Action::CreateLimitedKey(CreateLimitedKey { terms, .. }) => {
+            Action::CreateApiKey {
+                terms: Some(terms), ..
+            } => {
                 let allowed = permission_words(terms.permissions);
                 record
                     .with("expires", &date(terms.expires_ms))

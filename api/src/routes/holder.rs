@@ -2,7 +2,7 @@
 
 use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::{Outcome, Refusal};
-use evermind_lock::view::Standing;
+use evermind_lock::view::GrantStatus;
 
 use crate::backend::Backend;
 use crate::contract::lock_replies::Config;
@@ -32,7 +32,8 @@ pub(super) fn describe_holder<B: Backend>(
         key: key.clone(),
     };
     let facts = state.find_local(|table| {
-        let is_delayed = |resource: &Resource| table.standing(resource, token) == Standing::Delayed;
+        let is_delayed =
+            |resource: &Resource| table.grant_status(resource, token) == GrantStatus::Delayed;
         let held = match &config.keys {
             None => resource(&config.key),
             Some(keys) => keys

@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use bytes::Bytes;
-use evermind_lock::command::{Action, CreateLimitedKey, KeyHash, LicenceId};
+use evermind_lock::command::{Action, KeyHash, LicenceId};
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_lock::table::LockTable;
 use evermind_protocol::{ApiKeyRequest, Code, DeleteApiKeyRequest, NewApiKey};
@@ -51,14 +51,11 @@ pub(crate) async fn create<B: Backend>(
         let (id, licence) = find_licence(&state, &wanted.licence_key).await?;
         let secret = Secret::new(SecretKind::ApiKey)?;
         let hash = secret.hash();
-        let action = if terms.is_unlimited() {
-            Action::CreateApiKey { licence, hash }
-        } else {
-            Action::CreateLimitedKey(CreateLimitedKey {
-                licence,
-                hash,
-                terms,
-            })
+        let terms = (!terms.is_unlimited()).then_some(terms);
+        let action = Action::CreateApiKey {
+            licence,
+            hash,
+            terms,
         };
         let reply = move |outcome| match outcome {
             Outcome::ApiKeyCreated(id) => Ok(json(&NewApiKey {

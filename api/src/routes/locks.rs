@@ -11,16 +11,14 @@ use axum::extract::State;
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use evermind_advice::retry_costs::{RetrySettings, Wait};
-use evermind_lock::claim::{Details, Share};
-use evermind_lock::command::{
-    Acquire, Action, Description, Extend, Idempotency, OfSeveral, Release,
-};
+use evermind_lock::claim::LockMode;
+use evermind_lock::command::{Acquire, Action, Extend, Idempotency, LockKeys, Release};
 use evermind_lock::key_set::KeySet;
 use evermind_lock::licence::FoundKey;
 use evermind_lock::mutant;
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 use evermind_lock::outcome::{Decision, HeldReason, Outcome, Refusal};
-use evermind_lock::view::Standing;
+use evermind_lock::view::GrantStatus;
 use evermind_protocol::{Code, Extended, Grant, Released};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use uuid::{NoContext, Timestamp, Uuid};
@@ -145,7 +143,7 @@ pub(crate) async fn acquire<B: Backend>(
         uuid: (wanted.uuid.clone()).unwrap_or_else(new_holder),
         fifo: wanted.fifo,
         owner: wanted.owner.clone(),
-        share: share_fields(wanted.terms().share),
+        share: share_fields(wanted.lock_mode()),
         max_hold: wanted.max_hold_ms,
         lock_delay: (wanted.lock_delay_ms > 0).then_some(wanted.lock_delay_ms),
     };
@@ -173,27 +171,18 @@ async fn wait_for_grant<B: Backend>(
         wanted.retry_delay_ms,
         wanted.retry_jitter_ms,
     );
-    let terms = wanted.terms();
-    let share = terms.share;
+    let share = wanted.lock_mode();
     let acquire = Acquire {
         caller: caller.id,
-        key: wanted.key,
+        claim: wanted.claim(),
         holder: config.uuid.clone(),
-        lease_ms: wanted.lease_ms,
         retry_attempts: wanted.retry_attempts,
         window_ms,
         fifo: wanted.fifo,
         idempotency,
     };
-    let details = Details {
-        terms,
-        description: Description {
-            owner: wanted.owner,
-            metadata: wanted.metadata,
-        },
-    };
     let began = Instant::now();
-    let mut pending = (state.backend).acquire(&caller.identity, acquire, details);
+    let mut pending = (state.backend).acquire(&caller.identity, acquire);
     // An error drops `pending`: if the lock was granted meanwhile, the grant is released.
     let Decision { log_index, outcome } = decision(state, &mut pending, window_ms).await?;
     show_limit(state, &caller.identity, config);
@@ -319,7 +308,7 @@ fn note_wait<B: Backend>(
     let wait = Wait {
         identity: &caller.identity,
         key: &config.key,
-        width: config.keys.as_ref().map_or(1, KeySet::count),
+        key_count: config.keys.as_ref().map_or(1, KeySet::count),
         settings: RetrySettings {
             attempts: config.retry_attempts,
             delay_ms: config.retry_delay,
@@ -362,18 +351,12 @@ pub(crate) async fn extend<B: Backend>(
         let resource = resource(&caller.identity, &wanted.key);
         let extend = Extend {
             caller: caller.id,
-            key: wanted.key,
+            keys: LockKeys::new(wanted.key, wanted.keys.clone()),
             holder: wanted.uuid,
             extend_by_ms: wanted.extend_by_ms,
             idempotency,
         };
-        let extending = pin!(state.backend.decide(match wanted.keys.clone() {
-            None => Action::Extend(extend),
-            Some(keys) => Action::ExtendSeveral(Box::new(OfSeveral {
-                keys,
-                request: extend,
-            })),
-        }));
+        let extending = pin!(state.backend.decide(Action::Extend(extend)));
         let reply = |outcome| match outcome {
             Outcome::Extended {
                 fencing_token,
@@ -384,9 +367,11 @@ pub(crate) async fn extend<B: Backend>(
                 message: (),
                 expires_in_ms,
                 fencing_token,
-                waiting: state.find_local(|table| match table.standing(&resource, fencing_token) {
-                    Standing::Sharing { waiting } => Some(waiting),
-                    Standing::Plain | Standing::Delayed => None,
+                waiting: state.find_local(|table| {
+                    match table.grant_status(&resource, fencing_token) {
+                        GrantStatus::Sharing { waiting } => Some(waiting),
+                        GrantStatus::Plain | GrantStatus::Delayed => None,
+                    }
                 }),
             })),
             other => Err(other),
@@ -428,17 +413,11 @@ pub(crate) async fn release<B: Backend>(
         let Admitted { caller, .. } = &caller.admitted()?;
         let release = Release {
             caller: caller.id,
-            key: wanted.key,
+            keys: LockKeys::new(wanted.key, wanted.keys.clone()),
             holder: wanted.uuid,
             idempotency,
         };
-        let releasing = pin!(state.backend.decide(match wanted.keys.clone() {
-            None => Action::Release(release),
-            Some(keys) => Action::ReleaseSeveral(Box::new(OfSeveral {
-                keys,
-                request: release,
-            })),
-        }));
+        let releasing = pin!(state.backend.decide(Action::Release(release)));
         let reply = |outcome| match outcome {
             Outcome::Released => Ok(json(&Released {
                 released: true,
@@ -459,12 +438,12 @@ pub(crate) async fn release<B: Backend>(
 fn fence_from<B: Backend>(
     state: &AppState<B>,
     resource: &Resource,
-    share: Share,
+    share: LockMode,
     token: u64,
 ) -> Option<u64> {
     match share {
-        Share::Exclusive => Some(token),
-        Share::Shared => {
+        LockMode::Exclusive => Some(token),
+        LockMode::Shared => {
             mutant!(ReaderFencesReaders: return Some(token));
             mutant!(WriterNotFenced: return Some(1));
             // If the grant has been released or has expired since, it must not fence off the
@@ -472,7 +451,7 @@ fn fence_from<B: Backend>(
             let from = state.find_local(|table| table.fence_from(resource, token));
             Some(from.unwrap_or(0))
         }
-        Share::Permits { .. } => None,
+        LockMode::Permits { .. } => None,
     }
 }
 

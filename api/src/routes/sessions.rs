@@ -52,7 +52,11 @@ pub(crate) async fn open<B: Backend>(
         || session::fingerprint(keeper.0.caller.id, ttl_ms, &description),
         || state.cluster_ms(),
     )?;
-    let step = SessionStep::open(ttl_ms, description, idempotency);
+    let step = SessionStep::Open {
+        ttl_ms,
+        description,
+        idempotency,
+    };
     let opened = decide(&state, &keeper, id, step).await;
     opened.map_err(|problem| problem.soften(soft_fail))
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use evermind_api::Limits;
-use evermind_lock::claim::Share;
-use evermind_lock::lock_event::{Asked, LockChange, LockEvent, WaitEnd};
+use evermind_lock::claim::LockMode;
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, WaitEnd};
 use evermind_lock::names::{IdentityId, Key, Metadata, Owner, Resource};
 use evermind_lock::outcome::HeldReason;
 use evermind_raft::api::NodeError;
@@ -36,8 +36,8 @@ fn happens_to(fake: &Fake, log_index: u64, identity: &str, key: &str, change: Lo
         change,
         at_ms: 1_500,
         details: matches!(change, LockChange::Granted(..))
-            .then(|| Box::new((description, Share::Exclusive))),
-        asked: Asked::default(),
+            .then(|| Box::new((description, LockMode::Exclusive))),
+        asked: AcquireParams::default(),
     };
     fake.events
         .log

@@ -50,7 +50,11 @@ async fn granted() {
     }
     let request = &server.fake.acquires()[0];
     assert_eq!(
-        (request.lease_ms, request.retry_attempts, request.window_ms),
+        (
+            request.claim.lifetime.lease_ms(),
+            request.retry_attempts,
+            request.window_ms
+        ),
         (5_000, 5, 2_500)
     );
     assert_eq!((request.fifo, request.idempotency.is_none()), (false, true));

@@ -35,12 +35,12 @@ async fn a_request_selects_a_lock_mode() {
     );
     let shares = server.fake.commands();
     for (seen, share) in shares.iter().zip([
-        "Exclusive, max_hold_ms: Some(2000), lock_delay_ms: 3000",
+        "Exclusive, lifetime: Lease { ms: 1000 }, max_hold_ms: Some(2000), lock_delay_ms: 3000",
         "Shared",
         "Permits { permits: 1, limit: 10 }",
         "Permits { permits: 3, limit: 10 }",
     ]) {
-        assert!(seen.contains(&format!("share: {share}")), "{seen}");
+        assert!(seen.contains(&format!("mode: {share}")), "{seen}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Lock statistics and advice.
 
 use evermind_api::{Access, Limits};
-use evermind_lock::lock_event::{Asked, LockChange, LockEvent};
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
 use evermind_lock::names::{IdentityId, Key, Resource};
 use serde_json::{Value, json};
 
@@ -21,12 +21,12 @@ fn used(fake: &Fake, identity: &str, key: &str, count: u64) {
                 change,
                 at_ms,
                 details: None,
-                asked: Asked {
+                asked: AcquireParams {
                     since_ms: at_ms,
                     lease_ms: 10_000,
                     window_ms: 5_000,
                     retry_attempts: 10,
-                    ..Asked::default()
+                    ..AcquireParams::default()
                 },
             };
             fake.events.statistics.count(&[(1, event)]);

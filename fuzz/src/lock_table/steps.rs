@@ -2,10 +2,10 @@
 
 use arbitrary::Arbitrary;
 use evermind_lock::command::{
-    Acquire, Action, AddMember, Attachment, ChangeMember, ClaimTerms, CreateLicence,
-    CreateLimitedKey, Description, Detailed, Details, EvictWaiter, Extend, ForceRelease,
-    Idempotency, KeyHash, KeyId, KeySet, LicenceId, MemberReport, OpId, Release, SessionCommand,
-    SessionId, SessionStep, SetLimit, Share, UpdateLicence,
+    Acquire, Action, AddMember, Attachment, ChangeMember, Claim, CreateLicence, Description,
+    EvictWaiter, Extend, ForceRelease, Idempotency, KeyHash, KeyId, KeySet, LicenceId, Lifetime,
+    LockKeys, LockMode, MemberReport, OpId, Release, SessionCommand, SessionId, SessionStep,
+    SetLimit, UpdateLicence,
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
@@ -72,7 +72,7 @@ pub(super) enum What {
         named: Option<(u8, u8)>,
     },
     /// Acquires with an owner and a window of a minute.
-    AcquireAs(u8, u8, u8),
+    AcquireWithOptions(u8, u8, u8),
     /// Force-releases the grant with this token, or evicts the waiter with this ticket.
     End(u8, u8, Number, bool),
     /// Opens a session, keeps it alive, or closes it.
@@ -191,9 +191,8 @@ pub(super) fn action(what: &What) -> Action {
             named,
         } => Action::Acquire(Acquire {
             caller: KeyId(u64::from(caller % 8)),
-            key: key(on),
+            claim: Claim::exclusive(key(on), lease_ms.value()),
             holder: holder(by),
-            lease_ms: lease_ms.value(),
             retry_attempts,
             window_ms: window_ms.value(),
             fifo,
@@ -207,7 +206,7 @@ pub(super) fn action(what: &What) -> Action {
             named,
         } => Action::Extend(Extend {
             caller: KeyId(u64::from(caller % 8)),
-            key: key(on),
+            keys: key(on).into(),
             holder: holder(by),
             extend_by_ms: extend_by_ms.value(),
             idempotency: idempotency(named),
@@ -219,46 +218,40 @@ pub(super) fn action(what: &What) -> Action {
             named,
         } => Action::Release(Release {
             caller: KeyId(u64::from(caller % 8)),
-            key: key(on),
+            keys: key(on).into(),
             holder: holder(by),
             idempotency: idempotency(named),
         }),
-        What::AcquireAs(caller, on, by) => {
+        What::AcquireWithOptions(caller, on, by) => {
             let keys = KeySet::try_from(vec![key(0), key(1 + on % 3)]).ok();
             let keys = keys.filter(|_| caller / 32 % 2 == 1);
-            let first = keys.as_ref().map(|keys| keys.first().clone());
-            Action::AcquireAs(Box::new(Detailed {
-                details: Details {
-                    description: Description {
-                        owner: Owner::new(&format!("o{by}")).ok(),
-                        metadata: None,
+            let claim = Claim {
+                keys: LockKeys::new(key(on), keys),
+                mode: match caller / 8 % 4 {
+                    0 | 1 => LockMode::Shared,
+                    2 => LockMode::Permits {
+                        permits: u32::from(by % 3),
+                        limit: 3,
                     },
-                    terms: ClaimTerms {
-                        share: match caller / 8 % 4 {
-                            0 | 1 => Share::Shared,
-                            2 => Share::Permits {
-                                permits: u32::from(by % 3),
-                                limit: 3,
-                            },
-                            _ => Share::Exclusive,
-                        },
-                        session: (by % 3 == 0).then(|| session(by)),
-                        max_hold_ms: (by % 2 == 0).then_some(20),
-                        lock_delay_ms: u64::from(caller / 64) * 10,
-                        keys,
-                    },
+                    _ => LockMode::Exclusive,
                 },
-                request: Acquire {
-                    caller: KeyId(u64::from(caller % 8)),
-                    key: first.unwrap_or_else(|| key(on)),
-                    holder: holder(by),
-                    lease_ms: 5,
-                    retry_attempts: 1,
-                    window_ms: 60_000,
-                    fifo: false,
-                    idempotency: None,
+                lifetime: Lifetime::new(5, (by % 3 == 0).then(|| session(by))),
+                max_hold_ms: (by % 2 == 0).then_some(20),
+                lock_delay_ms: u64::from(caller / 64) * 10,
+                description: Description {
+                    owner: Owner::new(&format!("o{by}")).ok(),
+                    metadata: None,
                 },
-            }))
+            };
+            Action::Acquire(Acquire {
+                caller: KeyId(u64::from(caller % 8)),
+                claim,
+                holder: holder(by),
+                retry_attempts: 1,
+                window_ms: 60_000,
+                fifo: false,
+                idempotency: None,
+            })
         }
         What::SetLimit(caller, on, limit) => Action::SetLimit(SetLimit {
             caller: (caller > 8).then_some(KeyId(u64::from(caller % 8))),
@@ -289,6 +282,7 @@ pub(super) fn action(what: &What) -> Action {
                 _ => SessionStep::Open {
                     ttl_ms: u64::from(step) * 20,
                     description: Description::default(),
+                    idempotency: None,
                 },
             },
         })),
@@ -365,6 +359,7 @@ pub(super) fn action(what: &What) -> Action {
         What::CreateApiKey(licence, key) => Action::CreateApiKey {
             licence: hash(licence),
             hash: hash(key),
+            terms: None,
         },
         What::CreateLimitedKey(licence, number, prefix, expires_ms, acquires) => {
             let permission = if acquires {
@@ -372,16 +367,16 @@ pub(super) fn action(what: &What) -> Action {
             } else {
                 Permission::Read
             };
-            Action::CreateLimitedKey(CreateLimitedKey {
+            Action::CreateApiKey {
                 licence: hash(licence),
                 hash: hash(number),
-                terms: KeyTerms {
+                terms: Some(KeyTerms {
                     name: None,
                     expires_ms: expires_ms.map(Number::value),
                     prefix: prefix.map(key),
                     permissions: Permissions::of([permission]),
-                },
-            })
+                }),
+            }
         }
         What::DeleteApiKey(licence, key) => Action::DeleteApiKey {
             licence: hash(licence),

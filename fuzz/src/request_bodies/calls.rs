@@ -19,21 +19,20 @@ pub(super) fn check_listing(listing: &Listing) {
 /// Checks that an action is within the limits of the contract.
 pub(super) fn check_limits(action: &Action) {
     match action {
-        Action::AcquireAs(detailed) => {
-            let request = &detailed.request;
-            names(&request.key, &request.holder.text());
+        Action::Acquire(request) => {
+            names(request.claim.keys.first(), &request.holder.text());
             idempotent(request.idempotency.as_ref());
-            assert!((1..=86_400_000).contains(&request.lease_ms));
+            assert!((1..=86_400_000).contains(&request.claim.lifetime.lease_ms()));
             assert!(request.retry_attempts <= 1000);
             assert!(request.window_ms <= 600_000);
         }
         Action::Extend(request) => {
-            names(&request.key, &request.holder.text());
+            names(request.keys.first(), &request.holder.text());
             idempotent(request.idempotency.as_ref());
             assert!((1..=86_400_000).contains(&request.extend_by_ms));
         }
         Action::Release(request) => {
-            names(&request.key, &request.holder.text());
+            names(request.keys.first(), &request.holder.text());
             idempotent(request.idempotency.as_ref());
         }
         Action::CreateLicence(create) => {
@@ -60,13 +59,12 @@ pub(super) fn check_against(action: &Action, values: &BTreeMap<&'static str, Val
     };
     let flag = |name: &str| values.get(name) == Some(&Value::Flag(true));
     match action {
-        Action::AcquireAs(detailed) => {
-            let request = &detailed.request;
-            assert_eq!(Some(request.key.as_str()), text("key"));
+        Action::Acquire(request) => {
+            assert_eq!(Some(request.claim.keys.first().as_str()), text("key"));
             // The server generates a uuid if there is none.
             let uuid = request.holder.text();
             assert_eq!(&*uuid, text("uuid").unwrap_or(&uuid));
-            assert_eq!(request.lease_ms, number("lease", 10_000));
+            assert_eq!(request.claim.lifetime.lease_ms(), number("lease", 10_000));
             let attempts = number("retryAttempts", 10);
             assert_eq!(u64::from(request.retry_attempts), attempts);
             let delay = number("retryDelay", 500);
@@ -76,12 +74,12 @@ pub(super) fn check_against(action: &Action, values: &BTreeMap<&'static str, Val
             assert_eq!(request.fifo, flag("fifo"));
         }
         Action::Extend(request) => {
-            assert_eq!(Some(request.key.as_str()), text("key"));
+            assert_eq!(Some(request.keys.first().as_str()), text("key"));
             assert_eq!(Some(&*request.holder.text()), text("uuid"));
             assert_eq!(request.extend_by_ms, number("extendBy", 0));
         }
         Action::Release(request) => {
-            assert_eq!(Some(request.key.as_str()), text("key"));
+            assert_eq!(Some(request.keys.first().as_str()), text("key"));
             assert_eq!(Some(&*request.holder.text()), text("uuid"));
         }
         other => panic!("{other:?} of a lock request"),

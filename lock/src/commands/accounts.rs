@@ -1,18 +1,12 @@
 //! Licences and API keys. The waits of a key that is refused from now on end.
 
-use crate::command::{CreateLicence, UpdateLicence};
+use crate::command::UpdateLicence;
 use crate::ids::{KeyHash, KeyId, LicenceId};
-use crate::key_terms::KeyTerms;
 use crate::names::IdentityId;
-use crate::outcome::{Outcome, Refusal, RevokeReason};
+use crate::outcome::{Refusal, RevokeReason};
 use crate::transition::Transition;
 
-type Result = std::result::Result<Outcome, Refusal>;
-
-pub(super) fn create_licence(t: &mut Transition<'_>, create: CreateLicence) -> Result {
-    let created = t.state.accounts.create(create, t.state.wall_ms);
-    created.map(Outcome::LicenceCreated)
-}
+type Result = std::result::Result<(), Refusal>;
 
 pub(super) fn update_licence(t: &mut Transition<'_>, update: UpdateLicence) -> Result {
     let renewed = t.state.accounts.update(update, t.state.wall_ms)?;
@@ -23,52 +17,39 @@ pub(super) fn update_licence(t: &mut Transition<'_>, update: UpdateLicence) -> R
     }
     // The new date may have passed.
     t.revoke_expired();
-    Ok(Outcome::Done)
+    Ok(())
 }
 
 pub(super) fn revoke_licence(t: &mut Transition<'_>, id: LicenceId) -> Result {
     for key in t.state.accounts.revoke(id, t.state.wall_ms)? {
         t.revoke(key, RevokeReason::LicenceInactive);
     }
-    Ok(Outcome::Done)
-}
-
-pub(super) fn create_api_key(
-    t: &mut Transition<'_>,
-    licence: &KeyHash,
-    hash: KeyHash,
-    terms: Option<KeyTerms>,
-) -> Result {
-    let accounts = &mut t.state.accounts;
-    let created = accounts.create_key(licence, hash, terms, t.state.wall_ms);
-    created.map(Outcome::ApiKeyCreated)
+    Ok(())
 }
 
 pub(super) fn add_api_key(t: &mut Transition<'_>, hash: KeyHash, identity: &IdentityId) -> Result {
     let accounts = &mut t.state.accounts;
     let dropped = accounts.add_configured_key(hash, identity, t.state.wall_ms)?;
-    Ok(end_waits(t, dropped))
+    end_waits(t, dropped);
+    Ok(())
 }
 
 pub(super) fn delete_api_key(t: &mut Transition<'_>, licence: &KeyHash, hash: KeyHash) -> Result {
     let accounts = &mut t.state.accounts;
     let deleted = accounts.delete_key(licence, hash, t.state.wall_ms)?;
-    Ok(end_waits(t, deleted))
+    end_waits(t, deleted);
+    Ok(())
 }
 
-pub(super) fn delete_api_key_by_id(
-    t: &mut Transition<'_>,
-    licence: LicenceId,
-    key: KeyId,
-) -> Result {
+pub(super) fn delete_by_id(t: &mut Transition<'_>, licence: LicenceId, key: KeyId) -> Result {
     let deleted = t.state.accounts.delete_key_by_id(licence, key)?;
-    Ok(end_waits(t, deleted))
+    end_waits(t, deleted);
+    Ok(())
 }
 
 /// Ends the waits of a deleted key, if there is one.
-fn end_waits(t: &mut Transition<'_>, deleted: Option<KeyId>) -> Outcome {
+fn end_waits(t: &mut Transition<'_>, deleted: Option<KeyId>) {
     if let Some(key) = deleted {
         t.revoke(key, RevokeReason::KeyDeleted);
     }
-    Outcome::Done
 }

@@ -1,29 +1,30 @@
 //! An acquire of a holder that waits already.
 
-use super::request::{Request, Terms};
+use super::request::Request;
+use crate::command::Acquire;
 use crate::limits::{ATTACHMENTS_PER_WAITER_MAX, IDEMPOTENCY_KEYS_PER_WAITER_MAX};
 use crate::outcome::{Limit, Outcome, Refusal};
-use crate::state::locks::queue::Waiter;
+use crate::state::locks::waiter::Waiter;
 use crate::transition::Transition;
 
 /// Attaches the request to the wait of its holder. If every client had disconnected, the waiter is
 /// back at its old position, and is granted at once if the lock is free.
 ///
-/// `terms`: what the wait is from now on. A repeated request has none, and changes nothing.
+/// A new request replaces the lease and the window of the wait. A retry changes neither.
 pub(super) fn attach(
     t: &mut Transition<'_>,
-    request: &Request,
-    terms: Option<Terms>,
+    request: &Request<'_>,
+    is_retry: bool,
 ) -> Result<Outcome, Refusal> {
-    let locks = &t.state.locks;
+    let (locks, acquire) = (&t.state.locks, request.acquire);
     let lock = locks.get(&request.resource);
-    let waiter = lock.and_then(|lock| lock.queue.of(&request.holder));
+    let waiter = lock.and_then(|lock| lock.queue.of(&acquire.holder));
     let Some(waiter) = waiter else {
         // An open idempotency record has its waiter: see `LockTable`.
         return Ok(Outcome::Stale);
     };
     let is_free = locks.is_open_for(&request.resource, waiter);
-    let (ticket, width) = (waiter.ticket, waiter.width());
+    let (ticket, key_count) = (waiter.ticket, waiter.key_count());
 
     // 1. A waiter has a bounded number of requests and of idempotency keys.
     let new_name = request.name.as_ref();
@@ -33,7 +34,7 @@ pub(super) fn attach(
     } else if new_name.is_some() && waiter.names.len() >= IDEMPOTENCY_KEYS_PER_WAITER_MAX {
         Some(Limit::IdempotencyKeysPerWaiter)
     } else if is_free {
-        locks.lease_limit(&request.resource, width)
+        locks.lease_limit(&request.resource, key_count)
     } else {
         None
     };
@@ -44,29 +45,20 @@ pub(super) fn attach(
     // 2. A request that does not wait is refused if the lock is held. The wait of the others
     //    continues.
     let progress = request.progress;
-    if let Some(terms) = terms
-        && terms.window_ms <= progress.waited_ms
-        && !is_free
-    {
-        let attempts = width * (1 + terms.retry_attempts);
-        let keys = waiter.keys().cloned();
-        let (licence, credit) = (request.caller.licence, request.credit);
-        let accounts = &t.state.accounts;
-        accounts.check_quota(licence, (width, credit), t.state.wall_ms)?;
-        t.charge(licence, attempts.saturating_sub(credit));
-        let reason = progress.refusal_reason();
-        return Err(t.lock_held((&request.resource, keys.as_ref()), reason, attempts));
+    if !is_retry && acquire.window_ms <= progress.waited_ms && !is_free {
+        (t.state.accounts).check_quota(request.bill, t.state.wall_ms)?;
+        return Err(request.refuse(t));
     }
 
     // 3. The newest request decides the lease and the window. Not a resumed one: it is an older
     //    request, and the node of the newest answers it when its window ends.
-    let terms = terms.filter(|_| !progress.is_resumed());
+    let renews = !is_retry && !progress.is_resumed();
     let now_ms = t.now_ms();
     let (new_name, attached) = (new_name.cloned(), request.attached(t));
     t.attach_request(&request.resource, ticket, attached, |waiter| {
         waiter.names.extend(new_name);
-        if let Some(terms) = terms {
-            renew(waiter, terms, now_ms);
+        if renews {
+            renew(waiter, acquire, now_ms);
         }
     });
 
@@ -78,9 +70,9 @@ pub(super) fn attach(
 }
 
 /// From now on the wait has the terms of a new request. Attempts that were made stay.
-fn renew(waiter: &mut Waiter, terms: Terms, now_ms: u64) {
+fn renew(waiter: &mut Waiter, acquire: &Acquire, now_ms: u64) {
     waiter.polled = waiter.polls(now_ms);
-    waiter.window_ms = (now_ms - waiter.joined_ms) + terms.window_ms;
-    waiter.retry_attempts = terms.retry_attempts;
-    waiter.lease_ms = terms.lease_ms;
+    waiter.window_ms = (now_ms - waiter.joined_ms) + acquire.window_ms;
+    waiter.retry_attempts = acquire.retry_attempts;
+    waiter.lease_ms = acquire.claim.lifetime.lease_ms();
 }

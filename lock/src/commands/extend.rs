@@ -1,8 +1,7 @@
 //! Extends a lease.
 
-use super::idempotency::run_once;
+use super::idempotency::{HolderRequest, run_once};
 use crate::command::Extend;
-use crate::key_set::KeySet;
 use crate::limits::LEASE_MS_MAX;
 use crate::lock_event::LockChange;
 use crate::names::{Holder, Resource};
@@ -11,25 +10,17 @@ use crate::request::OperationKind;
 use crate::state::dedup::record::Answer;
 use crate::transition::Transition;
 
-/// `keys`: if the request names several, all that the holder has locked together.
-pub(super) fn run(
-    t: &mut Transition<'_>,
-    extend: Extend,
-    keys: Option<&KeySet>,
-) -> Result<Outcome, Refusal> {
-    crate::mutant!(ExpiredLeaseExtended: if let Some(outcome) = extend_expired(t, &extend) { return Ok(outcome) });
-    let (holder, by_ms) = (&extend.holder, extend.extend_by_ms);
-    let by = (extend.caller, extend.key, holder);
-    run_once(
-        t,
-        OperationKind::Extend,
-        extend.idempotency,
-        by,
-        |t, resource| {
-            t.state.check_keys(&resource, holder, keys)?;
-            extend_lease(t, &resource, holder, by_ms)
-        },
-    )
+pub(super) fn run(t: &mut Transition<'_>, extend: &mut Extend) -> Result<Outcome, Refusal> {
+    crate::mutant!(ExpiredLeaseExtended: if let Some(outcome) = extend_expired(t, extend) { return Ok(outcome) });
+    let request = HolderRequest {
+        kind: OperationKind::Extend,
+        caller: extend.caller,
+        keys: &extend.keys,
+        holder: &extend.holder,
+    };
+    run_once(t, &request, extend.idempotency.take(), |t, resource| {
+        extend_lease(t, resource, request.holder, extend.extend_by_ms)
+    })
 }
 
 fn extend_lease(
@@ -47,8 +38,8 @@ fn extend_lease(
         }
     };
     let (fencing_token, before_ms) = (grant.fencing_token, grant.expires_at_ms);
-    let termed = lock.grants.termed(fencing_token);
-    if termed.is_some_and(|held| held.terms.session.is_some()) {
+    let options = lock.grants.options_of(fencing_token);
+    if options.session.is_some() {
         return Err(Refusal::SessionLock);
     }
     let expires_at_ms = before_ms.saturating_add(by_ms);
@@ -65,23 +56,17 @@ fn extend_lease(
         });
     }
     let left_ms = expires_at_ms - now_ms;
-    let delay_ms = termed.map_or(0, |held| held.terms.lock_delay_ms);
-    let share = lock.grants.share_of(fencing_token);
-    let keys = lock.grants.keys().cloned();
+    let (delay_ms, mode, keys) = (options.lock_delay_ms, options.mode, options.keys.clone());
     t.state
         .locks
         .extend(resource, holder, expires_at_ms, now_ms);
     t.state
         .hold_off
         .note_lease(now_ms, left_ms.saturating_add(delay_ms));
-    t.for_each_key(resource, keys.as_ref(), |t, resource| {
-        t.state.note(
-            resource,
-            (holder, share),
-            None,
-            LockChange::Extended(fencing_token),
-        );
-    });
+    let change = LockChange::Extended(fencing_token);
+    for resource in resource.each(keys.as_ref()) {
+        t.state.note(&resource, holder, mode, None, change);
+    }
     let outcome = Outcome::Extended {
         fencing_token,
         expires_in_ms: left_ms,
@@ -92,7 +77,7 @@ fn extend_lease(
 /// Extends a lease that has expired, and that no entry has removed yet.
 #[cfg(evermind_mutants)]
 fn extend_expired(t: &mut Transition<'_>, extend: &Extend) -> Option<Outcome> {
-    let resource = t.state.resource(extend.caller, &extend.key)?;
+    let resource = t.state.resource(extend.caller, extend.keys.first())?;
     let lock = t.state.locks.get(&resource)?;
     let grant = lock.grants.of(&extend.holder)?;
     // The new end counts from now, as for a lease that has not expired.

@@ -4,19 +4,18 @@ use crate::command::{EvictWaiter, ForceRelease, SetLimit};
 use crate::description::{ClaimId, Description};
 use crate::ids::KeyId;
 use crate::key_terms::Permission;
-use crate::limits::PERMITS_MAX;
+use crate::limits::{FORCED_RELEASE_MS, PERMITS_MAX};
 use crate::lock_event::LockChange;
 use crate::names::Resource;
 use crate::outcome::{HeldReason, Outcome, Refusal};
+use crate::state::locks::forced_releases::ForcedRelease;
 use crate::state::locks::lock::Lock;
 use crate::transition::Transition;
 
 /// Ends one grant, and no later one of the same lock. Coming again, it is answered as the first time.
 pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Outcome, Refusal> {
-    let (resource, token) = (
-        authorized(t, force.caller, force.resource)?,
-        force.fencing_token,
-    );
+    let resource = authorized(t, force.caller, force.resource)?;
+    let token = force.fencing_token;
     t.expire_due_grants(&resource);
     crate::mutant!(ForceReleasesNext: if t.end_any_grant(&resource) { return Ok(Outcome::ForceReleased(None)) });
     let now_ms = t.now_ms();
@@ -30,28 +29,33 @@ pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Out
         return match lock.and_then(|lock| t.state.shown(lock)) {
             None => Err(Refusal::LockNotFound),
             // Its lease has expired, and the lock is still closed.
-            Some((present, _)) if present == token => {
+            Some((current, _)) if current == token => {
                 t.end_grant(&resource, token, LockChange::ForceReleased);
                 Ok(Outcome::ForceReleased(None))
             }
-            Some((present, _)) => Err(Refusal::TokenMismatch(present)),
+            Some((current, _)) => Err(Refusal::TokenMismatch(current)),
         };
     };
     let (holder, expires_at_ms) = (grant.holder.clone(), grant.expires_at_ms);
     let description = t.state.descriptions.get(&resource, &holder);
     let owner = description.and_then(|Description { owner, .. }| owner.clone());
-    let keys = lock.and_then(|lock| lock.grants.keys()).cloned();
-    t.for_each_key(&resource, keys.as_ref(), |t, resource| {
-        let (id, ended) = (ClaimId::new(resource, &holder), (token, expires_at_ms));
-        let why = (owner.clone(), force.reason.clone());
-        t.state.forced_releases.add(id, ended, why, now_ms);
-    });
+    let keys = lock.and_then(|lock| lock.grants.keys());
+    let release = ForcedRelease {
+        fencing_token: token,
+        owner: owner.clone(),
+        reason: force.reason,
+        until_ms: expires_at_ms.min(now_ms.saturating_add(FORCED_RELEASE_MS)),
+    };
+    for resource in resource.each(keys) {
+        let id = ClaimId::new(&resource, &holder);
+        t.state.forced_releases.add(id, release.clone());
+    }
     t.end_grant(&resource, token, LockChange::ForceReleased);
     Ok(Outcome::ForceReleased(owner))
 }
 
 /// Ends one wait.
-pub(super) fn evict(t: &mut Transition<'_>, evict: EvictWaiter) -> Result<Outcome, Refusal> {
+pub(super) fn evict(t: &mut Transition<'_>, evict: EvictWaiter) -> Result<(), Refusal> {
     let (resource, ticket) = (authorized(t, evict.caller, evict.resource)?, evict.ticket);
     if t.state.is_behind() && t.state.locks.waiter(&resource, ticket).is_some() {
         t.expire_due_wait(&resource, ticket);
@@ -60,7 +64,7 @@ pub(super) fn evict(t: &mut Transition<'_>, evict: EvictWaiter) -> Result<Outcom
         return Err(Refusal::WaiterNotFound);
     }
     t.refuse_wait(&resource, ticket, HeldReason::Evicted);
-    Ok(Outcome::Done)
+    Ok(())
 }
 
 /// Sets the limit of a semaphore. Holders keep their permits; requests that wait for more than the limit end.
@@ -68,15 +72,15 @@ pub(super) fn set_limit(t: &mut Transition<'_>, set: SetLimit) -> Result<Outcome
     let resource = authorized(t, set.caller, set.resource)?;
     let limit = set.limit.clamp(1, PERMITS_MAX);
     t.expire_due_grants(&resource);
-    let present = t.state.locks.get(&resource).and_then(Lock::share);
-    let present = present.map(|share| share.limit().ok_or(Refusal::KindMismatch));
-    let present = present.transpose()?;
+    let current = t.state.locks.get(&resource).and_then(Lock::mode);
+    let current = current.map(|mode| mode.limit().ok_or(Refusal::KindMismatch));
+    let current = current.transpose()?;
     if let Some(limit) = t.state.pinned_limits.limit(&resource) {
         return Err(Refusal::LimitReached(limit));
     }
     let now_ms = t.now_ms();
-    if let Some(present) = present {
-        t.end_over_waits_above(&resource, limit.min(present));
+    if let Some(current) = current {
+        t.end_over_waits_above(&resource, limit.min(current));
         t.state.locks.set_limit(&resource, limit, now_ms);
     }
     t.state.pinned_limits.put(&resource, limit, now_ms);

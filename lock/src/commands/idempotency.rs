@@ -2,6 +2,7 @@
 
 use crate::command::Idempotency;
 use crate::ids::KeyId;
+use crate::key_set::LockKeys;
 use crate::key_terms::Permission;
 use crate::names::{Holder, Key, Resource};
 use crate::outcome::{Outcome, Refusal};
@@ -13,7 +14,8 @@ use crate::transition::Transition;
 /// The client of an operation, and what is known if it was repeated.
 pub(super) fn look_up(
     t: &mut Transition<'_>,
-    (caller, key): (KeyId, &Key),
+    caller: KeyId,
+    key: &Key,
     operation: OperationKind,
     idempotency: Option<Idempotency>,
 ) -> Result<(Caller, Lookup), Refusal> {
@@ -30,28 +32,42 @@ pub(super) fn look_up(
     Ok((caller, lookup))
 }
 
-/// Runs an extend or a release, and keeps its answer. A repeated one is answered from that.
+/// An extend or a release.
+pub(super) struct HolderRequest<'a> {
+    pub(super) kind: OperationKind,
+    pub(super) caller: KeyId,
+    pub(super) keys: &'a LockKeys,
+    pub(super) holder: &'a Holder,
+}
+
+/// Runs an extend or a release, and stores its answer for retries.
 pub(super) fn run_once(
     t: &mut Transition<'_>,
-    operation: OperationKind,
+    request: &HolderRequest<'_>,
     idempotency: Option<Idempotency>,
-    (caller, key, holder): (KeyId, Key, &Holder),
-    run: impl FnOnce(&mut Transition<'_>, Resource) -> Result<(Outcome, Answer), Refusal>,
+    run: impl FnOnce(&mut Transition<'_>, &Resource) -> Result<(Outcome, Answer), Refusal>,
 ) -> Result<Outcome, Refusal> {
-    t.expire_due(caller, &key, holder);
-    let (caller, lookup) = look_up(t, (caller, &key), operation, idempotency)?;
-    let identity = caller.identity;
+    let key = request.keys.first();
+    t.expire_due(request.caller, key, request.holder);
+    let (caller, lookup) = look_up(t, request.caller, key, request.kind, idempotency)?;
+    let (identity, key) = (caller.identity, key.clone());
     let resource = Resource { identity, key };
+    let run = |t: &mut Transition<'_>| {
+        if (t.state).has_other_keys(&resource, request.holder, request.keys) {
+            return Err(Refusal::NotOwner);
+        }
+        run(t, &resource)
+    };
     let slot = match lookup {
         Lookup::New(slot) => slot,
         Lookup::Answered(answer) => {
-            crate::mutant!(DoubleExtendOnRetry: if operation == OperationKind::Extend { drop(run(t, resource.clone())) });
+            crate::mutant!(DoubleExtendOnRetry: if request.kind == OperationKind::Extend { drop(run(t)) });
             return replay(t, &resource, answer);
         }
         // Only acquires wait.
         Lookup::Open(..) => return Ok(Outcome::Stale),
     };
-    let (outcome, answer) = match run(t, resource) {
+    let (outcome, answer) = match run(t) {
         Ok((outcome, answer)) => (Ok(outcome), answer),
         Err(refusal) => (Err(refusal.clone()), Answer::Refused(refusal)),
     };

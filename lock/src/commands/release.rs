@@ -1,8 +1,7 @@
 //! Releases a lock, or ends a wait.
 
-use super::idempotency::run_once;
+use super::idempotency::{HolderRequest, run_once};
 use crate::command::Release;
-use crate::key_set::KeySet;
 use crate::lock_event::LockChange;
 use crate::names::{Holder, Resource};
 use crate::outcome::{HeldReason, Outcome, Refusal};
@@ -10,24 +9,16 @@ use crate::request::OperationKind;
 use crate::state::dedup::record::Answer;
 use crate::transition::Transition;
 
-/// `keys`: if the request names several, all that the holder has locked together.
-pub(super) fn run(
-    t: &mut Transition<'_>,
-    release: Release,
-    keys: Option<&KeySet>,
-) -> Result<Outcome, Refusal> {
-    let holder = &release.holder;
-    let by = (release.caller, release.key, holder);
-    run_once(
-        t,
-        OperationKind::Release,
-        release.idempotency,
-        by,
-        |t, resource| {
-            t.state.check_keys(&resource, holder, keys)?;
-            release_lock(t, &resource, holder).map(|()| (Outcome::Released, Answer::Released))
-        },
-    )
+pub(super) fn run(t: &mut Transition<'_>, release: &mut Release) -> Result<Outcome, Refusal> {
+    let request = HolderRequest {
+        kind: OperationKind::Release,
+        caller: release.caller,
+        keys: &release.keys,
+        holder: &release.holder,
+    };
+    run_once(t, &request, release.idempotency.take(), |t, resource| {
+        release_lock(t, resource, request.holder).map(|()| (Outcome::Released, Answer::Released))
+    })
 }
 
 fn release_lock(

@@ -1,92 +1,99 @@
-//! An acquire whose client is known.
+//! An acquire after authentication and deduplication.
 
-use crate::command::{Acquire, ClaimTerms, Details};
+use crate::command::{Acquire, Resume};
 use crate::ids::OpId;
-use crate::limits::{LEASE_MS_MAX, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
-use crate::names::{Holder, Resource};
-use crate::outcome::HeldReason;
+use crate::limits::{RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
+use crate::metering::Bill;
+use crate::names::Resource;
+use crate::outcome::{HeldReason, Refusal};
 use crate::request::RequestId;
-use crate::state::accounts::Caller;
-use crate::state::locks::queue::WaitingRequest;
+use crate::state::locks::waiter::{Waiter, WaitingRequest};
 use crate::transition::Transition;
 
-/// The request.
-pub(super) struct Request {
+pub(super) struct Request<'a> {
     pub(super) operation: OpId,
-    pub(super) caller: Caller,
+    /// All its values are within their limits.
+    pub(super) acquire: &'a Acquire,
+    /// The first lock of the claim.
     pub(super) resource: Resource,
-    pub(super) holder: Holder,
     pub(super) name: Option<RequestId>,
-    /// Kept if it becomes a holder or a waiter.
-    pub(super) details: Option<Box<Details>>,
-    /// Attempts that were charged when the same acquire came before.
-    pub(super) credit: u32,
+    pub(super) bill: Bill,
     pub(super) progress: Progress,
 }
 
-impl Request {
-    /// What it asks for beyond a lock of its own with a lease.
-    pub(super) fn claim(&self) -> ClaimTerms {
-        let details = self.details.as_ref();
-        details.map_or_else(ClaimTerms::default, |details| details.terms.clone())
-    }
-
-    /// The request as its waiter lists it.
+impl Request<'_> {
+    /// Returns the request in the form that a waiter stores.
     pub(super) fn attached(&self, t: &Transition<'_>) -> WaitingRequest {
         WaitingRequest {
             operation: self.operation,
-            caller: self.caller.key,
-            since_ms: self.progress.since_ms(t.now_ms()),
+            caller: self.acquire.caller,
+            since_ms: self.since_ms(t),
             generation: t.state.node_records.generation(self.operation.node),
             name: self.name.clone(),
         }
     }
-}
 
-/// The lease and the waiting window that an acquire asks for, within the bounds.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Terms {
-    pub(super) lease_ms: u64,
-    pub(super) window_ms: u64,
-    pub(super) retry_attempts: u32,
-    pub(super) fifo: bool,
-}
-
-impl Terms {
-    pub(super) fn of(acquire: &Acquire) -> Self {
-        Self {
-            lease_ms: acquire.lease_ms.clamp(1, LEASE_MS_MAX),
-            window_ms: acquire.window_ms.min(WINDOW_MS_MAX),
-            retry_attempts: acquire.retry_attempts.min(RETRY_ATTEMPTS_MAX),
+    /// Returns a new waiter for this request. Its ticket is assigned when it joins the queue.
+    #[inline]
+    pub(super) fn waiter(&self, t: &Transition<'_>, lease_ms: u64) -> Waiter {
+        let (acquire, claim) = (self.acquire, &self.acquire.claim);
+        Waiter {
+            holder: acquire.holder.clone(),
+            licence: self.bill.licence,
+            ticket: 0,
+            joined_ms: self.since_ms(t),
+            window_ms: acquire.window_ms,
+            retry_attempts: acquire.retry_attempts,
+            polled: 0,
+            credit: self.bill.credit(),
+            lease_ms,
             fifo: acquire.fifo,
+            attached: vec![self.attached(t)],
+            detached: Vec::new(),
+            ticket_expires_ms: None,
+            names: self.name.iter().cloned().collect(),
+            options: claim.has_options().then(|| Box::new(claim.options())),
         }
+    }
+
+    /// Refuses a request that does not wait for a held lock, and charges all its retries.
+    pub(super) fn refuse(&self, t: &mut Transition<'_>) -> Refusal {
+        let attempts = self.bill.attempts(self.acquire.retry_attempts);
+        t.charge(self.bill, attempts);
+        let reason = if self.progress.is_resumed() {
+            HeldReason::WindowPassed
+        } else {
+            HeldReason::NoWait
+        };
+        let keys = self.acquire.claim.keys.set();
+        t.lock_held(&self.resource, keys, reason, attempts)
+    }
+
+    /// Returns the start of the wait, as if it had never been interrupted.
+    fn since_ms(&self, t: &Transition<'_>) -> u64 {
+        t.now_ms().saturating_sub(self.progress.waited_ms)
     }
 }
 
-/// How far a resumed acquire had come before. Zero for all others.
+/// The progress of a resumed acquire before its interruption. Zero for a new acquire.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Progress {
     pub(super) waited_ms: u64,
-    /// Attempts that it was charged for: at least 1 if it is resumed.
+    /// Attempts charged so far: at least 1 for a resumed acquire.
     pub(super) attempts: u32,
 }
 
 impl Progress {
-    pub(super) fn is_resumed(self) -> bool {
-        self.attempts > 0
-    }
-
-    /// Why a held lock is refused at once.
-    pub(super) fn refusal_reason(self) -> HeldReason {
-        if self.is_resumed() {
-            HeldReason::WindowPassed
-        } else {
-            HeldReason::NoWait
+    pub(super) fn of(resume: &Resume) -> Self {
+        let window_ms = resume.acquire.window_ms.min(WINDOW_MS_MAX);
+        let key_count = resume.acquire.claim.keys.count();
+        Self {
+            waited_ms: resume.waited_ms.min(window_ms),
+            attempts: (resume.attempts).clamp(key_count, key_count * (1 + RETRY_ATTEMPTS_MAX)),
         }
     }
 
-    /// When the wait began, as if it had never been interrupted.
-    pub(super) fn since_ms(self, now_ms: u64) -> u64 {
-        now_ms.saturating_sub(self.waited_ms)
+    pub(super) fn is_resumed(self) -> bool {
+        self.attempts > 0
     }
 }

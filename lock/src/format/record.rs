@@ -1,16 +1,21 @@
 //! The table as records: what a checkpoint writes and a snapshot sends.
 
-use serde::{Deserialize, Serialize};
+use std::fmt;
 
+use serde::de::{SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::lock::TermedLock;
+use super::next;
 use crate::audit::AuditEvent;
 pub use crate::description::{ClaimId, Description};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
-use crate::level::{DIGEST_LEVEL, LEVEL_MIN};
+use crate::level::{ClusterVersion, DIGEST_LEVEL, LEVEL_MIN};
 pub use crate::licence::{ApiKey, Licence};
 use crate::member::Member;
 use crate::names::Resource;
-use crate::request::KeptId;
+use crate::request::DedupId;
 pub use crate::request::{ClientKey, DigestId, IdempotencyId, KeyDigest, OperationKind};
 pub use crate::session::Session;
 use crate::state::accounts::revocations::Revocations;
@@ -21,7 +26,7 @@ pub use crate::state::dedup::idempotency::IdempotencyRecord;
 pub use crate::state::dedup::node_records::NodeRecord;
 pub use crate::state::locks::forced_releases::ForcedRelease;
 use crate::state::locks::hold_off::HoldOff;
-pub use crate::state::locks::lock::{Lock, TermedLock};
+pub use crate::state::locks::lock::Lock;
 pub use crate::state::locks::pinned_limits::PinnedLimit;
 
 /// The key of a record. Ordered, so that the records of a checkpoint have one order.
@@ -63,7 +68,7 @@ pub enum RecordKey {
 
 impl RecordKey {
     /// The level that it is stored with: 2 if it has a [`KeyDigest`]. See [`crate::level`].
-    pub fn level(&self) -> u8 {
+    pub fn level(&self) -> ClusterVersion {
         match self {
             Self::IdempotencyDigest(_) => DIGEST_LEVEL,
             _ => LEVEL_MIN,
@@ -71,17 +76,17 @@ impl RecordKey {
     }
 }
 
-impl From<KeptId> for RecordKey {
-    fn from(id: KeptId) -> Self {
+impl From<DedupId> for RecordKey {
+    fn from(id: DedupId) -> Self {
         match id {
-            KeptId::Text(id) => Self::Idempotency(id),
-            KeptId::Digest(id) => Self::IdempotencyDigest(id),
+            DedupId::Text(id) => Self::Idempotency(id),
+            DedupId::Digest(id) => Self::IdempotencyDigest(id),
         }
     }
 }
 
 /// One record. Each encodes to less than 16 MiB.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each is the record of the key with its name")]
 pub enum Record {
     Meta(Meta),
@@ -97,20 +102,99 @@ pub enum Record {
     Description(Description),
     ForcedRelease(ForcedRelease),
     ReservedNode(u64),
-    /// A [`Record::Lock`] whose holders or waiters have terms.
-    TermedLock(Box<TermedLock>),
     Session(Session),
     PinnedLimit(PinnedLimit),
 }
 
 impl Record {
     /// The level that it is stored with: 2 if it has, or may have, a [`KeyDigest`]. See [`crate::level`].
-    pub fn level(&self) -> u8 {
+    pub fn level(&self) -> ClusterVersion {
         match self {
-            Self::Lock(lock) if lock.lists_digest() => DIGEST_LEVEL,
-            Self::TermedLock(_) => DIGEST_LEVEL,
+            Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => DIGEST_LEVEL,
             _ => LEVEL_MIN,
         }
+    }
+}
+
+/// The layout of a record. Its position is stored, so new tags go at the end.
+#[derive(Serialize, Deserialize)]
+enum Tag {
+    Meta,
+    Lock,
+    Node,
+    Idempotency,
+    ApiKey,
+    Member,
+    Licence,
+    Client,
+    KeyTerms,
+    Audit,
+    Description,
+    ForcedRelease,
+    ReservedNode,
+    TermedLock,
+    Session,
+    PinnedLimit,
+}
+
+impl Serialize for Record {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Lock(lock) if lock.is_plain() => (Tag::Lock, lock.plain()).serialize(s),
+            Self::Lock(lock) => (Tag::TermedLock, TermedLock::from(lock)).serialize(s),
+            Self::Meta(value) => (Tag::Meta, value).serialize(s),
+            Self::Node(value) => (Tag::Node, value).serialize(s),
+            Self::Idempotency(value) => (Tag::Idempotency, value).serialize(s),
+            Self::ApiKey(value) => (Tag::ApiKey, value).serialize(s),
+            Self::Member(value) => (Tag::Member, value).serialize(s),
+            Self::Licence(value) => (Tag::Licence, value).serialize(s),
+            Self::Client(value) => (Tag::Client, value).serialize(s),
+            Self::KeyTerms(value) => (Tag::KeyTerms, value).serialize(s),
+            Self::Audit(value) => (Tag::Audit, value).serialize(s),
+            Self::Description(value) => (Tag::Description, value).serialize(s),
+            Self::ForcedRelease(value) => (Tag::ForcedRelease, value).serialize(s),
+            Self::ReservedNode(value) => (Tag::ReservedNode, value).serialize(s),
+            Self::Session(value) => (Tag::Session, value).serialize(s),
+            Self::PinnedLimit(value) => (Tag::PinnedLimit, value).serialize(s),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Record {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_tuple(2, RecordVisitor)
+    }
+}
+
+struct RecordVisitor;
+
+impl<'de> Visitor<'de> for RecordVisitor {
+    type Value = Record;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a record")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Record, A::Error> {
+        let f = &mut fields;
+        Ok(match next(f)? {
+            Tag::Lock => Record::Lock(Lock::from_plain(next(f)?)),
+            Tag::TermedLock => Record::Lock(next::<TermedLock, A>(f)?.into()),
+            Tag::Meta => Record::Meta(next(f)?),
+            Tag::Node => Record::Node(next(f)?),
+            Tag::Idempotency => Record::Idempotency(next(f)?),
+            Tag::ApiKey => Record::ApiKey(next(f)?),
+            Tag::Member => Record::Member(next(f)?),
+            Tag::Licence => Record::Licence(next(f)?),
+            Tag::Client => Record::Client(next(f)?),
+            Tag::KeyTerms => Record::KeyTerms(next(f)?),
+            Tag::Audit => Record::Audit(next(f)?),
+            Tag::Description => Record::Description(next(f)?),
+            Tag::ForcedRelease => Record::ForcedRelease(next(f)?),
+            Tag::ReservedNode => Record::ReservedNode(next(f)?),
+            Tag::Session => Record::Session(next(f)?),
+            Tag::PinnedLimit => Record::PinnedLimit(next(f)?),
+        })
     }
 }
 

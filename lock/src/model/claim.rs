@@ -1,15 +1,15 @@
-//! What an acquire may ask for beyond a lock of its own with a lease.
+//! The claim of an acquire: its keys, mode, lifetime and options.
 
 use serde::{Deserialize, Serialize};
 
 use crate::description::Description;
 use crate::ids::SessionId;
-use crate::key_set::KeySet;
+use crate::key_set::{KeySet, LockKeys};
 use crate::limits::{LEASE_MS_MAX, LOCK_DELAY_MS_MAX, PERMITS_MAX};
 
 /// How much of a resource one holder takes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Share {
+pub enum LockMode {
     /// All of it: a lock that has one holder.
     #[default]
     Exclusive,
@@ -24,7 +24,7 @@ pub enum Share {
     },
 }
 
-impl Share {
+impl LockMode {
     /// The permits of the whole semaphore; `None` for a lock.
     pub fn limit(self) -> Option<u32> {
         match self {
@@ -56,74 +56,152 @@ impl Share {
     }
 }
 
-/// The terms of one holder or waiter. Values outside their bounds are clamped.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClaimTerms {
-    /// How much it takes. Never changes, except that an exclusive holder can become a shared one.
-    pub share: Share,
-    /// The longest time from the grant to the end of the lease, however often it is extended, in ms.
+/// The lifetime of a grant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lifetime {
+    /// The grant expires unless it is extended.
+    Lease {
+        /// Duration from the grant, in ms: 1 to [`LEASE_MS_MAX`].
+        ms: u64,
+    },
+    /// The grant lasts as long as this session, and cannot be extended.
+    Session(SessionId),
+}
+
+impl Lifetime {
+    /// Returns the session's lifetime if there is a session, and otherwise a lease.
+    pub fn new(lease_ms: u64, session: Option<SessionId>) -> Self {
+        session.map_or(Self::Lease { ms: lease_ms }, Self::Session)
+    }
+
+    /// Returns the lease in ms. For a session it is the API's default of 10 s, which log entries
+    /// and records store although no expiry depends on it.
+    pub fn lease_ms(self) -> u64 {
+        match self {
+            Self::Lease { ms } => ms,
+            Self::Session(_) => 10_000,
+        }
+    }
+
+    /// Returns the session, or `None` for a lease.
+    pub fn session(self) -> Option<SessionId> {
+        match self {
+            Self::Lease { .. } => None,
+            Self::Session(id) => Some(id),
+        }
+    }
+}
+
+/// The locks that an acquire requests, and the terms on which it holds them. The rules clamp
+/// values that are out of range.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Claim {
+    /// The keys, which are granted together or not at all.
+    pub keys: LockKeys,
+    /// The lock mode. A claim on several keys is always exclusive.
+    pub mode: LockMode,
+    /// The lease or the session.
+    pub lifetime: Lifetime,
+    /// Maximum time from the grant to the expiry, including all extensions, in ms: from the lease
+    /// to [`LEASE_MS_MAX`].
     pub max_hold_ms: Option<u64>,
-    /// How long the lock stays closed after this lease has expired, in ms: for work that goes on without its holder's
-    /// knowledge. Not after a release. For exclusive locks with one key.
+    /// Time for which the lock is not granted again after the lease expires, in ms: up to
+    /// [`LOCK_DELAY_MS_MAX`]. Applies only to an exclusive claim on one key, not after a release.
     pub lock_delay_ms: u64,
-    /// The session with which it ends. Then it has no lease of its own.
-    pub session: Option<SessionId>,
-    /// Every key that it locks, if there are several: all of them exclusively, or none. The first is that of the request.
-    pub keys: Option<KeySet>,
-}
-
-impl ClaimTerms {
-    /// How many keys it is for. Each costs as much as a request of its own.
-    pub fn width(&self) -> u32 {
-        self.keys.as_ref().map_or(1, KeySet::count)
-    }
-
-    /// The same within the bounds, for a lease of this length. `None` if they are those of every lock.
-    pub(crate) fn clamped(self, lease_ms: u64) -> Option<Box<Self>> {
-        let share = match self.share {
-            _ if self.keys.is_some() => Share::Exclusive,
-            Share::Permits { permits, limit } => {
-                let limit = limit.clamp(1, PERMITS_MAX);
-                let permits = permits.clamp(1, limit);
-                Share::Permits { permits, limit }
-            }
-            share => share,
-        };
-        let has_delay = share == Share::Exclusive && self.keys.is_none();
-        let delay_ms = self.lock_delay_ms.min(LOCK_DELAY_MS_MAX);
-        let shortest_ms = if self.session.is_some() { 1 } else { lease_ms };
-        let clamped = Self {
-            share,
-            max_hold_ms: (self.max_hold_ms).map(|ms| ms.clamp(shortest_ms, LEASE_MS_MAX)),
-            lock_delay_ms: if has_delay { delay_ms } else { 0 },
-            session: self.session,
-            keys: self.keys,
-        };
-        (clamped != Self::default()).then(|| Box::new(clamped))
-    }
-}
-
-/// What an acquire may say beyond the fields that each has.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Details {
-    /// What others see of the client.
+    /// The owner label and metadata shown to other clients.
     pub description: Description,
-    /// What it asks for.
-    pub terms: ClaimTerms,
 }
 
-impl Details {
-    /// Whether the acquire needs none of them.
-    pub fn is_empty(&self) -> bool {
-        self.description.is_empty() && self.terms == ClaimTerms::default()
+impl Claim {
+    /// Returns an exclusive claim with a lease and no options.
+    #[inline]
+    pub fn exclusive(keys: impl Into<LockKeys>, lease_ms: u64) -> Self {
+        Self {
+            keys: keys.into(),
+            mode: LockMode::Exclusive,
+            lifetime: Lifetime::Lease { ms: lease_ms },
+            max_hold_ms: None,
+            lock_delay_ms: 0,
+            description: Description::default(),
+        }
+    }
+
+    /// Returns `true` for anything other than an exclusive lease on one key. The description does
+    /// not count.
+    #[inline]
+    pub fn has_options(&self) -> bool {
+        self.keys.set().is_some()
+            || self.mode != LockMode::Exclusive
+            || self.lifetime.session().is_some()
+            || self.max_hold_ms.is_some()
+            || self.lock_delay_ms > 0
+    }
+
+    /// Returns `true` if the claim has neither options nor a description. Cluster version 1
+    /// supports only plain claims.
+    #[inline]
+    pub fn is_plain(&self) -> bool {
+        !self.has_options() && self.description.is_empty()
+    }
+
+    /// Brings every value into its range.
+    pub(crate) fn clamp(&mut self) {
+        let mut shortest_ms = 1;
+        if let Lifetime::Lease { ms } = &mut self.lifetime {
+            *ms = (*ms).clamp(1, LEASE_MS_MAX);
+            shortest_ms = *ms;
+        }
+        let is_multi_key = self.keys.set().is_some();
+        if is_multi_key {
+            self.mode = LockMode::Exclusive;
+        } else if let LockMode::Permits { permits, limit } = &mut self.mode {
+            *limit = (*limit).clamp(1, PERMITS_MAX);
+            *permits = (*permits).clamp(1, *limit);
+        }
+        if let Some(ms) = &mut self.max_hold_ms {
+            *ms = (*ms).clamp(shortest_ms, LEASE_MS_MAX);
+        }
+        let has_delay = self.mode == LockMode::Exclusive && !is_multi_key;
+        let delay_ms_max = if has_delay { LOCK_DELAY_MS_MAX } else { 0 };
+        self.lock_delay_ms = self.lock_delay_ms.min(delay_ms_max);
+    }
+
+    pub(crate) fn options(&self) -> ClaimOptions {
+        ClaimOptions {
+            mode: self.mode,
+            max_hold_ms: self.max_hold_ms,
+            lock_delay_ms: self.lock_delay_ms,
+            session: self.lifetime.session(),
+            keys: self.keys.set().cloned(),
+        }
     }
 }
 
-/// An acquire with details.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Detailed<T> {
-    /// Kept while the client holds the resource or waits for it.
-    pub details: Details,
-    /// The request.
-    pub request: T,
+/// The part of a [`Claim`] that a waiter or a grant retains. A single key is implied by the lock
+/// that stores it, and descriptions have their own store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ClaimOptions {
+    /// Changes only by a downgrade, or by a new limit of the semaphore.
+    pub(crate) mode: LockMode,
+    pub(crate) max_hold_ms: Option<u64>,
+    pub(crate) lock_delay_ms: u64,
+    pub(crate) session: Option<SessionId>,
+    /// `None` for a single key.
+    pub(crate) keys: Option<KeySet>,
+}
+
+/// The options of a claim that has none.
+pub(crate) static NO_OPTIONS: ClaimOptions = ClaimOptions {
+    mode: LockMode::Exclusive,
+    max_hold_ms: None,
+    lock_delay_ms: 0,
+    session: None,
+    keys: None,
+};
+
+impl ClaimOptions {
+    /// Returns `true` if a claim has the same keys and the same session.
+    pub(crate) fn has_scope_of(&self, claim: &Claim) -> bool {
+        self.keys.as_ref() == claim.keys.set() && self.session == claim.lifetime.session()
+    }
 }

@@ -6,16 +6,16 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use crate::audit::AuditEntry;
-pub use crate::claim::{ClaimTerms, Detailed, Details, Share};
+pub use crate::claim::{Claim, Lifetime, LockMode};
 pub use crate::client_operation::{ClientOperation, Settled};
 pub use crate::description::Description;
 pub use crate::ids::{AuditId, ClientId, KeyHash, KeyId, LicenceId, NodeId, OpId, SessionId};
-pub use crate::key_set::KeySet;
+pub use crate::key_set::{KeySet, LockKeys};
 use crate::key_terms::KeyTerms;
-use crate::level::LEVEL_MIN;
+use crate::level::ClusterVersion;
 use crate::licence::Period;
 pub use crate::member::{AddMember, ChangeMember, MemberReport};
-use crate::names::{AuditText, Holder, IdentityId, Key, LicenceName, Reason, Resource};
+use crate::names::{AuditText, Holder, IdentityId, LicenceName, Reason, Resource};
 pub use crate::request::{Idempotency, RequestName};
 pub use crate::session::{SessionCommand, SessionStep};
 
@@ -66,7 +66,7 @@ impl fmt::Display for Command {
 }
 
 /// What a command does.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     /// Acquires a lock, or waits for it.
     Acquire(Acquire),
@@ -114,6 +114,8 @@ pub enum Action {
         licence: KeyHash,
         /// The hash of the new API key.
         hash: KeyHash,
+        /// Restrictions of the key; `None` if it may do everything that its licence allows.
+        terms: Option<KeyTerms>,
     },
     /// Deletes an API key of a licence. It is refused, and its waits end.
     DeleteApiKey {
@@ -138,11 +140,9 @@ pub enum Action {
     /// Removes a member that is leaving and gets the log no more. Its id is refused from then on.
     RemoveMember(NodeId),
     /// Raises the level of the cluster, if every member knows that level.
-    RaiseLevel(u8),
+    RaiseLevel(ClusterVersion),
     /// Changes the name, the limit or the expiry of a licence. Its keys and its usage stay.
     UpdateLicence(UpdateLicence),
-    /// Creates an API key that may do less than its licence allows.
-    CreateLimitedKey(CreateLimitedKey),
     /// Writes into the audit log what someone is about to change.
     BeginAudit(AuditEntry),
     /// Adds the outcome.
@@ -152,10 +152,6 @@ pub enum Action {
         /// See [`crate::audit::AuditEvent::outcome`].
         outcome: AuditText,
     },
-    /// An acquire whose client says who it is, or asks for more than an exclusive lock with a lease.
-    AcquireAs(Box<Detailed<Acquire>>),
-    /// The same for a wait that continues.
-    ResumeAs(Box<Detailed<Resume>>),
     /// Ends the grant of someone else.
     ForceRelease(ForceRelease),
     /// Ends the wait of someone else.
@@ -167,10 +163,6 @@ pub enum Action {
         /// The number of the join token.
         token: u64,
     },
-    /// Extends the lease on several keys.
-    ExtendSeveral(Box<OfSeveral<Extend>>),
-    /// Releases several keys, or ends the wait for them.
-    ReleaseSeveral(Box<OfSeveral<Release>>),
     /// Changes the number of permits that a semaphore has.
     SetLimit(SetLimit),
     /// The keep-alives that a node has collected, each with its API key: at most
@@ -182,9 +174,9 @@ impl Action {
     /// A word for logs.
     pub fn name(&self) -> &'static str {
         match self {
-            Action::Acquire(_) | Action::AcquireAs(_) => "acquire",
-            Action::Extend(_) | Action::ExtendSeveral(_) => "extend",
-            Action::Release(_) | Action::ReleaseSeveral(_) => "release",
+            Action::Acquire(_) => "acquire",
+            Action::Extend(_) => "extend",
+            Action::Release(_) => "release",
             Action::Abandon(_) => "abandon",
             Action::Reattach(_) => "reattach",
             Action::DetachNode { .. } => "detach-node",
@@ -194,9 +186,9 @@ impl Action {
             Action::AddApiKey { .. } => "add-api-key",
             Action::CreateLicence(_) => "create-licence",
             Action::RevokeLicence(_) => "revoke-licence",
-            Action::CreateApiKey { .. } | Action::CreateLimitedKey(_) => "create-api-key",
+            Action::CreateApiKey { .. } => "create-api-key",
             Action::DeleteApiKey { .. } | Action::DeleteApiKeyById { .. } => "delete-api-key",
-            Action::Resume(_) | Action::ResumeAs(_) => "resume",
+            Action::Resume(_) => "resume",
             Action::AddMember(_) => "add-member",
             Action::ChangeMember(_) => "change-member",
             Action::RemoveMember(_) => "remove-member",
@@ -216,56 +208,20 @@ impl Action {
     pub fn as_acquire(&self) -> Option<&Acquire> {
         match self {
             Action::Acquire(acquire) | Action::Resume(Resume { acquire, .. }) => Some(acquire),
-            Action::AcquireAs(detailed) => Some(&detailed.request),
-            Action::ResumeAs(detailed) => Some(&detailed.request.acquire),
             _ => None,
         }
     }
-
-    /// The lowest level of a cluster whose log may have this: see [`crate::level`].
-    pub fn level(&self) -> u8 {
-        match self {
-            Action::UpdateLicence(_)
-            | Action::CreateLimitedKey(_)
-            | Action::BeginAudit(_)
-            | Action::EndAudit { .. }
-            | Action::AcquireAs(_)
-            | Action::ResumeAs(_)
-            | Action::ForceRelease(_)
-            | Action::EvictWaiter(_)
-            | Action::ReserveNode { .. }
-            | Action::Session(_)
-            | Action::ExtendSeveral(_)
-            | Action::ReleaseSeveral(_)
-            | Action::KeepSessions(_)
-            | Action::SetLimit(_) => 2,
-            _ => LEVEL_MIN,
-        }
-    }
-}
-
-/// See [`Action::CreateLimitedKey`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CreateLimitedKey {
-    /// The hash of the licence key.
-    pub licence: KeyHash,
-    /// The hash of the new API key.
-    pub hash: KeyHash,
-    /// What it may do.
-    pub terms: KeyTerms,
 }
 
 /// See [`Action::Acquire`]. Values outside their bounds are clamped.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acquire {
     /// The API key. It decides the identity.
     pub caller: KeyId,
-    /// The key to lock, within the identity.
-    pub key: Key,
+    /// The requested locks, within the identity of the API key.
+    pub claim: Claim,
     /// The client's name for this acquisition (`uuid` in the API).
     pub holder: Holder,
-    /// The lease, counted from the grant: 1 to [`crate::limits::LEASE_MS_MAX`].
-    pub lease_ms: u64,
     /// Retries that polling would make in the window, up to [`crate::limits::RETRY_ATTEMPTS_MAX`].
     /// For metering only.
     pub retry_attempts: u32,
@@ -279,7 +235,7 @@ pub struct Acquire {
 }
 
 /// See [`Action::Resume`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resume {
     /// The first request, with its whole window and all its retries.
     pub acquire: Acquire,
@@ -290,12 +246,12 @@ pub struct Resume {
 }
 
 /// See [`Action::Extend`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Extend {
     /// The API key. It decides the identity.
     pub caller: KeyId,
-    /// The locked key.
-    pub key: Key,
+    /// Any one key of the claim, or exactly all of its keys.
+    pub keys: LockKeys,
     /// Must have the lock.
     pub holder: Holder,
     /// Added to the current expiry: 1 to [`crate::limits::LEASE_MS_MAX`].
@@ -305,25 +261,16 @@ pub struct Extend {
 }
 
 /// See [`Action::Release`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
     /// The API key. It decides the identity.
     pub caller: KeyId,
-    /// The locked key.
-    pub key: Key,
+    /// Any one key of the claim, or exactly all of its keys.
+    pub keys: LockKeys,
     /// Must have the lock, or wait for it.
     pub holder: Holder,
     /// `None` if the client does not name the operation.
     pub idempotency: Option<Idempotency>,
-}
-
-/// An operation of a holder on everything that it has locked together.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OfSeveral<T> {
-    /// Exactly the keys of the acquire.
-    pub keys: KeySet,
-    /// The operation on the first of them.
-    pub request: T,
 }
 
 /// See [`Action::ForceRelease`].
@@ -405,3 +352,6 @@ pub struct Attachment {
     /// The holder that it asked for.
     pub holder: Holder,
 }
+
+// Commands are moved several times on their way to the table. Larger copies take a slower path.
+const _: () = assert!(size_of::<Action>() <= 256);

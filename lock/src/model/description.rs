@@ -16,8 +16,17 @@ pub struct Description {
 
 impl Description {
     /// Whether it says nothing.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.owner.is_none() && self.metadata.is_none()
+    }
+
+    /// Returns this description, with missing fields taken from `defaults`.
+    pub(crate) fn or(&self, defaults: &Self) -> Self {
+        Self {
+            owner: self.owner.as_ref().or(defaults.owner.as_ref()).cloned(),
+            metadata: (self.metadata.as_ref().or(defaults.metadata.as_ref())).cloned(),
+        }
     }
 
     /// What it counts for in [`crate::limits::DESCRIPTION_BYTES_MAX`].

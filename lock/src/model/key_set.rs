@@ -1,11 +1,95 @@
-//! Several keys of one request.
+//! The keys of one request.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX};
-use crate::names::{IdentityId, Key, NameError, Resource};
+use crate::names::{Key, NameError, Resource};
+
+/// The 1 to [`KEYS_PER_REQUEST_MAX`] keys of a request. A single key needs no allocation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LockKeys {
+    /// A single key.
+    One(Key),
+    /// Two or more keys.
+    MultiKey(KeySet),
+}
+
+impl From<Key> for LockKeys {
+    fn from(key: Key) -> Self {
+        Self::One(key)
+    }
+}
+
+impl LockKeys {
+    /// Returns the keys of `set` if there is one, and otherwise the single `key`.
+    pub fn new(key: Key, set: Option<KeySet>) -> Self {
+        set.map_or(Self::One(key), Self::MultiKey)
+    }
+
+    /// Returns the keys in byte order.
+    #[inline]
+    pub fn as_slice(&self) -> &[Key] {
+        match self {
+            Self::One(key) => std::slice::from_ref(key),
+            Self::MultiKey(set) => &set.0,
+        }
+    }
+
+    /// Returns the first key in byte order.
+    #[inline]
+    pub fn first(&self) -> &Key {
+        &self.as_slice()[0]
+    }
+
+    /// Returns the number of keys.
+    #[inline]
+    pub fn count(&self) -> u32 {
+        self.set().map_or(1, KeySet::count)
+    }
+
+    /// Returns the keys as a set, or `None` for a single key.
+    #[inline]
+    pub fn set(&self) -> Option<&KeySet> {
+        match self {
+            Self::One(_) => None,
+            Self::MultiKey(set) => Some(set),
+        }
+    }
+}
+
+impl Resource {
+    /// Returns every lock of a claim on this lock, in byte order. `keys` is the claim's key set.
+    #[inline]
+    pub(crate) fn each<'a>(
+        &'a self,
+        keys: Option<&'a KeySet>,
+    ) -> impl Iterator<Item = Cow<'a, Self>> {
+        let mut only = keys.is_none().then_some(self);
+        let mut all = keys.map_or(&[][..], |keys| &keys.0).iter();
+        std::iter::from_fn(move || match only.take() {
+            Some(only) => Some(Cow::Borrowed(only)),
+            None => all.next().map(|key| Cow::Owned(self.with_key(key))),
+        })
+    }
+
+    /// Returns the other locks of a claim whose first lock this is. They store copies of the claim.
+    #[inline]
+    pub(crate) fn others<'a>(&'a self, keys: Option<&'a KeySet>) -> impl Iterator<Item = Self> {
+        let others = keys.map_or(&[][..], |keys| &keys.0[1..]);
+        others.iter().map(|key| self.with_key(key))
+    }
+
+    /// Returns another lock of the same identity.
+    pub(crate) fn with_key(&self, key: &Key) -> Self {
+        Self {
+            identity: self.identity.clone(),
+            key: key.clone(),
+        }
+    }
+}
 
 /// 2 to [`KEYS_PER_REQUEST_MAX`] different keys with at most [`KEY_SET_BYTES_MAX`] bytes in all, in byte order. Clones
 /// share them.
@@ -53,14 +137,6 @@ impl KeySet {
         &self.0[0]
     }
 
-    /// The lock under which a claim of an identity on these keys is kept.
-    pub(crate) fn lead(&self, identity: &IdentityId) -> Resource {
-        Resource {
-            identity: identity.clone(),
-            key: self.first().clone(),
-        }
-    }
-
     /// Whether this lock is the lead.
     #[inline]
     pub(crate) fn is_led_by(&self, resource: &Resource) -> bool {
@@ -70,14 +146,6 @@ impl KeySet {
     /// How many.
     pub fn count(&self) -> u32 {
         u32::try_from(self.0.len()).expect("at most KEYS_PER_REQUEST_MAX")
-    }
-
-    /// The locks of an identity with these keys, in the same order.
-    pub(crate) fn resources(&self, identity: &IdentityId) -> impl Iterator<Item = Resource> {
-        self.iter().map(|key| Resource {
-            identity: identity.clone(),
-            key: key.clone(),
-        })
     }
 }
 

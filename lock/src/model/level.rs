@@ -1,22 +1,26 @@
-//! The level of a cluster: which actions and records its log may have.
+//! The cluster version, which decides the actions and records that the log may contain. The API,
+//! the metrics and the command line call it `level`.
 //!
-//! Programs of different versions run side by side while a cluster is upgraded. Each knows every level
-//! up to its own. The log gets an action of a higher level only after every member knows that level, and
-//! the operator has raised the cluster's: see [`crate::command::Action::RaiseLevel`]. Until then, the
-//! version before can be started again.
+//! Different releases run side by side during a rolling upgrade. Each supports every cluster
+//! version up to its own. An action of a higher version enters the log only after every member
+//! supports that version and the operator has raised it with
+//! [`crate::command::Action::RaiseLevel`]. Until then, nodes can be rolled back.
 //!
-//! | level | since | adds |
+//! | version | since | adds |
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 | |
-//! | 2 | | [`crate::command::Action::UpdateLicence`], [`crate::command::Action::CreateLimitedKey`], [`crate::command::Action::BeginAudit`], [`crate::command::Action::AcquireAs`], [`crate::command::Action::ForceRelease`], [`crate::command::Action::EvictWaiter`], [`crate::command::Action::ReserveNode`], [`crate::command::Action::Session`], [`crate::command::Action::ExtendSeveral`], [`crate::command::Action::SetLimit`], [`crate::command::Action::KeepSessions`], [`crate::record::KeyDigest`] |
+//! | 2 | | see [`crate::command::Action::level`] and [`crate::record::Record::level`] |
 //!
-//! From level 1 on, no encoding changes. What is new is a new variant at the end of its enum, with a
-//! higher level. A changed rule applies from its level on.
+//! Existing encodings never change. A new feature adds a layout to `format/`, with a higher
+//! version. A changed rule applies from its version on.
 
-/// The level of a new cluster, and the lowest that this program knows.
-pub const LEVEL_MIN: u8 = 1;
-/// The highest level that this program knows.
-pub const LEVEL_MAX: u8 = 2;
+/// A cluster version: [`LEVEL_MIN`] to [`LEVEL_MAX`] in this release.
+pub type ClusterVersion = u8;
 
-/// From this level on, a new idempotency record is named by the digest of its key.
-pub(crate) const DIGEST_LEVEL: u8 = 2;
+/// The version of a new cluster, and the lowest that this release supports.
+pub const LEVEL_MIN: ClusterVersion = 1;
+/// The highest cluster version that this release supports.
+pub const LEVEL_MAX: ClusterVersion = 2;
+
+/// The cluster version from which new idempotency records are stored under the key's digest.
+pub(crate) const DIGEST_LEVEL: ClusterVersion = 2;

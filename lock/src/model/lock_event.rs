@@ -1,6 +1,6 @@
 //! What happens to locks, for those who watch them and for statistics.
 
-use crate::claim::Share;
+use crate::claim::LockMode;
 use crate::description::Description;
 use crate::names::Resource;
 use crate::outcome::{HeldReason, RevokeReason};
@@ -15,14 +15,14 @@ pub struct LockEvent {
     /// When, in cluster ms.
     pub at_ms: u64,
     /// What the client says about itself, and how it shares the resource. Boxed, as most events have none.
-    pub details: Option<Box<(Description, Share)>>,
+    pub details: Option<Box<(Description, LockMode)>>,
     /// The settings of the request. All 0 where the change is not that of a request to acquire.
-    pub asked: Asked,
+    pub asked: AcquireParams,
 }
 
 /// The settings of an acquire, as its wait has them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Asked {
+pub struct AcquireParams {
     /// When it began to wait, or was granted the lock at once, in cluster ms.
     pub since_ms: u64,
     /// 0 if the lock lasts as long as its session.
@@ -48,9 +48,9 @@ impl LockEvent {
     }
 
     /// How the client shares the resource.
-    pub fn share(&self) -> Share {
+    pub fn mode(&self) -> LockMode {
         let details = self.details.as_ref();
-        details.map_or(Share::Exclusive, |details| details.1)
+        details.map_or(LockMode::Exclusive, |details| details.1)
     }
 }
 

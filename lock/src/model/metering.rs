@@ -1,6 +1,28 @@
 //! What an acquire is charged: see `docs/metering.md`.
 
+use crate::ids::LicenceId;
 use crate::limits::RETRY_STEP_MS_MAX;
+
+/// The billing state of one acquire. Each poll of each key costs one attempt.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Bill {
+    pub(crate) licence: LicenceId,
+    pub(crate) key_count: u32,
+    /// Attempts that were already charged for this acquire. They are never charged again.
+    pub(crate) paid: u32,
+}
+
+impl Bill {
+    /// Returns the total attempts of an acquire that polls once and then `retries` times.
+    pub(crate) fn attempts(self, retries: u32) -> u32 {
+        self.key_count * (1 + retries)
+    }
+
+    /// Returns the attempts that were paid beyond the first poll.
+    pub(crate) fn credit(self) -> u32 {
+        self.paid.saturating_sub(self.key_count)
+    }
+}
 
 /// The retries that polling would have needed until a wait of `waited_ms` ended, in a window of `window_ms` with
 /// `retry_attempts`. A retry counts from the start of its interval.

@@ -96,13 +96,13 @@ pub struct DigestId {
 
 /// The name of an idempotency record.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum KeptId {
+pub(crate) enum DedupId {
     /// Its first request was applied at level 1.
     Text(IdempotencyId),
     Digest(DigestId),
 }
 
-impl KeptId {
+impl DedupId {
     pub(crate) fn identity(&self) -> &IdentityId {
         match self {
             Self::Text(id) => &id.identity,
@@ -126,7 +126,7 @@ impl KeptId {
     }
 }
 
-impl ShardKey for KeptId {
+impl ShardKey for DedupId {
     fn shard_hash(&self, key: HashKey) -> u64 {
         let name = match self {
             Self::Text(id) => id.key.as_str().as_bytes(),
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_digest_is_kept_in_place() {
-        assert_eq!(size_of::<KeptId>(), 32);
+        assert_eq!(size_of::<DedupId>(), 32);
         // Each held lock has room for one. A numbered operation needs as much.
         assert_eq!(size_of::<RequestId>(), 32);
     }

@@ -9,7 +9,7 @@ use crate::names::IdentityId;
 use crate::request::Idempotency;
 
 /// What a client does with its session.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionCommand {
     /// The API key. Its identity must be that of the session.
     pub caller: KeyId,
@@ -20,7 +20,7 @@ pub struct SessionCommand {
 }
 
 /// See [`SessionCommand`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionStep {
     /// Opens it.
     Open {
@@ -28,37 +28,13 @@ pub enum SessionStep {
         ttl_ms: u64,
         /// What others see of its locks and waits, if their acquires say nothing.
         description: Description,
+        /// Identifies retries of this request, which get the session of the first attempt.
+        idempotency: Option<Idempotency>,
     },
     /// A sign of life: it lasts for its whole time again.
     KeepAlive,
     /// Ends it, with its locks and waits.
     Close,
-    /// [`SessionStep::Open`] for a request that may be repeated. A repeated one gets the first one's session.
-    OpenOnce {
-        /// As in [`SessionStep::Open`].
-        ttl_ms: u64,
-        /// As in [`SessionStep::Open`].
-        description: Description,
-        /// How a repeated request is recognised.
-        idempotency: Idempotency,
-    },
-}
-
-impl SessionStep {
-    /// The step that opens a session, only once if the request can be recognised.
-    pub fn open(ttl_ms: u64, description: Description, idempotency: Option<Idempotency>) -> Self {
-        match idempotency {
-            None => Self::Open {
-                ttl_ms,
-                description,
-            },
-            Some(idempotency) => Self::OpenOnce {
-                ttl_ms,
-                description,
-                idempotency,
-            },
-        }
-    }
 }
 
 /// A session.

@@ -1,6 +1,6 @@
 //! Locks as clients see them.
 
-use crate::claim::Share;
+use crate::claim::LockMode;
 use crate::description::Description;
 use crate::key_set::KeySet;
 use crate::names::Key;
@@ -51,9 +51,9 @@ impl PageSize {
     }
 }
 
-/// See [`crate::table::LockTable::standing`].
+/// See [`crate::table::LockTable::grant_status`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum GrantStatus {
     /// The grant is exclusive, or has ended.
     Plain,
     /// Its lease has expired, and its lock delay keeps the lock closed.
@@ -65,7 +65,7 @@ pub enum Standing {
     },
 }
 
-/// A held lock. One whose lease has expired looks held until its [`crate::claim::ClaimTerms::lock_delay_ms`] have passed.
+/// A held lock. One whose lease has expired looks held until its [`crate::claim::Claim::lock_delay_ms`] have passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockView {
     /// The locked key.
@@ -94,7 +94,7 @@ pub struct GrantView {
     /// What the holder says about itself.
     pub description: Description,
     /// What it takes of the resource.
-    pub share: Share,
+    pub mode: LockMode,
     /// Every key that it has locked together; `None` if it is only this one.
     pub keys: Option<KeySet>,
 }
@@ -111,7 +111,7 @@ pub struct WaiterView {
     /// Whether it asked for first come, first served.
     pub fifo: bool,
     /// What it asks for.
-    pub share: Share,
+    pub mode: LockMode,
     /// Every key that it waits for together; `None` if it is only this one.
     pub keys: Option<KeySet>,
     /// Whether any of its requests is connected. If none is, others are granted the lock before it, and it soon leaves.

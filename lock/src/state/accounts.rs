@@ -4,10 +4,10 @@ use super::changed::Changed;
 use crate::collections::{CowMap, HashKey};
 use crate::ensure::ensure;
 use crate::ids::{KeyHash, KeyId, LicenceId};
-use crate::key_set::KeySet;
 use crate::key_terms::{KeyTerms, Permission};
 use crate::licence::{ApiKey, ApiKeyView, FoundKey, FoundLicence, Licence, LicenceView};
 use crate::limits::{API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, LAST_USE_EVERY_MS, LICENCES_MAX};
+use crate::metering::Bill;
 use crate::names::{IdentityId, Key};
 use crate::outcome::{Missing, Refusal};
 
@@ -36,16 +36,8 @@ pub(crate) struct Accounts {
     pub(crate) changed_key_terms: Changed<KeyId>,
 }
 
-/// The records of licences, API keys and their terms.
-type Records = (
-    CowMap<LicenceId, Licence>,
-    CowMap<KeyHash, ApiKey>,
-    CowMap<KeyId, KeyTerms>,
-);
-
 /// The client of a command, by its API key.
 pub(crate) struct Caller {
-    pub(crate) key: KeyId,
     pub(crate) licence: LicenceId,
     pub(crate) identity: IdentityId,
 }
@@ -53,13 +45,15 @@ pub(crate) struct Caller {
 impl Accounts {
     pub(crate) fn new(hash_key: HashKey) -> Self {
         let (licences, api_keys) = (CowMap::new(hash_key), CowMap::new(hash_key));
-        Self::restore((licences, api_keys, CowMap::new(hash_key)), (1, 1), 0)
+        Self::restore(licences, api_keys, CowMap::new(hash_key), 1, 1, 0)
     }
 
-    /// `next`: the numbers of the next licence and the next API key.
     pub(crate) fn restore(
-        (licences, api_keys, key_terms): Records,
-        next: (u64, u64),
+        licences: CowMap<LicenceId, Licence>,
+        api_keys: CowMap<KeyHash, ApiKey>,
+        key_terms: CowMap<KeyId, KeyTerms>,
+        next_licence: u64,
+        next_key: u64,
         wall_ms: u64,
     ) -> Self {
         Self {
@@ -67,8 +61,8 @@ impl Accounts {
             licences,
             api_keys,
             key_terms,
-            next_licence: next.0,
-            next_key: next.1,
+            next_licence,
+            next_key,
             changed_licences: Changed::default(),
             changed_api_keys: Changed::default(),
             changed_key_terms: Changed::default(),
@@ -118,7 +112,6 @@ impl Accounts {
             return Err(Refusal::Forbidden(Missing::Force));
         }
         let caller = Caller {
-            key,
             licence: known.licence,
             identity: licence.identity.clone(),
         };
@@ -137,13 +130,12 @@ impl Accounts {
         Ok(caller)
     }
 
-    /// Checks whether an API key may acquire all of these keys.
-    pub(crate) fn check_access(&self, key: KeyId, locks: &KeySet) -> Result<(), Refusal> {
-        let Some(terms) = self.key_terms.get(&key) else {
-            return Ok(());
-        };
-        let mut locks = locks.iter();
-        locks.try_for_each(|lock| terms.check(Permission::Acquire, Some(lock.as_str())))
+    /// Checks that the restrictions of an API key allow it to acquire a lock.
+    pub(crate) fn check_access(&self, key: KeyId, lock: &Key) -> Result<(), Refusal> {
+        let terms = self.key_terms.get(&key);
+        terms.map_or(Ok(()), |terms| {
+            terms.check(Permission::Acquire, Some(lock.as_str()))
+        })
     }
 
     /// The identity whose locks an API key opens; `None` if the key is unknown.
@@ -153,21 +145,16 @@ impl Accounts {
         Some(&licence.identity)
     }
 
-    /// Whether an acquire may begin. One with credit was charged before.
-    pub(crate) fn check_quota(
-        &self,
-        licence: LicenceId,
-        (attempts, credit): (u32, u32),
-        wall_ms: u64,
-    ) -> Result<(), Refusal> {
-        if credit > 0 {
+    /// Checks that the quota covers the first poll of an acquire, unless it was charged before.
+    pub(crate) fn check_quota(&self, bill: Bill, wall_ms: u64) -> Result<(), Refusal> {
+        if bill.paid > 0 {
             return Ok(());
         }
-        let Some(licence) = self.licences.get(&licence) else {
+        let Some(licence) = self.licences.get(&bill.licence) else {
             return Err(Refusal::Unauthorized);
         };
         match licence.limit {
-            Some(limit) if !licence.has_quota_left(attempts, wall_ms) => {
+            Some(limit) if !licence.has_quota_left(bill.key_count, wall_ms) => {
                 Err(Refusal::QuotaExceeded {
                     limit,
                     next_period_ms: licence.usage.at(wall_ms).end_ms,

@@ -2,12 +2,12 @@
 
 use self::clients::Clients;
 use self::idempotency::IdempotencyRecords;
-use self::record::{Answer, KeptRequest, Lookup, RequestSlot, RequestState, SlotAt};
+use self::record::{Answer, DedupRecord, Lookup, RequestSlot, RequestState, SlotAt};
 use crate::collections::HashKey;
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::{
-    ClientKey, DigestId, Idempotency, IdempotencyId, KeptId, OperationKind, RequestId, RequestName,
+    ClientKey, DedupId, DigestId, Idempotency, IdempotencyId, OperationKind, RequestId, RequestName,
 };
 
 pub(crate) mod client_record;
@@ -61,7 +61,8 @@ impl Requests {
     pub(crate) fn keep_acquire(
         &mut self,
         slot: RequestSlot,
-        (resource, holder): (Resource, Holder),
+        resource: Resource,
+        holder: Holder,
         outcome: &Result<Outcome, Refusal>,
         now_ms: u64,
     ) {
@@ -88,7 +89,7 @@ impl Requests {
     }
 
     fn insert(&mut self, slot: RequestSlot, state: RequestState, now_ms: u64) {
-        let request = KeptRequest {
+        let request = DedupRecord {
             fingerprint: slot.fingerprint,
             state,
         };
@@ -100,7 +101,7 @@ impl Requests {
                 closes,
             } => {
                 let clients = &mut self.clients;
-                clients.keep((&client, sequence, closes), request, now_ms);
+                clients.keep(&client, sequence, closes, request, now_ms);
             }
         }
     }
@@ -201,7 +202,7 @@ impl Requests {
 
 /// Where an acquire is kept.
 enum At {
-    Key(KeptId),
+    Key(DedupId),
     Client(ClientKey, u64),
 }
 
@@ -209,12 +210,12 @@ impl At {
     fn of(resource: &Resource, id: &RequestId) -> Self {
         let (identity, operation) = (resource.identity.clone(), OperationKind::Acquire);
         match id {
-            RequestId::Key(key) => Self::Key(KeptId::Text(IdempotencyId {
+            RequestId::Key(key) => Self::Key(DedupId::Text(IdempotencyId {
                 identity,
                 operation,
                 key: key.clone(),
             })),
-            RequestId::Digest(digest) => Self::Key(KeptId::Digest(DigestId {
+            RequestId::Digest(digest) => Self::Key(DedupId::Digest(DigestId {
                 digest: *digest,
                 identity,
                 operation,

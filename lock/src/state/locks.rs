@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use self::grant::Grant;
-use self::grants::Grants;
-use self::holders::TermedGrant;
 use self::lock::Lock;
-use self::queue::Waiter;
+use self::waiter::Waiter;
 use super::changed::Changed;
-use crate::claim::Share;
+use crate::claim::{Claim, LockMode};
 use crate::collections::{CowMap, HashKey};
 use crate::ids::SessionId;
+use crate::key_set::KeySet;
 use crate::limits::{
     FENCING_TOKEN_MAX, LOCKS_MAX, LOCKS_PER_IDENTITY_MAX, WAITERS_PER_IDENTITY_MAX,
     WAITERS_PER_RESOURCE_MAX,
@@ -31,6 +30,7 @@ pub(crate) mod lock;
 mod multi_key;
 pub(crate) mod pinned_limits;
 pub(crate) mod queue;
+pub(crate) mod waiter;
 
 pub(crate) use index::Due;
 use index::{Index, Indexed};
@@ -94,12 +94,12 @@ impl Locks {
         self.records.get(resource)?.queue.at(ticket)
     }
 
-    /// The bound that leases on `width` more keys would exceed.
-    pub(crate) fn lease_limit(&self, resource: &Resource, width: u32) -> Option<Limit> {
+    /// The bound that leases on `key_count` more keys would exceed.
+    pub(crate) fn lease_limit(&self, resource: &Resource, key_count: u32) -> Option<Limit> {
         // Leases that are about to be granted count already, and expired ones until they are
         // removed. Those that wait for a shared lock, a semaphore or several keys can be granted together, so they
         // count too.
-        let to_come = self.index.grantable.len() + width as usize - 1;
+        let to_come = self.index.grantable.len() + key_count as usize - 1;
         let (total, own) = (&self.index.total, self.index.counts(&resource.identity));
         if total.leases + total.sharing + to_come >= LOCKS_MAX {
             Some(Limit::Locks)
@@ -115,16 +115,17 @@ impl Locks {
         &self,
         resource: &Resource,
         waiting: usize,
-        (share, width): (Share, u32),
+        claim: &Claim,
     ) -> Option<Limit> {
+        let key_count = claim.keys.count();
         let own = self.index.counts(&resource.identity).waiters;
-        if (share != Share::Exclusive || width > 1)
-            && let Some(limit) = self.lease_limit(resource, width)
+        if (claim.mode != LockMode::Exclusive || key_count > 1)
+            && let Some(limit) = self.lease_limit(resource, key_count)
         {
             Some(limit)
         } else if waiting >= WAITERS_PER_RESOURCE_MAX {
             Some(Limit::WaitersPerResource)
-        } else if own + width as usize > WAITERS_PER_IDENTITY_MAX {
+        } else if own + key_count as usize > WAITERS_PER_IDENTITY_MAX {
             Some(Limit::WaitersPerIdentity)
         } else {
             None
@@ -142,32 +143,35 @@ impl Locks {
         token
     }
 
-    /// Adds the grant of a free lock.
-    pub(crate) fn grant(&mut self, resource: &Resource, grant: Grant) {
-        self.index
-            .count(&resource.identity, |counts| counts.leases += 1);
-        self.change(resource, |lock| lock.grants.add(grant));
-    }
-
-    /// Adds a grant with terms. Returns whether the next waiter can be granted beside it.
-    pub(crate) fn grant_termed(&mut self, resource: &Resource, grant: TermedGrant) -> bool {
-        let Some(keys) = grant.terms.keys.clone() else {
-            return self.grant_one(resource, grant);
-        };
-        self.index.several += 1;
-        for resource in keys.resources(&resource.identity) {
-            self.grant_one(&resource, grant.clone());
+    /// Adds the grant for a waiter's claim on all its keys. Returns `true` if the next waiter can be
+    /// granted as well.
+    pub(crate) fn grant(
+        &mut self,
+        resource: &Resource,
+        grant: Grant,
+        waiter: &Waiter,
+        now_ms: u64,
+    ) -> bool {
+        self.index.multi_key += usize::from(waiter.keys().is_some());
+        for other in resource.others(waiter.keys()) {
+            self.grant_one(&other, grant.clone(), waiter, now_ms);
         }
-        false
+        self.grant_one(resource, grant, waiter, now_ms)
     }
 
-    fn grant_one(&mut self, resource: &Resource, grant: TermedGrant) -> bool {
+    fn grant_one(
+        &mut self,
+        resource: &Resource,
+        grant: Grant,
+        waiter: &Waiter,
+        now_ms: u64,
+    ) -> bool {
         self.index
             .count(&resource.identity, |counts| counts.leases += 1);
         let next_ticket = self.next_ticket;
         self.change(resource, |lock| {
-            lock.grants.add_termed(grant, next_ticket);
-            lock.grantable().is_some()
+            lock.grants.add(grant, waiter, now_ms, next_ticket);
+            lock.grants.may_be_shared() && lock.grantable().is_some()
         })
     }
 
@@ -198,20 +202,20 @@ impl Locks {
         has_ended
     }
 
-    /// Removes a grant, and returns its holder and what it had; `None` if there is none with this token. `expired_ms`: see [`crate::state::locks::grants::Grants::remove`].
+    /// Removes a grant from all its `keys`, of which `resource` is the first. Returns its holder and
+    /// mode, or `None` if no grant has this token. For `expired_ms`, see [`grants::Grants::remove`].
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,
+        keys: Option<&KeySet>,
         token: u64,
         expired_ms: Option<u64>,
-    ) -> Option<(Holder, Share)> {
-        let Some(keys) = self.keys_of_grant(resource, token) else {
-            return self.end_one_grant(resource, token, expired_ms);
-        };
-        self.index.several -= 1;
-        let all = keys.resources(&resource.identity);
-        let ended = all.map(|resource| self.end_one_grant(&resource, token, expired_ms));
-        ended.last().flatten()
+    ) -> Option<(Holder, LockMode)> {
+        self.index.multi_key -= usize::from(keys.is_some());
+        for other in resource.others(keys) {
+            self.end_one_grant(&other, token, expired_ms);
+        }
+        self.end_one_grant(resource, token, expired_ms)
     }
 
     fn end_one_grant(
@@ -219,11 +223,11 @@ impl Locks {
         resource: &Resource,
         token: u64,
         expired_ms: Option<u64>,
-    ) -> Option<(Holder, Share)> {
+    ) -> Option<(Holder, LockMode)> {
         let mut is_delayed = false;
         let removed = self.change(resource, |lock| {
             let removed = lock.grants.remove(token, expired_ms);
-            is_delayed = matches!(lock.grants, Grants::Delayed(..));
+            is_delayed = lock.grants.delay().is_some();
             removed
         });
         if removed.is_some() && !is_delayed {
@@ -252,13 +256,9 @@ impl Locks {
 
     /// Changes the grant of a holder on every key that it has.
     fn change_grant(&mut self, resource: &Resource, holder: &Holder, change: impl Fn(&mut Grant)) {
-        match self.keys_of_holder(resource, holder) {
-            None => self.change(resource, |lock| lock.grants.change(holder, change)),
-            Some(keys) => {
-                for resource in keys.resources(&resource.identity) {
-                    self.change(&resource, |lock| lock.grants.change(holder, &change));
-                }
-            }
+        let keys = self.keys_of_holder(resource, holder);
+        for resource in resource.each(keys.as_ref()) {
+            self.change(&resource, |lock| lock.grants.change(holder, &change));
         }
     }
 
@@ -268,20 +268,15 @@ impl Locks {
         self.change_grant(resource, holder, |grant| grant.release_on_disconnect = None);
     }
 
-    /// Adds a waiter at the end of the queue. Returns its ticket.
-    pub(crate) fn join(&mut self, resource: &Resource, mut waiter: Waiter) -> u64 {
-        let ticket = self.next_ticket;
+    /// Adds a waiter at the end of the queue of each of its keys, and assigns its ticket.
+    pub(crate) fn join(&mut self, resource: &Resource, mut waiter: Waiter) {
+        waiter.ticket = self.next_ticket;
         self.next_ticket += 1;
-        waiter.ticket = ticket;
-        if let Some(keys) = waiter.keys().cloned() {
-            self.index.several += 1;
-            for resource in keys.resources(&resource.identity) {
-                self.join_one(&resource, waiter.clone());
-            }
-        } else {
-            self.join_one(resource, waiter);
+        self.index.multi_key += usize::from(waiter.keys().is_some());
+        for other in resource.others(waiter.keys()) {
+            self.join_one(&other, waiter.clone());
         }
-        ticket
+        self.join_one(resource, waiter);
     }
 
     fn join_one(&mut self, resource: &Resource, waiter: Waiter) {
@@ -291,8 +286,8 @@ impl Locks {
             counts.sharing += sharing;
         });
         if waiter.leads(resource) {
-            let deadlines = (waiter.ends_ms(), waiter.ticket_expires_ms);
-            self.index.add_waiter(resource, waiter.ticket, deadlines);
+            self.index
+                .add_waiter(resource, waiter.ticket, waiter.deadlines());
         }
         self.change(resource, |lock| lock.queue.join(waiter));
     }
@@ -300,11 +295,9 @@ impl Locks {
     /// Removes a waiter.
     pub(crate) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<Waiter> {
         let waiter = self.leave_one(resource, ticket)?;
-        if let Some(keys) = waiter.keys() {
-            self.index.several -= 1;
-            for other in keys.resources(&resource.identity).skip(1) {
-                self.leave_one(&other, ticket);
-            }
+        self.index.multi_key -= usize::from(waiter.keys().is_some());
+        for other in resource.others(waiter.keys()) {
+            self.leave_one(&other, ticket);
         }
         Some(waiter)
     }
@@ -317,8 +310,7 @@ impl Locks {
             counts.sharing -= sharing;
         });
         if waiter.leads(resource) {
-            let deadlines = (waiter.ends_ms(), waiter.ticket_expires_ms);
-            self.index.remove_waiter(ticket, deadlines);
+            self.index.remove_waiter(ticket, waiter.deadlines());
         }
         Some(waiter)
     }
@@ -332,17 +324,12 @@ impl Locks {
     ) -> Option<T> {
         let (changed, before, after) = self.change(resource, |lock| {
             lock.queue.change(ticket, |waiter| {
-                let before = (waiter.ends_ms(), waiter.ticket_expires_ms);
-                let changed = change(waiter);
-                (
-                    changed,
-                    before,
-                    (waiter.ends_ms(), waiter.ticket_expires_ms),
-                )
+                let before = waiter.deadlines();
+                (change(waiter), before, waiter.deadlines())
             })
         })?;
         self.index.move_waiter(resource, ticket, before, after);
-        if self.index.several > 0 {
+        if self.index.multi_key > 0 {
             self.copy_waiter(resource, ticket);
         }
         Some(changed)
@@ -351,7 +338,9 @@ impl Locks {
     /// Gives a semaphore another limit. Holders stay, and waits for more permits than that are over.
     pub(crate) fn set_limit(&mut self, resource: &Resource, limit: u32, now_ms: u64) {
         let ended = self.change(resource, |lock| {
-            lock.grants.set_limit(limit);
+            for options in lock.grants.options_mut() {
+                options.mode = options.mode.with_limit(limit);
+            }
             lock.queue.set_limit(limit, now_ms)
         });
         for (ticket, before_ms, after_ms) in ended {

@@ -15,12 +15,12 @@ use crate::limits::{
     CLAIMS_PER_SESSION_MAX, SESSION_TEXT_BYTES_MAX, SESSIONS_MAX, SESSIONS_PER_IDENTITY_MAX,
 };
 use crate::names::{IdentityId, Resource};
-use crate::outcome::Limit;
+use crate::outcome::{Limit, Refusal};
 use crate::session::Session;
 
 /// Something that ends with its session.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Claim {
+pub(crate) enum SessionClaim {
     /// The grant with this fencing token.
     Grant(Resource, u64),
     /// The wait with this ticket.
@@ -40,7 +40,7 @@ pub(crate) struct Sessions {
     /// Derived: of all descriptions.
     text_bytes: usize,
     /// Derived: the claims of each session that has any.
-    claims: BTreeMap<SessionId, BTreeSet<Claim>>,
+    claims: BTreeMap<SessionId, BTreeSet<SessionClaim>>,
 }
 
 impl Sessions {
@@ -87,6 +87,18 @@ impl Sessions {
     ) -> Option<&Session> {
         let session = self.records.get(&id)?;
         (session.identity == *identity && session.over_ms() > now_ms).then_some(session)
+    }
+
+    /// Returns a live session that can still be kept alive and acquire locks.
+    pub(crate) fn usable(
+        &self,
+        id: SessionId,
+        identity: &IdentityId,
+        now_ms: u64,
+    ) -> Result<&Session, Refusal> {
+        let session = self.live(id, identity, now_ms);
+        let session = session.filter(|session| !session.runs_out);
+        session.ok_or(Refusal::SessionNotFound { attempts: 0 })
     }
 
     /// The first ms in which a session is over.
@@ -164,16 +176,16 @@ impl Sessions {
                 .filter(|grant| self.end_ms(grants, grant) < now_ms);
             return Some(grants_over.next()?.fencing_token);
         }
-        let from = Claim::Grant(resource.clone(), 0);
+        let from = SessionClaim::Grant(resource.clone(), 0);
         self.over(now_ms)
             .find_map(|id| match self.claims.get(&id)?.range(&from..).next()? {
-                Claim::Grant(found, token) if found == resource => Some(*token),
+                SessionClaim::Grant(found, token) if found == resource => Some(*token),
                 _ => None,
             })
     }
 
     /// The first session that is over, and the next thing that must end with it.
-    pub(crate) fn next_over(&self, now_ms: u64) -> Option<(SessionId, Option<Claim>)> {
+    pub(crate) fn next_over(&self, now_ms: u64) -> Option<(SessionId, Option<SessionClaim>)> {
         let id = self.first_over(now_ms)?;
         Some((id, self.claims.get(&id).and_then(BTreeSet::first).cloned()))
     }
@@ -184,11 +196,11 @@ impl Sessions {
         claims.is_none_or(|claims| claims.len() < CLAIMS_PER_SESSION_MAX)
     }
 
-    pub(crate) fn add(&mut self, id: SessionId, claim: Claim) {
+    pub(crate) fn add(&mut self, id: SessionId, claim: SessionClaim) {
         self.claims.entry(id).or_default().insert(claim);
     }
 
-    pub(crate) fn end(&mut self, id: SessionId, claim: &Claim) {
+    pub(crate) fn end(&mut self, id: SessionId, claim: &SessionClaim) {
         if let Some(claims) = self.claims.get_mut(&id) {
             claims.remove(claim);
             if claims.is_empty() {
@@ -224,7 +236,7 @@ fn over_ms(sessions: &CowMap<SessionId, Session>, id: SessionId) -> u64 {
 
 /// The last ms of cluster time in which a grant is held: that of its lease or of its session, whichever ends first.
 pub(crate) fn end_ms(sessions: &CowMap<SessionId, Session>, grants: &Grants, grant: &Grant) -> u64 {
-    let Some(session) = grants.session_of(grant.fencing_token) else {
+    let Some(session) = grants.options_of(grant.fencing_token).session else {
         return grant.expires_at_ms;
     };
     // A session that was closed in the first ms of all leaves no ms before it.
@@ -232,20 +244,20 @@ pub(crate) fn end_ms(sessions: &CowMap<SessionId, Session>, grants: &Grants, gra
     session_ms.min(grant.expires_at_ms)
 }
 
-fn claims(locks: &CowMap<Resource, Arc<Lock>>) -> BTreeMap<SessionId, BTreeSet<Claim>> {
-    let mut claims: BTreeMap<SessionId, BTreeSet<Claim>> = BTreeMap::new();
+fn claims(locks: &CowMap<Resource, Arc<Lock>>) -> BTreeMap<SessionId, BTreeSet<SessionClaim>> {
+    let mut claims: BTreeMap<SessionId, BTreeSet<SessionClaim>> = BTreeMap::new();
     for (resource, lock) in locks.iter() {
         let leads = (lock.grants.keys()).is_none_or(|keys| keys.is_led_by(resource));
         let held = lock.grants.iter().filter(|_| leads);
         let held = held.filter_map(|grant| {
             let token = grant.fencing_token;
-            let session = lock.grants.session_of(token)?;
-            Some((session, Claim::Grant(resource.clone(), token)))
+            let session = lock.grants.options_of(token).session?;
+            Some((session, SessionClaim::Grant(resource.clone(), token)))
         });
         let waiting = lock.queue.iter().filter(|waiter| waiter.leads(resource));
         let waiting = waiting.filter_map(|waiter| {
-            let session = waiter.terms.as_ref()?.session?;
-            Some((session, Claim::Wait(resource.clone(), waiter.ticket)))
+            let session = waiter.session()?;
+            Some((session, SessionClaim::Wait(resource.clone(), waiter.ticket)))
         });
         for (session, claim) in held.chain(waiting) {
             claims.entry(session).or_default().insert(claim);

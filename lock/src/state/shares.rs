@@ -26,6 +26,14 @@ impl Shares {
         }
     }
 
+    pub(super) fn total(&self) -> usize {
+        self.all
+    }
+
+    pub(super) fn largest(&self) -> usize {
+        self.of_identity.values().copied().max().unwrap_or(0)
+    }
+
     pub(super) fn own(&self, identity: &IdentityId) -> usize {
         self.of_identity.get(identity).copied().unwrap_or(0)
     }

@@ -1,12 +1,12 @@
 //! What must hold after every entry.
 
 use super::LockTable;
-use crate::claim::Share;
+use crate::claim::LockMode;
 use crate::description::ClaimId;
 use crate::ensure::ensure;
 use crate::names::Resource;
 use crate::state::locks::attachments::Attachments;
-use crate::state::locks::queue::Waiter;
+use crate::state::locks::waiter::Waiter;
 
 impl LockTable {
     /// Reads the whole table and checks every invariant of [`LockTable`].
@@ -102,7 +102,7 @@ impl LockTable {
             );
         }
         for (resource, lock) in state.locks.records().iter() {
-            let limit = lock.grants.share().and_then(Share::limit);
+            let limit = lock.grants.mode().and_then(LockMode::limit);
             ensure!(
                 limit.is_none_or(|limit| lock.grants.permits() <= limit.into())
                     || state.pinned_limits.get(resource).is_some(),

@@ -5,11 +5,10 @@ use std::collections::BinaryHeap;
 use std::ops::Bound;
 
 use super::Frozen;
-use crate::claim::Share;
+use crate::claim::LockMode;
 use crate::description::{ClaimId, Description};
 use crate::names::{Holder, IdentityId, Key, Resource};
 use crate::state::locks::grant::Grant;
-use crate::state::locks::grants::Grants;
 use crate::state::locks::lock::Lock;
 use crate::state::sessions::end_ms;
 use crate::view::{GrantView, LockView, LocksPage, PageSize, shown_bytes};
@@ -20,22 +19,20 @@ pub(super) fn view(
     lock: &Lock,
     now_ms: u64,
     grants_max: usize,
-    (end_ms, describe): (
-        impl Fn(&Grant) -> u64,
-        impl Fn(&Holder) -> Option<Description>,
-    ),
+    end_ms: impl Fn(&Grant) -> u64,
+    describe: impl Fn(&Holder) -> Option<Description>,
 ) -> Option<LockView> {
     let show = |grant: &Grant| GrantView {
         fencing_token: grant.fencing_token,
         expires_in_ms: end_ms(grant) - now_ms,
         fifo: grant.fifo,
         description: describe(&grant.holder).unwrap_or_default(),
-        share: lock.grants.share_of(grant.fencing_token),
+        mode: lock.grants.options_of(grant.fencing_token).mode,
         keys: lock.grants.keys().cloned(),
     };
     let live = || lock.grants.iter().filter(|grant| end_ms(grant) >= now_ms);
     let mut grants: Vec<_> = live().take(grants_max).map(show).collect();
-    if let Grants::Delayed(until_ms, fencing_token) = lock.grants
+    if let Some((until_ms, fencing_token)) = lock.grants.delay()
         && let Some(expires_in_ms) = until_ms.checked_sub(now_ms)
     {
         grants.push(GrantView {
@@ -43,7 +40,7 @@ pub(super) fn view(
             expires_in_ms,
             fifo: false,
             description: Description::default(),
-            share: Share::Exclusive,
+            mode: LockMode::Exclusive,
             keys: None,
         });
     }
@@ -52,12 +49,12 @@ pub(super) fn view(
         grants,
         holders: live().count() as u64,
         permits: live()
-            .map(|grant| u64::from(lock.grants.share_of(grant.fencing_token).permits()))
+            .map(|grant| u64::from(lock.grants.options_of(grant.fencing_token).mode.permits()))
             .sum(),
         fence_from: lock
             .grants
             .fence_from()
-            .filter(|_| lock.grants.share() == Some(Share::Shared)),
+            .filter(|_| lock.grants.mode() == Some(LockMode::Shared)),
         waiting: lock.queue.waiting() as u64,
     })
 }
@@ -126,7 +123,8 @@ impl Frozen {
                 lock,
                 self.now_ms(),
                 size.grants,
-                (end_ms, describe),
+                end_ms,
+                describe,
             ) else {
                 continue;
             };

@@ -3,7 +3,7 @@
 use super::LockTable;
 use super::listing::view;
 use crate::audit::AuditEvent;
-use crate::claim::Share;
+use crate::claim::LockMode;
 use crate::description::Description;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, OpId};
 use crate::licence::{ApiKeyView, FoundKey, FoundLicence, LicenceView};
@@ -11,11 +11,9 @@ use crate::member::Member;
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::{Granted, Refusal};
 use crate::state::locks::grant::Grant;
-use crate::state::locks::grants::Grants;
-use crate::state::locks::lock::Lock;
-use crate::state::locks::queue::Waiter;
+use crate::state::locks::waiter::Waiter;
 use crate::view::{
-    GRANTS_SHOWN_MAX, LockView, PAGE_BYTES, Standing, WaiterView, WaitersPage, shown_bytes,
+    GRANTS_SHOWN_MAX, GrantStatus, LockView, PAGE_BYTES, WaiterView, WaitersPage, shown_bytes,
 };
 
 /// The state of one acquire, for a node that installed a snapshot and so missed events.
@@ -166,7 +164,8 @@ impl LockTable {
             lock,
             self.now_ms(),
             GRANTS_SHOWN_MAX,
-            (end_ms, describe),
+            end_ms,
+            describe,
         )
     }
 
@@ -194,18 +193,22 @@ impl LockTable {
     }
 
     /// What responses say about a grant beyond its token and its lease.
-    pub fn standing(&self, resource: &Resource, fencing_token: u64) -> Standing {
+    pub fn grant_status(&self, resource: &Resource, fencing_token: u64) -> GrantStatus {
         match self.state.locks.get(resource) {
-            Some(Lock {
-                grants: Grants::Delayed(_, token),
-                ..
-            }) if *token == fencing_token => Standing::Delayed,
-            Some(lock) if lock.grants.share_of(fencing_token) != Share::Exclusive => {
-                Standing::Sharing {
+            Some(lock)
+                if lock
+                    .grants
+                    .delay()
+                    .is_some_and(|(_, token)| token == fencing_token) =>
+            {
+                GrantStatus::Delayed
+            }
+            Some(lock) if lock.grants.options_of(fencing_token).mode != LockMode::Exclusive => {
+                GrantStatus::Sharing {
                     waiting: lock.queue.waiting() as u64,
                 }
             }
-            _ => Standing::Plain,
+            _ => GrantStatus::Plain,
         }
     }
 
@@ -233,7 +236,7 @@ impl LockTable {
                 .unwrap_or_default(),
             waited_ms: now_ms.saturating_sub(waiter.joined_ms),
             fifo: waiter.fifo,
-            share: waiter.share(),
+            mode: waiter.mode(),
             keys: waiter.keys().cloned(),
             connected: !waiter.attached.is_empty(),
         };

@@ -6,7 +6,6 @@ use crate::member::Member;
 use crate::record::{ClaimId, Record, RecordKey};
 use crate::state::accounts::revocations::Revocations;
 use crate::state::dedup::clients::LogGap;
-use crate::state::locks::lock::Lock;
 use crate::state::sessions::end_ms;
 
 /// What a restore decides. Chosen outside, as it depends on a clock and on chance.
@@ -96,8 +95,7 @@ impl Frozen {
                     meta.revocations = Revocations::default();
                     Record::Meta(meta)
                 }
-                Record::Lock(lock) => lock.restored(now_ms, &sessions)?.into(),
-                Record::TermedLock(lock) => Lock::from(*lock).restored(now_ms, &sessions)?.into(),
+                Record::Lock(lock) => Record::Lock(lock.restored(now_ms, &sessions)?),
                 Record::Session(session) => Record::Session(session.restored(now_ms)?),
                 Record::Idempotency(kept) if kept.request.is_open() => return None,
                 Record::Node(_)

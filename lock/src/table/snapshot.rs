@@ -16,7 +16,7 @@ use crate::record::{
     ClaimId, ClientKey, ClientRecord, Description, ForcedRelease, IdempotencyRecord, Lock, Meta,
     NodeRecord, PinnedLimit, Record, RecordKey, Session,
 };
-use crate::request::KeptId;
+use crate::request::DedupId;
 use crate::state::State;
 use crate::state::accounts::Accounts;
 use crate::state::audit_log::AuditLog;
@@ -57,7 +57,7 @@ pub enum RestoreError {
 pub struct Frozen {
     pub(super) meta: Meta,
     pub(super) locks: CowMap<Resource, Arc<Lock>>,
-    idempotency: CowMap<KeptId, IdempotencyRecord>,
+    idempotency: CowMap<DedupId, IdempotencyRecord>,
     node_records: Arc<BTreeMap<NodeId, Arc<NodeRecord>>>,
     licences: CowMap<LicenceId, Licence>,
     api_keys: CowMap<KeyHash, ApiKey>,
@@ -81,72 +81,48 @@ impl Frozen {
     /// Every record, in a fixed order. The view is dropped shard by shard on the way, so that the
     /// table copies less meanwhile.
     pub fn into_records(self) -> impl Iterator<Item = (RecordKey, Record)> + use<> {
-        let licences = self.licences.into_entries();
-        let licences = licences.map(|(id, l)| (RecordKey::Licence(id), Record::Licence(l)));
-        let api_keys = self.api_keys.into_entries();
-        let api_keys = api_keys.map(|(hash, k)| (RecordKey::ApiKey(hash), Record::ApiKey(k)));
-        let members = Arc::unwrap_or_clone(self.members).into_iter();
-        let members = members.map(|(node, m)| (RecordKey::Member(node), Record::Member(m)));
-        let node_records = Arc::unwrap_or_clone(self.node_records).into_iter();
-        let node_records = node_records.map(|(node, record)| {
-            let record = Arc::unwrap_or_clone(record);
-            (RecordKey::Node(node), Record::Node(record))
-        });
-        let locks = self.locks.into_entries();
-        let locks = locks
-            .map(|(resource, lock)| (RecordKey::Lock(resource), Arc::unwrap_or_clone(lock).into()));
+        use {Record as R, RecordKey as K};
+        let members = Arc::unwrap_or_clone(self.members);
+        let nodes = Arc::unwrap_or_clone(self.node_records);
+        let forced = Arc::unwrap_or_clone(self.forced_releases);
+        let reserved = Arc::unwrap_or_clone(self.reserved_nodes);
+        let node = |record| R::Node(Arc::unwrap_or_clone(record));
+        let lock = |lock| R::Lock(Arc::unwrap_or_clone(lock));
         let idempotency = self.idempotency.into_entries();
-        let idempotency = idempotency.map(|(id, r)| (id.into(), Record::Idempotency(r)));
-        let clients = self.clients.into_entries();
-        let clients = clients.map(|(key, client)| (RecordKey::Client(key), Record::Client(client)));
-        let key_terms = self.key_terms.into_entries();
-        let key_terms = key_terms.map(|(id, t)| (RecordKey::KeyTerms(id), Record::KeyTerms(t)));
-        let audit = self.audit.into_entries();
-        let audit = audit.map(|(id, event)| (RecordKey::Audit(id), Record::Audit(event)));
         let descriptions = self.descriptions.into_entries();
-        let descriptions =
-            descriptions.map(|(id, d)| (RecordKey::Description(id), Record::Description(d)));
-        let forced = Arc::unwrap_or_clone(self.forced_releases).into_iter();
-        let forced = forced.map(|(id, f)| (RecordKey::ForcedRelease(id), Record::ForcedRelease(f)));
-        let reserved = Arc::unwrap_or_clone(self.reserved_nodes).into_iter();
-        let reserved =
-            reserved.map(|(node, t)| (RecordKey::ReservedNode(node), Record::ReservedNode(t)));
-        let sessions = self.sessions.into_entries();
-        let sessions = sessions.map(|(id, s)| (RecordKey::Session(id), Record::Session(s)));
         let pinned = self.pinned_limits.into_entries();
-        let pinned =
-            pinned.map(|(resource, p)| (RecordKey::PinnedLimit(resource), Record::PinnedLimit(p)));
-        std::iter::once((RecordKey::Meta, Record::Meta(self.meta)))
-            .chain(licences)
-            .chain(api_keys)
-            .chain(members)
-            .chain(node_records)
-            .chain(locks)
-            .chain(idempotency)
-            .chain(clients)
-            .chain(key_terms)
-            .chain(audit)
-            .chain(descriptions)
-            .chain(forced)
-            .chain(reserved)
-            .chain(sessions)
-            .chain(pinned)
+        std::iter::once((K::Meta, R::Meta(self.meta)))
+            .chain(wrap(self.licences.into_entries(), K::Licence, R::Licence))
+            .chain(wrap(self.api_keys.into_entries(), K::ApiKey, R::ApiKey))
+            .chain(wrap(members, K::Member, R::Member))
+            .chain(wrap(nodes, K::Node, node))
+            .chain(wrap(self.locks.into_entries(), K::Lock, lock))
+            .chain(wrap(idempotency, K::from, R::Idempotency))
+            .chain(wrap(self.clients.into_entries(), K::Client, R::Client))
+            .chain(wrap(
+                self.key_terms.into_entries(),
+                K::KeyTerms,
+                R::KeyTerms,
+            ))
+            .chain(wrap(self.audit.into_entries(), K::Audit, R::Audit))
+            .chain(wrap(descriptions, K::Description, R::Description))
+            .chain(wrap(forced, K::ForcedRelease, R::ForcedRelease))
+            .chain(wrap(reserved, K::ReservedNode, R::ReservedNode))
+            .chain(wrap(self.sessions.into_entries(), K::Session, R::Session))
+            .chain(wrap(pinned, K::PinnedLimit, R::PinnedLimit))
     }
 
     /// The record with this key, if there is one.
     pub fn record(&self, key: &RecordKey) -> Option<Record> {
         match key {
             RecordKey::Meta => Some(Record::Meta(self.meta.clone())),
-            RecordKey::Lock(resource) => self
-                .locks
-                .get(resource)
-                .map(|lock| Lock::clone(lock).into()),
+            RecordKey::Lock(resource) => Some(Record::Lock(Lock::clone(self.locks.get(resource)?))),
             RecordKey::Node(node) => {
                 let record = self.node_records.get(node)?;
                 Some(Record::Node(record.as_ref().clone()))
             }
-            RecordKey::Idempotency(id) => self.kept(&KeptId::Text(id.clone())),
-            RecordKey::IdempotencyDigest(id) => self.kept(&KeptId::Digest(id.clone())),
+            RecordKey::Idempotency(id) => self.kept(&DedupId::Text(id.clone())),
+            RecordKey::IdempotencyDigest(id) => self.kept(&DedupId::Digest(id.clone())),
             RecordKey::ApiKey(hash) => self.api_keys.get(hash).cloned().map(Record::ApiKey),
             RecordKey::Licence(id) => self.licences.get(id).cloned().map(Record::Licence),
             RecordKey::Member(node) => self.members.get(node).cloned().map(Record::Member),
@@ -173,7 +149,7 @@ impl Frozen {
         }
     }
 
-    fn kept(&self, id: &KeptId) -> Option<Record> {
+    fn kept(&self, id: &DedupId) -> Option<Record> {
         self.idempotency.get(id).cloned().map(Record::Idempotency)
     }
 
@@ -199,6 +175,15 @@ impl Frozen {
     pub fn now_ms(&self) -> u64 {
         self.meta.now_ms
     }
+}
+
+/// Turns the entries of one store into records.
+fn wrap<K, V>(
+    entries: impl IntoIterator<Item = (K, V)>,
+    key: impl Fn(K) -> RecordKey,
+    record: impl Fn(V) -> Record,
+) -> impl Iterator<Item = (RecordKey, Record)> {
+    entries.into_iter().map(move |(k, v)| (key(k), record(v)))
 }
 
 impl LockTable {
@@ -261,7 +246,7 @@ impl LockTable {
         let mut identities = Shared::default();
         let mut key_sets = Shared::default();
         for (key, record) in records {
-            view.add(key, record, &mut has_meta, (&mut identities, &mut key_sets))?;
+            view.add(key, record, &mut has_meta, &mut identities, &mut key_sets)?;
         }
         if !has_meta {
             return Err(RestoreError::NoMeta);
@@ -284,23 +269,20 @@ impl Frozen {
         key: RecordKey,
         record: Record,
         has_meta: &mut bool,
-        (identities, key_sets): (&mut Shared<IdentityId>, &mut Shared<KeySet>),
+        identities: &mut Shared<IdentityId>,
+        key_sets: &mut Shared<KeySet>,
     ) -> Result<(), RestoreError> {
         let is_duplicate = match (key.clone(), record) {
             (RecordKey::Meta, Record::Meta(meta)) => {
                 self.meta = meta;
                 std::mem::replace(has_meta, true)
             }
-            (RecordKey::Lock(mut resource), Record::Lock(lock)) => {
+            (RecordKey::Lock(mut resource), Record::Lock(mut lock)) => {
                 resource.identity = identities.shared(resource.identity);
+                for options in lock.options_mut() {
+                    options.keys = options.keys.take().map(|keys| key_sets.shared(keys));
+                }
                 self.locks.insert(resource, Arc::new(lock)).is_some()
-            }
-            (RecordKey::Lock(mut resource), Record::TermedLock(mut lock)) => {
-                resource.identity = identities.shared(resource.identity);
-                lock.share_keys(|keys| key_sets.shared(keys));
-                self.locks
-                    .insert(resource, Arc::new((*lock).into()))
-                    .is_some()
             }
             (RecordKey::Node(node), Record::Node(record)) => {
                 let node_records = Arc::make_mut(&mut self.node_records);
@@ -308,11 +290,11 @@ impl Frozen {
             }
             (RecordKey::Idempotency(mut id), Record::Idempotency(record)) => {
                 id.identity = identities.shared(id.identity);
-                self.add_kept(KeptId::Text(id), record)
+                self.add_kept(DedupId::Text(id), record)
             }
             (RecordKey::IdempotencyDigest(mut id), Record::Idempotency(record)) => {
                 id.identity = identities.shared(id.identity);
-                self.add_kept(KeptId::Digest(id), record)
+                self.add_kept(DedupId::Digest(id), record)
             }
             (RecordKey::Licence(id), Record::Licence(mut licence)) => {
                 licence.identity = identities.shared(licence.identity);
@@ -364,7 +346,7 @@ impl Frozen {
     }
 
     /// Returns whether the record is a duplicate.
-    fn add_kept(&mut self, id: KeptId, mut record: IdempotencyRecord) -> bool {
+    fn add_kept(&mut self, id: DedupId, mut record: IdempotencyRecord) -> bool {
         crate::mutant!(IdempotencyForgottenBySnapshot: if !record.request.is_open() { return false });
         record.request.share_identity(id.identity());
         self.idempotency.insert(id, record).is_some()
@@ -374,7 +356,6 @@ impl Frozen {
         let meta = self.meta;
         let next_token = meta.next_token;
         crate::mutant!(TokenResetOnRestart: let next_token = guessed_token(&self.locks));
-        let next = (meta.next_licence, meta.next_key);
         State {
             now_ms: meta.now_ms,
             wall_ms: meta.wall_ms,
@@ -387,8 +368,11 @@ impl Frozen {
             },
             node_records: NodeRecords::restore(self.node_records),
             accounts: Accounts::restore(
-                (self.licences, self.api_keys, self.key_terms),
-                next,
+                self.licences,
+                self.api_keys,
+                self.key_terms,
+                meta.next_licence,
+                meta.next_key,
                 meta.wall_ms,
             ),
             revocations: meta.revocations,

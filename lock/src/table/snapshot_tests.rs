@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use crate::collections::SHARDS;
-use crate::command::{Acquire, Action, Command, KeyHash, KeyId, OpId, Operation};
+use crate::command::{Acquire, Action, Claim, Command, KeyHash, KeyId, OpId, Operation};
 use crate::names::{Holder, IdentityId, Key, Resource};
 use crate::outcome::Outcome;
 use crate::record::RecordKey;
@@ -26,11 +26,11 @@ fn take(table: &mut LockTable, number: u64, holder: &str) -> Outcome {
         },
         answered_below: sequence,
     };
+    let key = Key::new(&format!("key/{}", number % LEASES)).unwrap();
     let acquire = Acquire {
         caller: KeyId(1),
-        key: Key::new(&format!("key/{}", number % LEASES)).unwrap(),
+        claim: Claim::exclusive(key, 60_000),
         holder: Holder::new(holder).unwrap(),
-        lease_ms: 60_000,
         retry_attempts: 10,
         window_ms: 5_000,
         fifo: false,

@@ -8,7 +8,7 @@ use crate::outcome::RevokeReason;
 use crate::state::State;
 use crate::state::accounts::revocations::Revocation;
 use crate::state::locks::Due;
-use crate::state::sessions::Claim;
+use crate::state::sessions::SessionClaim;
 
 impl State {
     /// The resource that a key means for an API key; `None` if the API key is unknown.
@@ -95,10 +95,11 @@ impl Transition<'_> {
             return self.end_grant(resource, fencing_token, LockChange::Expired);
         }
         let lock = self.state.locks.get(resource);
-        let termed = lock.and_then(|lock| lock.grants.termed(fencing_token));
-        let session = termed.and_then(|held| {
-            let session = self.state.sessions.records().get(&held.terms.session?)?;
-            (session.over_ms() <= held.grant.expires_at_ms).then_some(session)
+        let session = lock.and_then(|lock| {
+            let grant = lock.grants.with_token(fencing_token)?;
+            let id = lock.grants.options_of(fencing_token).session?;
+            let session = self.state.sessions.records().get(&id)?;
+            (session.over_ms() <= grant.expires_at_ms).then_some(session)
         });
         let ended = match session {
             Some(session) if session.closed_ms.is_some() => LockChange::Released,
@@ -159,8 +160,8 @@ impl Transition<'_> {
             .next_over(now_ms)
             .expect("a session is over");
         match claim {
-            Some(Claim::Grant(resource, token)) => self.end_over(&resource, token),
-            Some(Claim::Wait(resource, ticket)) => self.expire_due_wait(&resource, ticket),
+            Some(SessionClaim::Grant(resource, token)) => self.end_over(&resource, token),
+            Some(SessionClaim::Wait(resource, ticket)) => self.expire_due_wait(&resource, ticket),
             None => {
                 self.state.remove_session(id);
                 self.spend();

@@ -3,19 +3,18 @@
 use std::collections::BTreeSet;
 
 use super::Transition;
-use crate::claim::Share;
+use crate::claim::LockMode;
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
 use crate::lock_event::LockChange;
-use crate::names::{IdentityId, Resource};
+use crate::names::Resource;
 use crate::outcome::{Granted, HeldReason, Outcome};
 use crate::state::dedup::record::Answer;
 use crate::state::locks::grant::{Grant, SoleRequest};
-use crate::state::locks::holders::TermedGrant;
 use crate::state::locks::length;
 use crate::state::locks::lock::Lock;
-use crate::state::locks::queue::{Waiter, WaitingRequest};
-use crate::state::sessions::Claim;
+use crate::state::locks::waiter::{Waiter, WaitingRequest};
+use crate::state::sessions::SessionClaim;
 
 /// The result of one grant.
 pub(crate) struct NewGrant {
@@ -34,26 +33,27 @@ impl Transition<'_> {
         ended: fn(u64) -> LockChange,
     ) {
         let keys = self.state.locks.keys_of_grant(resource, fencing_token);
-        let lead = keys.as_ref().map(|keys| keys.lead(&resource.identity));
+        let keys = keys.as_ref();
+        let lead = keys.map(|keys| resource.with_key(keys.first()));
         let resource = lead.as_ref().unwrap_or(resource);
-        self.spend_keys(keys.as_ref().map_or(1, KeySet::count));
+        self.spend_keys(keys.map_or(1, KeySet::count));
         let change = ended(fencing_token);
         let is_expired = matches!(change, LockChange::Expired(_));
         let expired_ms = is_expired.then_some(self.state.now_ms);
         let session = self.session_of(resource, fencing_token);
         let locks = &mut self.state.locks;
-        if let Some((holder, share)) = locks.end_grant(resource, fencing_token, expired_ms) {
+        if let Some((holder, mode)) = locks.end_grant(resource, keys, fencing_token, expired_ms) {
             if let Some(session) = session {
-                let claim = Claim::Grant(resource.clone(), fencing_token);
+                let claim = SessionClaim::Grant(resource.clone(), fencing_token);
                 self.state.sessions.end(session, &claim);
             }
-            self.for_each_key(resource, keys.as_ref(), |t, resource| {
-                t.state.note(resource, (&holder, share), None, change);
-                t.state.descriptions.remove(resource, &holder);
-            });
-            match &keys {
+            for resource in resource.each(keys) {
+                self.state.note(&resource, &holder, mode, None, change);
+                self.state.descriptions.remove(&resource, &holder);
+            }
+            match keys {
                 None => drop(self.grant_next(resource, None)),
-                Some(keys) => self.grant_each(&resource.identity, keys),
+                Some(keys) => self.grant_each(resource, keys),
             }
         } else if self.state.locks.end_delay(resource, fencing_token) {
             self.grant_next(resource, None);
@@ -62,10 +62,10 @@ impl Transition<'_> {
 
     /// Grants each of these keys to its next waiter, whatever the budget: a request whose window ends before the next
     /// entry would be refused a free lock.
-    fn grant_each(&mut self, identity: &IdentityId, keys: &KeySet) {
+    fn grant_each(&mut self, lead: &Resource, keys: &KeySet) {
         // The oldest waiter first, as everywhere.
         let locks = &self.state.locks;
-        let next = keys.resources(identity).filter_map(|resource| {
+        let next = lead.each(Some(keys)).filter_map(|resource| {
             let ticket = locks.get(&resource)?.grantable()?;
             Some((ticket, resource))
         });
@@ -84,7 +84,7 @@ impl Transition<'_> {
             return None;
         }
         let lock = self.state.locks.get(resource)?;
-        lock.grants.session_of(fencing_token)
+        lock.grants.options_of(fencing_token).session
     }
 
     /// The last ms of a new grant's lease, and what is left of the grant. One with a session lasts as long as that.
@@ -93,7 +93,7 @@ impl Transition<'_> {
         let Some(session) = waiter.session() else {
             return (now_ms.saturating_add(waiter.lease_ms), waiter.lease_ms);
         };
-        let max_hold_ms = waiter.terms.as_ref().and_then(|terms| terms.max_hold_ms);
+        let max_hold_ms = waiter.options().max_hold_ms;
         let expires_at_ms = max_hold_ms.map_or(u64::MAX, |ms| now_ms.saturating_add(ms));
         let session_ms = self.state.sessions.over_ms(session).saturating_sub(1);
         let left_ms = session_ms.min(expires_at_ms).saturating_sub(now_ms);
@@ -128,11 +128,11 @@ impl Transition<'_> {
                 break;
             };
             let budget = self.budget;
-            self.spend_keys(waiter.width());
+            self.spend_keys(waiter.key_count());
             crate::mutant!(HandOffGrantsTwo: self.wake_second(resource));
             let grant = self.grant(resource, &waiter, Some(ticket), answering);
             answer = answer.or(grant.answer);
-            if waiter.share() == Share::Shared && self.free_readers > 0 {
+            if waiter.mode() == LockMode::Shared && self.free_readers > 0 {
                 self.free_readers -= 1;
                 self.budget = budget;
             }
@@ -155,9 +155,7 @@ impl Transition<'_> {
     ) -> NewGrant {
         let now_ms = self.now_ms();
         let attempts = waiter.attempts(now_ms);
-        self.for_each_key(resource, waiter.keys(), |t, resource| {
-            t.state.forced_releases.forget(resource, &waiter.holder);
-        });
+        self.forget_forced_releases(resource, waiter);
         // Tokens rise with every grant, so a resource can reject the write of an earlier holder.
         let fencing_token = self.state.locks.mint_token();
 
@@ -183,37 +181,16 @@ impl Transition<'_> {
             length_ms: length(waiter.lease_ms),
         };
         crate::mutant!(EarlyExpiry: let grant = super::mutated::shortened(grant, waiter.lease_ms));
-        let admits_next = match &waiter.terms {
-            None => {
-                self.state.locks.grant(resource, grant);
-                false
-            }
-            Some(terms) => {
-                let termed = TermedGrant {
-                    grant,
-                    terms: (**terms).clone(),
-                    granted_ms: now_ms,
-                    lease_ms: waiter.lease_ms,
-                };
-                if let Some(session) = terms.session {
-                    let claim = Claim::Grant(resource.clone(), fencing_token);
-                    self.state.sessions.add(session, claim);
-                }
-                self.state.locks.grant_termed(resource, termed)
-            }
-        };
+        if let Some(session) = waiter.session() {
+            let claim = SessionClaim::Grant(resource.clone(), fencing_token);
+            self.state.sessions.add(session, claim);
+        }
+        let admits_next = self.state.locks.grant(resource, grant, waiter, now_ms);
         let change = LockChange::Granted(fencing_token, ticket);
-        self.for_each_key(resource, waiter.keys(), |t, resource| {
-            t.state.note(
-                resource,
-                (&waiter.holder, waiter.share()),
-                Some(waiter),
-                change,
-            );
-        });
-        let delay_ms = (waiter.terms.as_ref()).map_or(0, |terms| terms.lock_delay_ms);
+        self.state.note_waiter(resource, waiter, change);
+        let delay_ms = waiter.options().lock_delay_ms;
         (self.state.hold_off).note_lease(now_ms, left_ms.saturating_add(delay_ms));
-        self.charge_rest(waiter, attempts);
+        self.charge(waiter.bill(), attempts);
 
         // 3. Answer the requests. The entry's own is answered by its decision.
         let mut answer = None;
@@ -232,7 +209,7 @@ impl Transition<'_> {
             }
         }
         for request in lost {
-            let refusal = self.lock_held((resource, waiter.keys()), HeldReason::Detached, attempts);
+            let refusal = self.lock_held(resource, waiter.keys(), HeldReason::Detached, attempts);
             self.end_wait(resource, request.operation, Outcome::Refused(refusal));
         }
 

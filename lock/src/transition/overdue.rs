@@ -12,7 +12,7 @@ use crate::names::Resource;
 use crate::outcome::{Event, HeldReason, Outcome, Refusal};
 use crate::state::State;
 use crate::state::accounts::revocations::Revocation;
-use crate::state::locks::queue::{Waiter, WaitingRequest};
+use crate::state::locks::waiter::{Waiter, WaitingRequest};
 
 impl State {
     /// Whether an attached request still waits: its node was not considered dead since, and its API
@@ -45,7 +45,7 @@ impl Transition<'_> {
     pub(crate) fn expire_due_wait(&mut self, resource: &Resource, ticket: u64) {
         let lead = self.state.locks.lead_of_wait(resource, ticket);
         let resource = lead.as_ref().unwrap_or(resource);
-        self.spend_keys(self.state.locks.width_of_wait(resource, ticket));
+        self.spend_keys(self.state.locks.key_count_of_wait(resource, ticket));
         // 1. Detach requests of silent nodes first: the ticket may have expired since.
         if self.state.attachments.has_stale() {
             self.detach_stale(resource, ticket);
@@ -82,7 +82,7 @@ impl Transition<'_> {
         }
         if session_ms < window_ms.min(ticket_ms) {
             self.end_with_session(resource, ticket, session_ms + 1);
-        } else if window_ms <= ticket_ms && waiter.share().is_above_limit() {
+        } else if window_ms <= ticket_ms && waiter.mode().is_above_limit() {
             self.end_above_limit(resource, ticket);
         } else if window_ms <= ticket_ms {
             self.refuse_wait(resource, ticket, HeldReason::WindowPassed);
@@ -97,7 +97,7 @@ impl Transition<'_> {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return;
         };
-        let width = waiter.width();
+        let key_count = waiter.key_count();
         let mut stale = Vec::new();
         for request in &waiter.attached {
             let OpId {
@@ -114,7 +114,7 @@ impl Transition<'_> {
         // In the order in which they were detached: the ticket expires after the last.
         stale.sort_by_key(|(operation, _, at_ms)| (*at_ms, *operation));
         for (operation, may_return, at_ms) in stale {
-            self.spend_keys(width);
+            self.spend_keys(key_count);
             let expires_ms = at_ms.saturating_add(DETACHED_MS);
             if let Some(displaced) = self.detach(operation, may_return, expires_ms) {
                 self.refuse_displaced(resource, ticket, displaced.operation);
@@ -128,7 +128,7 @@ impl Transition<'_> {
         let waiter = self.state.locks.waiter(resource, ticket);
         let attempts = waiter.map_or(1, |waiter| waiter.attempts(self.now_ms()));
         let keys = waiter.and_then(Waiter::keys);
-        let refusal = self.lock_held((resource, keys), HeldReason::Detached, attempts);
+        let refusal = self.lock_held(resource, keys, HeldReason::Detached, attempts);
         self.end_wait(resource, operation, Outcome::Refused(refusal));
     }
 
@@ -137,22 +137,23 @@ impl Transition<'_> {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return;
         };
-        let width = waiter.width();
+        let key_count = waiter.key_count();
         let revocations = &self.state.revocations;
         let mut revoked: Vec<_> = waiter
             .requests()
             .filter_map(|r| Some(((r.caller, r.operation), revocations.get(r.caller)?)))
             .collect();
         revoked.sort_by_key(|(request, revocation)| (revocation.at_ms, *request));
-        for (request, revocation) in revoked {
-            self.spend_keys(width);
-            self.revoke_request(request, resource, ticket, revocation);
+        for ((caller, operation), revocation) in revoked {
+            self.spend_keys(key_count);
+            self.revoke_request(caller, operation, resource, ticket, revocation);
         }
     }
 
     fn revoke_request(
         &mut self,
-        (caller, operation): (KeyId, OpId),
+        caller: KeyId,
+        operation: OpId,
         resource: &Resource,
         ticket: u64,
         Revocation { at_ms, reason }: Revocation,
@@ -186,7 +187,7 @@ impl Transition<'_> {
         self.end_wait(resource, operation, Outcome::Refused(refusal));
         if is_last && let Some(waiter) = self.give_up(resource, ticket, WaitEnd::KeyRevoked(reason))
         {
-            self.charge_rest(&waiter, attempts);
+            self.charge(waiter.bill(), attempts);
             self.forget_all(resource, &waiter);
         }
     }

@@ -1,7 +1,7 @@
 //! Limits of semaphores that count in place of those that requests name.
 
 use super::Transition;
-use crate::claim::Share;
+use crate::claim::LockMode;
 use crate::names::Resource;
 use crate::state::State;
 
@@ -16,14 +16,14 @@ impl State {
 
 impl Transition<'_> {
     /// What a request takes of a resource, with the limit that the semaphore has. A pinned limit is kept for longer.
-    pub(crate) fn with_pinned_limit(&mut self, resource: &Resource, share: Share) -> Share {
-        let pinned = (share.limit()).and_then(|_| self.state.pinned_limit(resource));
+    pub(crate) fn with_pinned_limit(&mut self, resource: &Resource, mode: LockMode) -> LockMode {
+        let pinned = (mode.limit()).and_then(|_| self.state.pinned_limit(resource));
         let Some(limit) = pinned else {
-            return share;
+            return mode;
         };
         let now_ms = self.now_ms();
         self.state.pinned_limits.put(resource, limit, now_ms);
-        share.with_limit(limit)
+        mode.with_limit(limit)
     }
 
     /// Forgets the first pinned limit whose time has passed, or keeps it for longer if the semaphore is in use. Returns
@@ -48,7 +48,7 @@ impl Transition<'_> {
     pub(crate) fn end_over_waits_above(&mut self, resource: &Resource, limit: u32) {
         let lock = self.state.locks.get(resource);
         let waiters = lock.into_iter().flat_map(|lock| lock.queue.iter());
-        let above = waiters.filter(|waiter| waiter.share().permits() > limit);
+        let above = waiters.filter(|waiter| waiter.mode().permits() > limit);
         let tickets: Vec<_> = above.map(|waiter| waiter.ticket).collect();
         for ticket in tickets {
             if !self.is_current(resource, ticket) {

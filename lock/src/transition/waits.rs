@@ -1,7 +1,6 @@
 //! How a wait begins and ends without a grant.
 
 use super::Transition;
-use crate::description::Description;
 use crate::ids::OpId;
 use crate::key_set::KeySet;
 use crate::limits::ATTACHMENTS_PER_WAITER_MAX;
@@ -10,21 +9,16 @@ use crate::names::Resource;
 use crate::outcome::{CurrentGrant, HeldReason, Outcome, Refusal};
 use crate::state::dedup::record::Answer;
 use crate::state::locks::lock::Lock;
-use crate::state::locks::queue::{Waiter, WaitingRequest};
-use crate::state::sessions::Claim;
+use crate::state::locks::waiter::{Waiter, WaitingRequest};
+use crate::state::sessions::SessionClaim;
 
 impl Transition<'_> {
-    /// Keeps what a new holder or waiter says about itself.
-    pub(crate) fn describe(
-        &mut self,
-        resource: &Resource,
-        waiter: &Waiter,
-        description: Option<&Description>,
-    ) {
-        if description.is_some() {
-            self.for_each_key(resource, waiter.keys(), |t, resource| {
-                (t.state.descriptions).add(resource, &waiter.holder, description.cloned());
-            });
+    /// Forgets the forced releases of a uuid that acquires the same locks again.
+    pub(super) fn forget_forced_releases(&mut self, resource: &Resource, waiter: &Waiter) {
+        if !self.state.forced_releases.records().is_empty() {
+            for resource in resource.each(waiter.keys()) {
+                self.state.forced_releases.forget(&resource, &waiter.holder);
+            }
         }
     }
 
@@ -36,19 +30,12 @@ impl Transition<'_> {
             self.state.attachments.attach(request, wait);
         }
         if let Some(session) = waiter.session() {
-            let wait = Claim::Wait(resource.clone(), ticket);
+            let wait = SessionClaim::Wait(resource.clone(), ticket);
             self.state.sessions.add(session, wait);
         }
-        let change = LockChange::Queued(ticket);
-        self.for_each_key(resource, waiter.keys(), |t, resource| {
-            t.state.forced_releases.forget(resource, &waiter.holder);
-            t.state.note(
-                resource,
-                (&waiter.holder, waiter.share()),
-                Some(&waiter),
-                change,
-            );
-        });
+        self.forget_forced_releases(resource, &waiter);
+        self.state
+            .note_waiter(resource, &waiter, LockChange::Queued(ticket));
         self.state.locks.join(resource, waiter);
     }
 
@@ -56,7 +43,7 @@ impl Transition<'_> {
     pub(super) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<Waiter> {
         let waiter = self.state.locks.leave(resource, ticket)?;
         if let Some(session) = waiter.session() {
-            let wait = Claim::Wait(resource.clone(), ticket);
+            let wait = SessionClaim::Wait(resource.clone(), ticket);
             self.state.sessions.end(session, &wait);
         }
         for request in waiter.requests() {
@@ -75,15 +62,10 @@ impl Transition<'_> {
     ) -> Option<Waiter> {
         let waiter = self.leave(resource, ticket)?;
         let change = LockChange::WaitEnded(ticket, why);
-        self.for_each_key(resource, waiter.keys(), |t, resource| {
-            t.state.note(
-                resource,
-                (&waiter.holder, waiter.share()),
-                Some(&waiter),
-                change,
-            );
-            t.state.descriptions.remove(resource, &waiter.holder);
-        });
+        self.state.note_waiter(resource, &waiter, change);
+        for resource in resource.each(waiter.keys()) {
+            self.state.descriptions.remove(&resource, &waiter.holder);
+        }
         Some(waiter)
     }
 
@@ -154,15 +136,8 @@ impl Transition<'_> {
             HeldReason::WindowPassed => waiter.attempts_max(),
             _ => waiter.attempts(self.now_ms()),
         };
-        self.charge_rest(&waiter, attempts);
-        let refusal = self.lock_held((resource, waiter.keys()), reason, attempts);
-        for request in waiter.requests() {
-            self.end_wait(
-                resource,
-                request.operation,
-                Outcome::Refused(refusal.clone()),
-            );
-        }
+        let refusal = self.lock_held(resource, waiter.keys(), reason, attempts);
+        self.refuse_requests(resource, &waiter, attempts, &refusal);
         self.resolve_all(resource, &waiter, &Answer::Refused(refusal));
     }
 
@@ -176,15 +151,8 @@ impl Transition<'_> {
         // Attempts count until the expiry, even if an entry removes the ticket later.
         let expired_ms = waiter.ticket_expires_ms.unwrap_or(self.now_ms());
         let attempts = waiter.attempts(expired_ms.min(self.now_ms()));
-        self.charge_rest(&waiter, attempts);
-        let refusal = self.lock_held((resource, waiter.keys()), HeldReason::Detached, attempts);
-        for request in &waiter.detached {
-            self.end_wait(
-                resource,
-                request.operation,
-                Outcome::Refused(refusal.clone()),
-            );
-        }
+        let refusal = self.lock_held(resource, waiter.keys(), HeldReason::Detached, attempts);
+        self.refuse_requests(resource, &waiter, attempts, &refusal);
         self.forget_all(resource, &waiter);
     }
 
@@ -194,11 +162,8 @@ impl Transition<'_> {
             return;
         };
         let attempts = waiter.attempts(over_ms.min(self.now_ms()));
-        self.charge_rest(&waiter, attempts);
-        for request in waiter.requests() {
-            let refusal = Refusal::SessionNotFound { attempts };
-            self.end_wait(resource, request.operation, Outcome::Refused(refusal));
-        }
+        let refusal = Refusal::SessionNotFound { attempts };
+        self.refuse_requests(resource, &waiter, attempts, &refusal);
         self.forget_all(resource, &waiter);
     }
 
@@ -208,19 +173,25 @@ impl Transition<'_> {
             return;
         };
         let attempts = waiter.attempts_max();
-        self.charge_rest(&waiter, attempts);
-        let limit = waiter.share().limit().unwrap_or(0);
-        for request in waiter.requests() {
-            let refusal = Refusal::LimitMismatch { limit, attempts };
-            self.end_wait(resource, request.operation, Outcome::Refused(refusal));
-        }
+        let limit = waiter.mode().limit().unwrap_or(0);
+        let refusal = Refusal::LimitMismatch { limit, attempts };
+        self.refuse_requests(resource, &waiter, attempts, &refusal);
         self.forget_all(resource, &waiter);
     }
 
-    /// Charges what a wait cost beyond its first attempt, which was charged for each of its keys.
-    pub(super) fn charge_rest(&mut self, waiter: &Waiter, attempts: u32) {
-        let rest = (attempts - waiter.width()).saturating_sub(waiter.credit);
-        self.charge(waiter.licence, rest);
+    /// Charges a wait that ended without a grant, and refuses each of its requests.
+    fn refuse_requests(
+        &mut self,
+        resource: &Resource,
+        waiter: &Waiter,
+        attempts: u32,
+        refusal: &Refusal,
+    ) {
+        self.charge(waiter.bill(), attempts);
+        for request in waiter.requests() {
+            let outcome = Outcome::Refused(refusal.clone());
+            self.end_wait(resource, request.operation, outcome);
+        }
     }
 
     /// Keeps the answer for every acquire of a wait.
@@ -243,17 +214,14 @@ impl Transition<'_> {
     /// The refusal of a request that does not get a held resource. For several `keys`, of the first that is held.
     pub(crate) fn lock_held(
         &self,
-        (resource, keys): (&Resource, Option<&KeySet>),
+        resource: &Resource,
+        keys: Option<&KeySet>,
         reason: HeldReason,
         attempts: u32,
     ) -> Refusal {
-        let current = match keys {
-            None => self.current_grant(resource),
-            Some(keys) => {
-                let mut all = keys.resources(&resource.identity);
-                all.find_map(|resource| self.current_grant(&resource))
-            }
-        };
+        let current = resource
+            .each(keys)
+            .find_map(|resource| self.current_grant(&resource));
         Refusal::LockHeld {
             reason,
             attempts,

@@ -3,8 +3,8 @@
 use std::sync::{Mutex, PoisonError};
 
 use evermind_lock::command::{
-    Acquire, Action, Attachment, ClientId, ClientOperation, Command, Extend, Idempotency, KeyHash,
-    KeyId, LicenceId, NodeId, OpId, Operation, Release, RequestName, Settled, Stamp,
+    Acquire, Action, Attachment, Claim, ClientId, ClientOperation, Command, Extend, Idempotency,
+    KeyHash, KeyId, LicenceId, NodeId, OpId, Operation, Release, RequestName, Settled, Stamp,
 };
 use evermind_lock::mutant::{self, Mutant};
 use evermind_lock::names::{Holder, IdempotencyKey, IdentityId, Key, Resource};
@@ -123,7 +123,7 @@ impl Story {
     pub(crate) fn extend(&mut self, holder: &str, name: Option<&str>) -> Outcome {
         self.next(Action::Extend(Extend {
             caller: KeyId(1),
-            key: key(),
+            keys: key().into(),
             holder: uuid(holder),
             extend_by_ms: LEASE_MS,
             idempotency: name.map(idempotency),
@@ -133,7 +133,7 @@ impl Story {
     pub(crate) fn release(&mut self, holder: &str) -> Outcome {
         self.next(Action::Release(Release {
             caller: KeyId(1),
-            key: key(),
+            keys: key().into(),
             holder: uuid(holder),
             idempotency: None,
         }))
@@ -157,7 +157,7 @@ impl Story {
         }
         self.next(Action::Release(Release {
             caller: KeyId(1),
-            key: key(),
+            keys: key().into(),
             holder: uuid(holder),
             idempotency: Some(operation),
         }));
@@ -227,9 +227,8 @@ impl Story {
 pub(crate) fn acquire(holder: &str, window_ms: u64, name: Option<&str>) -> Action {
     Action::Acquire(Acquire {
         caller: KeyId(1),
-        key: key(),
+        claim: Claim::exclusive(key(), LEASE_MS),
         holder: uuid(holder),
-        lease_ms: LEASE_MS,
         retry_attempts: 0,
         window_ms,
         fifo: true,

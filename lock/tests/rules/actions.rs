@@ -2,10 +2,9 @@
 
 use evermind_lock::audit::AuditEntry;
 use evermind_lock::command::{
-    Acquire, Action, AddMember, AuditId, ChangeMember, ClaimTerms, CreateLicence, CreateLimitedKey,
-    Description, Detailed, Details, EvictWaiter, Extend, ForceRelease, KeyId, LicenceId,
-    MemberReport, OfSeveral, Release, Resume, SessionCommand, SessionId, SessionStep, SetLimit,
-    Share, UpdateLicence,
+    Acquire, Action, AddMember, AuditId, ChangeMember, Claim, CreateLicence, Description,
+    EvictWaiter, Extend, ForceRelease, KeyId, LicenceId, Lifetime, LockKeys, LockMode,
+    MemberReport, Release, Resume, SessionCommand, SessionId, SessionStep, SetLimit, UpdateLicence,
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
@@ -19,9 +18,8 @@ use crate::line::Line;
 fn acquire(line: &Line<'_>) -> Result<Acquire, String> {
     Ok(Acquire {
         caller: line.caller()?,
-        key: line.resource(1)?.key,
+        claim: claim(line)?,
         holder: line.holder(2)?,
-        lease_ms: line.option("lease", 10_000)?,
         retry_attempts: u32::try_from(line.option("retries", 10)?).unwrap(),
         window_ms: line.option("window", 5_000)?,
         fifo: line.words.contains(&"fifo"),
@@ -29,34 +27,37 @@ fn acquire(line: &Line<'_>) -> Result<Acquire, String> {
     })
 }
 
-fn details(line: &Line<'_>) -> Result<Option<Details>, String> {
+fn keys(line: &Line<'_>) -> Result<LockKeys, String> {
+    Ok(LockKeys::new(line.resource(1)?.key, line.keys()?))
+}
+
+fn description(line: &Line<'_>) -> Description {
     let (owner, metadata) = (line.options.get("owner"), line.options.get("metadata"));
-    let owner = owner.map(|text| Owner::new(text)).transpose();
-    let metadata = metadata.map(|text| Metadata::new(text)).transpose();
+    Description {
+        owner: owner.map(|text| Owner::new(text).unwrap()),
+        metadata: metadata.map(|text| Metadata::new(text).unwrap()),
+    }
+}
+
+fn claim(line: &Line<'_>) -> Result<Claim, String> {
     let words = &line.words;
-    let share = match line.given("permits")? {
-        _ if words.contains(&"shared") => Share::Shared,
-        None => Share::Exclusive,
-        Some(permits) => Share::Permits {
+    let mode = match line.given("permits")? {
+        _ if words.contains(&"shared") => LockMode::Shared,
+        None => LockMode::Exclusive,
+        Some(permits) => LockMode::Permits {
             permits: u32::try_from(permits).unwrap(),
             limit: u32::try_from(line.option("limit", 3)?).unwrap(),
         },
     };
-    let description = Description {
-        owner: owner.map_err(|e| e.to_string())?,
-        metadata: metadata.map_err(|e| e.to_string())?,
-    };
-    let details = Details {
-        description,
-        terms: ClaimTerms {
-            share,
-            max_hold_ms: line.given("hold")?,
-            lock_delay_ms: line.option("delay", 0)?,
-            session: line.given("session")?.map(session),
-            keys: line.keys()?,
-        },
-    };
-    Ok((!details.is_empty()).then_some(details))
+    let session = line.given("session")?.map(session);
+    Ok(Claim {
+        keys: keys(line)?,
+        mode,
+        lifetime: Lifetime::new(line.option("lease", 10_000)?, session),
+        max_hold_ms: line.given("hold")?,
+        lock_delay_ms: line.option("delay", 0)?,
+        description: description(line),
+    })
 }
 
 /// The third word is the address for clients, the fourth that for peers.
@@ -72,33 +73,21 @@ fn node_info(line: &Line<'_>) -> Result<NodeInfo, String> {
 #[allow(clippy::too_many_lines, reason = "one arm for each action")]
 pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
     Ok(match line.word(0)? {
-        "acquire" => match details(line)? {
-            None => Action::Acquire(acquire(line)?),
-            Some(details) => Action::AcquireAs(Box::new(Detailed {
-                details,
-                request: acquire(line)?,
-            })),
-        },
-        "resume" => {
-            let request = Resume {
-                acquire: acquire(line)?,
-                waited_ms: line.option("waited", 0)?,
-                attempts: u32::try_from(line.option("attempts", 1)?).unwrap(),
-            };
-            match details(line)? {
-                None => Action::Resume(request),
-                Some(details) => Action::ResumeAs(Box::new(Detailed { details, request })),
-            }
-        }
+        "acquire" => Action::Acquire(acquire(line)?),
+        "resume" => Action::Resume(Resume {
+            acquire: acquire(line)?,
+            waited_ms: line.option("waited", 0)?,
+            attempts: u32::try_from(line.option("attempts", 1)?).unwrap(),
+        }),
         "session" => Action::Session(Box::new(SessionCommand {
             caller: line.caller()?,
             id: session(line.number(2)?),
             step: match line.word(1)? {
-                "open" => SessionStep::open(
-                    line.option("ttl", 10_000)?,
-                    details(line)?.unwrap_or_default().description,
-                    line.idempotency()?,
-                ),
+                "open" => SessionStep::Open {
+                    ttl_ms: line.option("ttl", 10_000)?,
+                    description: description(line),
+                    idempotency: line.idempotency()?,
+                },
                 "keep" => SessionStep::KeepAlive,
                 "close" => SessionStep::Close,
                 other => return Err(format!("no such step: {other}")),
@@ -124,31 +113,19 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             resource: line.resource(1)?,
             limit: u32::try_from(line.number(2)?).unwrap(),
         }),
-        "extend" => {
-            let request = Extend {
-                caller: line.caller()?,
-                key: line.resource(1)?.key,
-                holder: line.holder(2)?,
-                extend_by_ms: line.number(3)?,
-                idempotency: line.idempotency()?,
-            };
-            match line.keys()? {
-                None => Action::Extend(request),
-                Some(keys) => Action::ExtendSeveral(Box::new(OfSeveral { keys, request })),
-            }
-        }
-        "release" => {
-            let request = Release {
-                caller: line.caller()?,
-                key: line.resource(1)?.key,
-                holder: line.holder(2)?,
-                idempotency: line.idempotency()?,
-            };
-            match line.keys()? {
-                None => Action::Release(request),
-                Some(keys) => Action::ReleaseSeveral(Box::new(OfSeveral { keys, request })),
-            }
-        }
+        "extend" => Action::Extend(Extend {
+            caller: line.caller()?,
+            keys: keys(line)?,
+            holder: line.holder(2)?,
+            extend_by_ms: line.number(3)?,
+            idempotency: line.idempotency()?,
+        }),
+        "release" => Action::Release(Release {
+            caller: line.caller()?,
+            keys: keys(line)?,
+            holder: line.holder(2)?,
+            idempotency: line.idempotency()?,
+        }),
         "abandon" => Action::Abandon(line.attachment()?),
         "reattach" => Action::Reattach(line.attachment()?),
         "detach-node" => Action::DetachNode {
@@ -211,15 +188,11 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             })
         }
         "revoke" => Action::RevokeLicence(LicenceId(line.number(1)?)),
-        "create-key" => Action::CreateApiKey {
+        name @ ("create-key" | "create-limited-key") => Action::CreateApiKey {
             licence: line.hash(1)?,
             hash: line.hash(2)?,
+            terms: Some(key_terms(line)?).filter(|_| name != "create-key"),
         },
-        "create-limited-key" => Action::CreateLimitedKey(CreateLimitedKey {
-            licence: line.hash(1)?,
-            hash: line.hash(2)?,
-            terms: key_terms(line)?,
-        }),
         "delete-key" => Action::DeleteApiKey {
             licence: line.hash(1)?,
             hash: line.hash(2)?,

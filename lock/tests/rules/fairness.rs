@@ -3,14 +3,13 @@
 //! Each client uses what it gets for at most [`HOLD_MS`]. Then the oldest request is served at least once in that time,
 //! which bounds every wait. The bounds and the order are those of `docs/spec.md`.
 
-use evermind_lock::claim::Detailed;
 use evermind_lock::command::{
-    Acquire, Action, Attachment, ClaimTerms, Command, Details, KeyHash, KeyId, KeySet, OpId,
-    Operation, Release, Share, Stamp,
+    Acquire, Action, Attachment, Claim, KeyId, KeySet, LockKeys, LockMode, Operation,
 };
-use evermind_lock::names::{Holder, IdentityId, Key, Resource};
+use evermind_lock::names::{Holder, Key};
 use evermind_lock::outcome::{Event, Outcome};
-use evermind_lock::table::{EntryContext, LockTable};
+
+use crate::log::{Log, operation, parse, resource};
 
 const SEEDS: u64 = 1_000;
 const REQUESTS: usize = 16;
@@ -44,7 +43,7 @@ enum State {
 #[derive(Debug)]
 struct Client {
     keys: Vec<usize>,
-    share: Share,
+    mode: LockMode,
     fifo: bool,
     hold_ms: u64,
     /// Otherwise its lease expires.
@@ -70,8 +69,7 @@ impl Client {
 struct World {
     seed: u64,
     rng: Rng,
-    table: LockTable,
-    index: u64,
+    log: Log,
     now_ms: u64,
     /// In the order of arrival.
     clients: Vec<Client>,
@@ -87,32 +85,20 @@ fn holder(client: usize) -> Holder {
     Holder::new(&format!("h{client}")).unwrap()
 }
 
-fn identity() -> IdentityId {
-    IdentityId::new("acme").unwrap()
-}
-
-fn acquired_by(client: usize) -> OpId {
-    OpId {
-        node: 1,
-        incarnation: 1,
-        sequence: client as u64 + 1,
-    }
+fn acquired_by(client: usize) -> Operation {
+    operation(1, client as u64 + 1)
 }
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut world = Self {
+        Self {
             seed,
             rng: Rng(seed),
-            table: LockTable::new(),
-            index: 0,
+            log: Log::new(),
             now_ms: 1,
             clients: Vec::new(),
             phases: [0; LOCKS],
-        };
-        let (hash, identity) = (KeyHash([1; 32]), identity());
-        world.enter(None, Action::AddApiKey { hash, identity });
-        world
+        }
     }
 
     /// Half of the worlds have clients that want strict order, half have some that want several locks.
@@ -124,24 +110,9 @@ impl World {
         (self.seed / 2).is_multiple_of(2)
     }
 
-    fn enter(&mut self, operation: Option<OpId>, action: Action) -> Outcome {
-        self.index += 1;
-        let at = EntryContext {
-            log_index: self.index,
-            term: 1,
-            stamp: Some(Stamp {
-                cluster_ms: self.now_ms,
-                term: 1,
-                wall_ms: 0,
-            }),
-        };
-        let operation = operation.map(|id| Operation {
-            id,
-            answered_below: id.sequence,
-        });
-        let mut events = Vec::new();
-        let command = Command { operation, action };
-        let decision = self.table.apply(at, command, &mut events);
+    fn enter(&mut self, operation: Option<Operation>, action: Action) -> Outcome {
+        self.log.now_ms = self.now_ms;
+        let (outcome, events) = self.log.enter(operation, action);
         for event in events {
             if let Event::WaitEnded {
                 operation, outcome, ..
@@ -153,42 +124,33 @@ impl World {
                 self.granted(client);
             }
         }
-        decision.outcome
+        outcome
     }
 
     /// Client number `next` arrives.
     fn arrives(&mut self) {
         let next = self.clients.len();
         let client = self.draw();
-        let acquire = Acquire {
+        let set: Vec<_> = client.keys.iter().copied().map(key).collect();
+        let keys = LockKeys::new(key(client.keys[0]), KeySet::try_from(set).ok());
+        let lease_ms = if client.releases {
+            60_000
+        } else {
+            client.hold_ms - 1
+        };
+        let action = Action::Acquire(Acquire {
             caller: KeyId(1),
-            key: key(client.keys[0]),
-            holder: holder(next),
-            lease_ms: if client.releases {
-                60_000
-            } else {
-                client.hold_ms - 1
+            claim: Claim {
+                mode: client.mode,
+                ..Claim::exclusive(keys, lease_ms)
             },
+            holder: holder(next),
             retry_attempts: 10,
             window_ms: 60_000,
             fifo: client.fifo,
             idempotency: None,
-        };
-        let keys: Vec<_> = client.keys.iter().copied().map(key).collect();
-        let terms = ClaimTerms {
-            share: client.share,
-            keys: KeySet::try_from(keys).ok(),
-            ..ClaimTerms::default()
-        };
-        let details = Details {
-            terms,
-            ..Details::default()
-        };
+        });
         self.clients.push(client);
-        let action = Action::AcquireAs(Box::new(Detailed {
-            details,
-            request: acquire,
-        }));
         match self.enter(Some(acquired_by(next)), action) {
             Outcome::Queued => {}
             Outcome::Granted(_) => self.granted(next),
@@ -199,26 +161,29 @@ impl World {
     fn draw(&mut self) -> Client {
         let (has_fifo, has_several) = (self.has_fifo(), self.has_several());
         let rng = &mut self.rng;
-        let (keys, share) = match rng.below(8) {
+        let (keys, mode) = match rng.below(8) {
             0..=2 => {
                 let permits = 1 + u32::try_from(rng.below(PERMITS.into())).unwrap();
                 let limit = PERMITS;
-                (vec![SEMAPHORE], Share::Permits { permits, limit })
+                (vec![SEMAPHORE], LockMode::Permits { permits, limit })
             }
             3 if has_several => {
                 let without = usize::try_from(rng.below(4)).unwrap();
                 let keys = (0..LOCKS).filter(|key| *key != without);
-                (keys.collect(), Share::Exclusive)
+                (keys.collect(), LockMode::Exclusive)
             }
-            4..=5 => (vec![usize::try_from(rng.below(2)).unwrap()], Share::Shared),
+            4..=5 => (
+                vec![usize::try_from(rng.below(2)).unwrap()],
+                LockMode::Shared,
+            ),
             _ => (
                 vec![usize::try_from(rng.below(3)).unwrap()],
-                Share::Exclusive,
+                LockMode::Exclusive,
             ),
         };
         let mut client = Client {
             keys,
-            share,
+            mode,
             fifo: has_fifo && rng.below(3) == 0,
             hold_ms: 2 + rng.below(HOLD_MS - 1),
             releases: rng.below(4) > 0,
@@ -240,10 +205,10 @@ impl World {
             other.state == State::Waits && (is_before || other.meets(client))
         };
         let before = self.clients.iter().filter(waits);
-        if client.share == Share::Shared && !self.has_fifo() && !self.has_several() {
+        if client.mode == LockMode::Shared && !self.has_fifo() && !self.has_several() {
             // It gets the lock together with the first one that wants to share it, unless that one leaves.
             let alone = before
-                .take_while(|other| other.share != Share::Shared || other.leaves_ms.is_some());
+                .take_while(|other| other.mode != LockMode::Shared || other.leaves_ms.is_some());
             return alone.count() as u64;
         }
         before.count() as u64
@@ -263,7 +228,7 @@ impl World {
                 "seed {seed}: {number} passed {other}: {client:?} {passed:?}"
             );
         }
-        if client.share == Share::Shared {
+        if client.mode == LockMode::Shared {
             let lock = client.keys[0];
             let mut others = self
                 .clients
@@ -283,7 +248,7 @@ impl World {
         let client = &self.clients[number];
         let here = self.clients.iter().enumerate();
         let mut here = here.filter(|(_, other)| other.state == State::Waits && other.meets(client));
-        client.share == Share::Shared
+        client.mode == LockMode::Shared
             && number < self.phases[client.keys[0]]
             && here.all(|(at, other)| !other.fifo && (at > number || other.keys.len() == 1))
     }
@@ -303,28 +268,15 @@ impl World {
         let client = &mut self.clients[number];
         let before = std::mem::replace(&mut client.state, State::Gone);
         if before == State::Waits {
-            let resource = Resource {
-                identity: identity(),
-                key: key(client.keys[0]),
-            };
             let attachment = Attachment {
-                operation: acquired_by(number),
-                resource,
+                operation: acquired_by(number).id,
+                resource: resource(key(client.keys[0]).as_str()),
                 holder: holder(number),
             };
             self.enter(None, Action::Abandon(attachment));
         } else if client.releases {
-            let release = Release {
-                caller: KeyId(1),
-                key: key(client.keys[0]),
-                holder: holder(number),
-                idempotency: None,
-            };
-            let id = OpId {
-                node: 2,
-                ..acquired_by(usize::try_from(self.index).unwrap())
-            };
-            let released = self.enter(Some(id), Action::Release(release));
+            let release = parse(&format!("release k{} h{number}", client.keys[0]));
+            let released = self.enter(Some(operation(2, self.log.index + 1)), release);
             assert_eq!(released, Outcome::Released, "seed {}", self.seed);
         }
     }
@@ -334,7 +286,7 @@ impl World {
         loop {
             let arrival = (self.clients.len() < REQUESTS).then_some(arrives_ms);
             let step = self.next_step();
-            let due_ms = self.table.next_deadline_ms();
+            let due_ms = self.log.table.next_deadline_ms();
             let all = [due_ms, step.map(|(at_ms, _)| at_ms), arrival];
             let Some(next_ms) = all.into_iter().flatten().min() else {
                 break;
@@ -351,7 +303,7 @@ impl World {
         }
         let mut clients = self.clients.iter();
         assert!(clients.all(|client| client.state == State::Gone));
-        self.index
+        self.log.index
     }
 }
 

@@ -38,13 +38,22 @@ fn reread<T: Serialize + DeserializeOwned + Debug>(hex: &str) -> String {
     read.map_or_else(|error| error.to_string(), |(value, _)| line(&value))
 }
 
+/// Returns a value after encoding and decoding it.
+pub(crate) fn decoded<T: Serialize + DeserializeOwned>(value: &T) -> T {
+    let bytes = encode_to_vec(value, standard()).unwrap();
+    decode_from_slice(&bytes, standard()).unwrap().0
+}
+
+/// Returns the type and the tag of a line. One variant can have several tags.
+fn layout(line: &str) -> String {
+    let (name, rest) = line.split_once(' ').unwrap();
+    format!("{} {}", name.split(':').next().unwrap(), &rest[..2])
+}
+
 impl Samples {
     pub(crate) fn add<T: Serialize + DeserializeOwned + Debug>(&mut self, value: &T) {
         let line = line(value);
-        let kept = self
-            .0
-            .entry(line.split(' ').next().unwrap().to_owned())
-            .or_default();
+        let kept = self.0.entry(layout(&line)).or_default();
         if line.len() > kept.len() {
             // As it is read: some fields are not encoded, but derived.
             *kept = reread::<T>(line.split(' ').nth(1).unwrap());
@@ -65,10 +74,11 @@ impl Samples {
                 _ => reread::<Record>(hex),
             };
             assert_eq!(
-                now, line,
+                now.split_once(' ').map(|(_, rest)| rest),
+                line.split_once(' ').map(|(_, rest)| rest),
                 "a format has changed: see docs/adr/0010-levels.md"
             );
-            self.0.remove(kind);
+            self.0.remove(&layout(line));
         }
         for (kind, line) in self.0 {
             assert!(

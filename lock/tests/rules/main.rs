@@ -8,6 +8,7 @@ mod fairness;
 mod formats;
 mod histories;
 mod line;
+mod log;
 mod masses;
 mod resumed;
 mod script;

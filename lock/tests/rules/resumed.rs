@@ -1,54 +1,13 @@
 //! Waits that are resumed after their ticket has expired.
 
-use evermind_lock::command::{
-    Acquire, Action, Command, KeyHash, KeyId, OpId, Operation, Resume, Stamp,
-};
-use evermind_lock::names::{Holder, IdentityId, Key};
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
-use evermind_lock::table::{EntryContext, LockTable};
 
-struct Log {
-    table: LockTable,
-    index: u64,
-}
+use crate::log::Log;
 
 impl Log {
-    fn new() -> Self {
-        let mut log = Self {
-            table: LockTable::new(),
-            index: 0,
-        };
-        let add = Action::AddApiKey {
-            hash: KeyHash([1; 32]),
-            identity: IdentityId::new("i").unwrap(),
-        };
-        assert_eq!(log.enter(0, None, add).0, Outcome::Done);
-        log
-    }
-
-    fn enter(&mut self, at_ms: u64, node: Option<u64>, action: Action) -> (Outcome, Vec<Event>) {
-        self.index += 1;
-        let stamp = Stamp {
-            cluster_ms: at_ms,
-            term: 1,
-            wall_ms: 1_700_000_000_000,
-        };
-        let at = EntryContext {
-            log_index: self.index,
-            term: 1,
-            stamp: Some(stamp),
-        };
-        let operation = node.map(|node| Operation {
-            id: OpId {
-                node,
-                incarnation: 1,
-                sequence: self.index,
-            },
-            answered_below: self.index,
-        });
-        let mut events = Vec::new();
-        let command = Command { operation, action };
-        (self.table.apply(at, command, &mut events).outcome, events)
+    fn at(&mut self, now_ms: u64) -> &mut Self {
+        self.now_ms = now_ms;
+        self
     }
 
     fn used(&self) -> u64 {
@@ -57,39 +16,15 @@ impl Log {
     }
 }
 
-fn asked(holder: &str, retry_attempts: u32) -> Acquire {
-    Acquire {
-        caller: KeyId(1),
-        key: Key::new("job").unwrap(),
-        holder: Holder::new(holder).unwrap(),
-        lease_ms: 100_000,
-        retry_attempts,
-        window_ms: 60_000,
-        fifo: false,
-        idempotency: None,
-    }
-}
-
-/// A wait of node 2, which is silent at 4 s. Its ticket expires 3 s later, and it is resumed at 9
-/// s.
+/// Runs a wait on node 2, which is detached at 4 s. Its ticket expires at 7 s, and it is resumed at
+/// 9 s. Returns the attempts charged before the resume.
 fn resumed(log: &mut Log, retry_attempts: u32) -> u32 {
-    let holder = Action::Acquire(asked("holder", 0));
-    assert!(matches!(
-        log.enter(0, Some(1), holder).0,
-        Outcome::Granted(_)
-    ));
-    let wait = asked("waiter", retry_attempts);
-    let queued = log.enter(0, Some(2), Action::Acquire(wait.clone())).0;
-    assert_eq!(queued, Outcome::Queued);
-    log.enter(
-        4_000,
-        None,
-        Action::DetachNode {
-            node: 2,
-            incarnation: 1,
-        },
-    );
-    let (_, events) = log.enter(7_100, None, Action::Expire);
+    let holder = log.run("acquire job holder lease=100000");
+    assert!(matches!(holder, Outcome::Granted(_)));
+    let wait = format!("job waiter lease=100000 window=60000 retries={retry_attempts}");
+    assert_eq!(log.run_on(2, &format!("acquire {wait}")).0, Outcome::Queued);
+    log.at(4_000).own("detach-node 2 1");
+    let (_, events) = log.at(7_100).own("expire");
     let [
         Event::WaitEnded {
             outcome:
@@ -104,12 +39,8 @@ fn resumed(log: &mut Log, retry_attempts: u32) -> u32 {
     else {
         panic!("{events:?}");
     };
-    let resume = Resume {
-        acquire: wait,
-        waited_ms: 9_000,
-        attempts: *attempts,
-    };
-    let queued = log.enter(9_000, Some(2), Action::Resume(resume)).0;
+    let resume = format!("resume {wait} waited=9000 attempts={attempts}");
+    let queued = log.at(9_000).run_on(2, &resume).0;
     assert_eq!(queued, Outcome::Queued);
     *attempts
 }
@@ -120,13 +51,7 @@ fn a_resumed_wait_is_charged_as_if_it_had_never_been_interrupted() {
     let attempts = resumed(&mut log, 60);
     // Its ticket expired at 7 s, however late an entry removed it.
     assert_eq!(attempts, 8);
-    let release = evermind_lock::command::Release {
-        caller: KeyId(1),
-        key: Key::new("job").unwrap(),
-        holder: Holder::new("holder").unwrap(),
-        idempotency: None,
-    };
-    let (_, events) = log.enter(20_000, Some(1), Action::Release(release));
+    let (_, events) = log.at(20_000).run_on(1, "release job holder");
     let [
         Event::WaitEnded {
             outcome: Outcome::Granted(granted),
@@ -147,9 +72,9 @@ fn the_window_of_a_resumed_wait_stays_and_no_attempt_is_charged_twice() {
     for retry_attempts in [0, 1, 2, 60] {
         let mut log = Log::new();
         resumed(&mut log, retry_attempts);
-        let (_, events) = log.enter(59_999, None, Action::Expire);
+        let (_, events) = log.at(59_999).own("expire");
         assert!(events.is_empty(), "{events:?}");
-        let (_, events) = log.enter(60_001, None, Action::Expire);
+        let (_, events) = log.at(60_001).own("expire");
         assert!(
             matches!(&*events, [Event::WaitEnded { outcome: Outcome::Refused(Refusal::LockHeld {
                 reason: HeldReason::WindowPassed,
@@ -165,11 +90,5 @@ fn the_window_of_a_resumed_wait_stays_and_no_attempt_is_charged_twice() {
 
 #[test]
 fn a_resume_without_an_operation_is_ignored() {
-    let mut log = Log::new();
-    let resume = Action::Resume(Resume {
-        acquire: asked("x", 1),
-        waited_ms: 0,
-        attempts: 1,
-    });
-    assert_eq!(log.enter(0, None, resume).0, Outcome::Stale);
+    assert_eq!(Log::new().own("resume job x").0, Outcome::Stale);
 }

@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 
 use evermind_lock::audit::AuditEvent;
 use evermind_lock::command::{
-    Action, Attachment, AuditId, Command, Description, LicenceId, OpId, Operation, Share, Stamp,
+    Action, Attachment, AuditId, Command, Description, LicenceId, LockMode, OpId, Operation, Stamp,
 };
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::member::Member;
@@ -21,7 +21,7 @@ use evermind_lock::table::{ApplyBudget, AttachmentState, EntryContext, LockTable
 use evermind_lock::view::{PageSize, WaiterView, WaitersPage};
 
 use crate::actions::action;
-use crate::formats::Samples;
+use crate::formats::{Samples, decoded};
 use crate::line::{Line, number, op};
 use crate::text::{decision_text, licence_text, outcome_text};
 
@@ -87,10 +87,7 @@ impl Script {
         let action = action(line)?;
         let operation = match &action {
             _ if line.options.get("op") == Some(&"none") => None,
-            Action::Extend(_)
-            | Action::Release(_)
-            | Action::ExtendSeveral(_)
-            | Action::ReleaseSeveral(_) => Some(self.operation(line)?),
+            Action::Extend(_) | Action::Release(_) => Some(self.operation(line)?),
             acquire if acquire.as_acquire().is_some() => Some(self.operation(line)?),
             _ if line.options.contains_key("op") => Some(self.operation(line)?),
             _ => None,
@@ -179,13 +176,15 @@ impl Script {
                 // What most locks do not have.
                 [
                     ", description: Description { owner: None, metadata: None }",
-                    ", share: Exclusive",
+                    ", mode: Exclusive",
                     ", keys: None",
                     ", fence_from: None",
                     ", holders: 1, permits: 0",
                 ]
                 .into_iter()
                 .fold(text, |text, absent| text.replace(absent, ""))
+                // The recorded outputs have this label.
+                .replace(", mode:", ", share:")
             }
             // Those since the last time.
             "events" => {
@@ -248,7 +247,8 @@ impl Script {
             }
             "restore" => {
                 let frozen = self.table.freeze();
-                let table = LockTable::restore(frozen.records()).map_err(|e| e.to_string())?;
+                let table = LockTable::restore(frozen.records().map(|record| decoded(&record)));
+                let table = table.map_err(|e| e.to_string())?;
                 table.check_invariants();
                 assert_eq!(table, self.table);
                 self.table = table.with_budget(self.apply_budget);
@@ -294,9 +294,9 @@ fn stored_text(table: &LockTable) -> String {
 }
 
 fn event_text(event: &LockEvent) -> String {
-    let share = match event.share() {
-        Share::Exclusive => String::new(),
-        share => format!(" {share:?}"),
+    let mode = match event.mode() {
+        LockMode::Exclusive => String::new(),
+        mode => format!(" {mode:?}"),
     };
     let described = event.description();
     let owner = described.and_then(|described| described.owner.as_ref());
@@ -307,7 +307,7 @@ fn event_text(event: &LockEvent) -> String {
         at_ms,
         ..
     } = event;
-    format!("@{at_ms} {}: {change:?}{share}{owner}", resource.key)
+    format!("@{at_ms} {}: {change:?}{mode}{owner}", resource.key)
 }
 
 fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
@@ -337,13 +337,11 @@ fn waiters_text(page: &WaitersPage) -> String {
         };
         let (ticket, waited_ms) = (waiter.ticket, waiter.waited_ms);
         let Description { owner, metadata } = &waiter.description;
-        let share = match waiter.share {
-            Share::Exclusive => String::new(),
-            share => format!(" {share:?}"),
+        let mode = match waiter.mode {
+            LockMode::Exclusive => String::new(),
+            mode => format!(" {mode:?}"),
         };
-        format!(
-            "ticket {ticket}{connected}, waited {waited_ms} ms, {owner:?} {metadata:?}{share}\n"
-        )
+        format!("ticket {ticket}{connected}, waited {waited_ms} ms, {owner:?} {metadata:?}{mode}\n")
     };
     let waiters: String = page.waiters.iter().map(text).collect();
     format!("{waiters}next {:?}", page.next_after)

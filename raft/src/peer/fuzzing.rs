@@ -361,7 +361,9 @@ pub fn samples() -> Vec<Vec<u8>> {
 }
 
 fn sample_commands() -> Vec<evermind_lock::command::Command> {
-    use evermind_lock::command::{Acquire, Action, Command, KeyId, OpId, Operation, Release};
+    use evermind_lock::command::{
+        Acquire, Action, Claim, Command, KeyId, OpId, Operation, Release,
+    };
     use evermind_lock::names::{Holder, Key};
 
     let key = Key::new("a/b").expect("a key");
@@ -376,9 +378,8 @@ fn sample_commands() -> Vec<evermind_lock::command::Command> {
     });
     let acquire = Action::Acquire(Acquire {
         caller: KeyId(1),
-        key: key.clone(),
+        claim: Claim::exclusive(key.clone(), 10_000),
         holder: holder.clone(),
-        lease_ms: 10_000,
         retry_attempts: 10,
         window_ms: 5_000,
         fifo: true,
@@ -386,7 +387,7 @@ fn sample_commands() -> Vec<evermind_lock::command::Command> {
     });
     let release = Action::Release(Release {
         caller: KeyId(1),
-        key,
+        keys: key.into(),
         holder,
         idempotency: None,
     });

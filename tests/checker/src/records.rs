@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 
 use evermind_lock::audit::AuditEvent;
-use evermind_lock::claim::ClaimTerms;
+use evermind_lock::claim::{Claim, LockMode};
 use evermind_lock::command::{ClientId, Description, KeyHash, KeyId, LicenceId, OpId, SessionId};
+use evermind_lock::key_set::KeySet;
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::licence::Period;
 use evermind_lock::member::Member;
@@ -53,7 +54,7 @@ pub enum TableRecord {
     /// The join token for which a node id is reserved.
     ReservedNode(u64),
     /// A lock whose holders or waiters use options that a plain lock record cannot store.
-    TermedLock(TermedLockRecord),
+    LockWithOptions(LockWithOptionsRecord),
     /// A session.
     Session(SessionRecord),
     /// The pinned limit of a semaphore, and its expiry in ms of cluster time.
@@ -138,7 +139,7 @@ pub struct LockRecord {
 
 /// A lock whose holders or waiters use options that a plain lock record cannot store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TermedLockRecord {
+pub struct LockWithOptionsRecord {
     /// The fields shared with a plain lock record.
     pub plain: LockRecord,
     /// The holders that `plain` cannot store.
@@ -146,7 +147,7 @@ pub struct TermedLockRecord {
     /// An active lock delay: its end in cluster time, and the token of the expired lease.
     pub delayed: Option<(u64, u64)>,
     /// The options that waiters requested, by ticket.
-    pub waiters: Vec<(u64, ClaimTerms)>,
+    pub waiters: Vec<(u64, OptionsRecord)>,
 }
 
 /// Holders of one resource.
@@ -166,7 +167,7 @@ pub struct HeldRecord {
     /// The holder, fencing token and expiry.
     pub grant: GrantRecord,
     /// The requested options.
-    pub terms: ClaimTerms,
+    pub terms: OptionsRecord,
     /// Cluster time of the grant, in ms.
     pub granted_ms: u64,
     /// The requested lease, in ms.
@@ -224,9 +225,9 @@ pub struct WaiterRecord {
     pub position_ends_ms: Option<u64>,
     /// The requests that get their outcome from this wait.
     pub names: Vec<RequestName>,
-    /// The requested options. Stored in [`TermedLockRecord`], not in this record.
+    /// The requested options. Stored in [`LockWithOptionsRecord`], not in this record.
     #[serde(skip)]
-    pub terms: ClaimTerms,
+    pub terms: OptionsRecord,
 }
 
 /// One HTTP request of a waiter.
@@ -430,3 +431,29 @@ pub fn difference(ours: &Records, theirs: &Records) -> Option<String> {
 
 #[cfg(test)]
 mod tests;
+
+/// The stored options of a holder or a waiter.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OptionsRecord {
+    pub(crate) mode: LockMode,
+    pub(crate) max_hold_ms: Option<u64>,
+    pub(crate) lock_delay_ms: u64,
+    pub(crate) session: Option<SessionId>,
+    pub(crate) keys: Option<KeySet>,
+}
+
+impl OptionsRecord {
+    pub(crate) fn of(claim: &Claim) -> Self {
+        Self {
+            mode: claim.mode,
+            max_hold_ms: claim.max_hold_ms,
+            lock_delay_ms: claim.lock_delay_ms,
+            session: claim.lifetime.session(),
+            keys: claim.keys.set().cloned(),
+        }
+    }
+
+    pub(crate) fn key_count(&self) -> u32 {
+        self.keys.as_ref().map_or(1, KeySet::count)
+    }
+}

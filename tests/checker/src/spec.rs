@@ -27,7 +27,6 @@ mod watched;
 use std::collections::{BTreeMap, BTreeSet};
 
 use evermind_lock::audit::AuditEvent;
-use evermind_lock::claim::Details;
 use evermind_lock::command::{
     Action, AuditId, Command, Description, KeyHash, KeyId, LicenceId, NodeId, OpId, SessionId,
 };
@@ -250,32 +249,13 @@ impl Model {
 
     fn act(&mut self, operation: Option<OpId>, action: Action) -> Outcome {
         match (action, operation) {
-            (Action::Acquire(acquire), Some(operation)) => {
-                self.acquire(operation, &acquire, Details::default())
-            }
-            (Action::AcquireAs(detailed), Some(operation)) => {
-                self.acquire(operation, &detailed.request, detailed.details)
-            }
-            (Action::Resume(resume), Some(operation)) => {
-                self.resume(operation, &resume, Details::default())
-            }
-            (Action::ResumeAs(detailed), Some(operation)) => {
-                self.resume(operation, &detailed.request, detailed.details)
-            }
-            (Action::Extend(extend), Some(_)) => self.extend(&extend, None),
-            (Action::Release(release), Some(_)) => self.release(&release, None),
-            (Action::ExtendSeveral(all), Some(_)) => self.extend(&all.request, Some(&all.keys)),
-            (Action::ReleaseSeveral(all), Some(_)) => self.release(&all.request, Some(&all.keys)),
+            (Action::Acquire(acquire), Some(operation)) => self.acquire(operation, &acquire, None),
+            (Action::Resume(resume), Some(operation)) => self.resume(operation, &resume),
+            (Action::Extend(extend), Some(_)) => self.extend(&extend),
+            (Action::Release(release), Some(_)) => self.release(&release),
             // Without an operation id it could take effect twice.
             (
-                Action::Acquire(_)
-                | Action::AcquireAs(_)
-                | Action::Resume(_)
-                | Action::ResumeAs(_)
-                | Action::Extend(_)
-                | Action::Release(_)
-                | Action::ExtendSeveral(_)
-                | Action::ReleaseSeveral(_),
+                Action::Acquire(_) | Action::Resume(_) | Action::Extend(_) | Action::Release(_),
                 None,
             ) => Outcome::Stale,
             (Action::KeepSessions(all), _) => self.keep_sessions(&all),
@@ -310,10 +290,14 @@ impl Model {
             (Action::CreateLicence(create), _) => self.create_licence(create),
             (Action::RevokeLicence(licence), _) => self.revoke(licence),
             (Action::UpdateLicence(update), _) => self.update(update),
-            (Action::CreateApiKey { licence, hash }, _) => self.create_key(&licence, hash, None),
-            (Action::CreateLimitedKey(create), _) => {
-                self.create_key(&create.licence, create.hash, Some(create.terms))
-            }
+            (
+                Action::CreateApiKey {
+                    licence,
+                    hash,
+                    terms,
+                },
+                _,
+            ) => self.create_key(&licence, hash, terms),
             (Action::BeginAudit(entry), _) => {
                 let id = self
                     .audit

@@ -17,7 +17,7 @@ use std::thread;
 use evermind_advice::advice::{Advice, advise};
 use evermind_advice::replay::{self, Job, Replay, run};
 use evermind_advice::{LockStatistics, LockSummary};
-use evermind_lock::lock_event::Asked;
+use evermind_lock::lock_event::AcquireParams;
 use evermind_lock::metering::retries;
 use evermind_lock::names::IdentityId;
 
@@ -106,10 +106,10 @@ struct World {
 }
 
 impl World {
-    fn new(seed: u64, clients: Clients) -> (Self, Asked) {
+    fn new(seed: u64, clients: Clients) -> (Self, AcquireParams) {
         let mut random = Random(seed);
         let work_ms = random.between(50.0, 2_000.0);
-        let asked = Asked {
+        let asked = AcquireParams {
             since_ms: 0,
             lease_ms: (work_ms * random.between(3.0, 300.0)) as u32,
             window_ms: (work_ms * random.between(2.0, 30.0)).min(300_000.0) as u32,
@@ -160,7 +160,7 @@ impl World {
 }
 
 /// Runs jobs, and returns the statistics that a node then has for the lock.
-fn watched(jobs: &[Job], asked: Asked) -> (Replay, LockStatistics, LockSummary) {
+fn watched(jobs: &[Job], asked: AcquireParams) -> (Replay, LockStatistics, LockSummary) {
     let mut statistics = LockStatistics::new(0);
     let mut now_ms = 0;
     let mut resource = None;
@@ -177,7 +177,7 @@ fn watched(jobs: &[Job], asked: Asked) -> (Replay, LockStatistics, LockSummary) 
     (replay, statistics, summary)
 }
 
-fn take(advice: &[Advice], asked: Asked) -> Asked {
+fn take(advice: &[Advice], asked: AcquireParams) -> AcquireParams {
     let mut then = asked;
     for advice in advice {
         match *advice {
@@ -192,7 +192,7 @@ fn take(advice: &[Advice], asked: Asked) -> Asked {
 }
 
 /// The advice on retries alone changes no wait, and costs what the recorded waits had predicted.
-fn check_retries(seed: u64, jobs: &[Job], asked: Asked, before: &Replay) {
+fn check_retries(seed: u64, jobs: &[Job], asked: AcquireParams, before: &Replay) {
     let then = take(&[], asked);
     let after = run(jobs, then, &mut |_| ());
     assert!(
@@ -278,7 +278,7 @@ impl Outcome {
         let then = take(&advice, asked);
         let recorded = replay::jobs(&statistics.arrivals(&lock.resource));
         let others = world.jobs(20_000);
-        let late = |asked: Asked| {
+        let late = |asked: AcquireParams| {
             let works = others.iter().filter(|job| job.work_ms < NEVER_MS);
             let late = works.filter(|job| job.work_ms > asked.lease_ms.into());
             late.count() as u64

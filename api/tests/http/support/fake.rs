@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
 use evermind_api::{Backend, Clock, Events, NewJoinToken, NodeStatus, PendingAcquire};
-use evermind_lock::claim::{Detailed, Details};
 use evermind_lock::command::{
     Acquire, Action, Command, KeyId, LicenceId, NodeId, OpId, Operation, SessionStep, Stamp,
 };
@@ -159,21 +158,19 @@ fn success(action: &Action) -> Outcome {
         return Outcome::Granted(Granted {
             holder: acquire.holder.clone(),
             fencing_token: 42,
-            expires_in_ms: acquire.lease_ms,
+            expires_in_ms: acquire.claim.lifetime.lease_ms(),
             waited_ms: 0,
             attempts: 1,
         });
     }
     match action {
-        Action::Extend(_) | Action::ExtendSeveral(_) => Outcome::Extended {
+        Action::Extend(_) => Outcome::Extended {
             fencing_token: 42,
             expires_in_ms: 7_000,
         },
-        Action::Release(_) | Action::ReleaseSeveral(_) => Outcome::Released,
+        Action::Release(_) => Outcome::Released,
         Action::CreateLicence(_) => Outcome::LicenceCreated(LicenceId(7)),
-        Action::CreateApiKey { .. } | Action::CreateLimitedKey(_) => {
-            Outcome::ApiKeyCreated(KeyId(12))
-        }
+        Action::CreateApiKey { .. } => Outcome::ApiKeyCreated(KeyId(12)),
         Action::ForceRelease(_) => Outcome::ForceReleased(Owner::new("bob").ok()),
         Action::SetLimit(_) => Outcome::LimitSet { permits: 5 },
         Action::Session(command) if command.step != SessionStep::Close => Outcome::SessionOpen {
@@ -221,8 +218,8 @@ impl Drop for FakeAcquire {
 impl Backend for Fake {
     type Pending = FakeAcquire;
 
-    fn acquire(&self, _: &IdentityId, request: Acquire, details: Details) -> FakeAcquire {
-        let action = Action::AcquireAs(Box::new(Detailed { details, request }));
+    fn acquire(&self, _: &IdentityId, request: Acquire) -> FakeAcquire {
+        let action = Action::Acquire(request);
         self.propose(&action);
         self.state.send_modify(|state| state.ends.begun += 1);
         FakeAcquire {

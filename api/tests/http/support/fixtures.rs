@@ -1,8 +1,7 @@
 //! Sets up the table of a fake node. Shared by the HTTP tests and the fuzz targets.
 
 use evermind_api::hash;
-use evermind_lock::claim::{Detailed, Details};
-use evermind_lock::command::{Acquire, Action, CreateLicence, Description, KeyId};
+use evermind_lock::command::{Acquire, Action, Claim, CreateLicence, Description, KeyId};
 use evermind_lock::licence::Period;
 use evermind_lock::names::{Holder, IdentityId, Key, LicenceName, Metadata, Owner};
 
@@ -34,28 +33,25 @@ impl Fake {
         self.apply(Action::CreateApiKey {
             licence: hash(b"third"),
             hash: hash(b"acme"),
+            terms: None,
         });
     }
 
     /// Acquires a lock for 5 s, or joins its queue.
     pub(crate) fn claim(&self, caller: KeyId, key: &str, holder: &str) {
-        let request = Acquire {
+        let mut request = Acquire {
             caller,
-            key: Key::new(key).expect("a valid key"),
+            claim: Claim::exclusive(Key::new(key).expect("a valid key"), 5_000),
             holder: Holder::new(holder).expect("a valid uuid"),
-            lease_ms: 5_000,
             retry_attempts: 1,
             window_ms: 60_000,
             fifo: true,
             idempotency: None,
         };
-        let details = Details {
-            description: Description {
-                owner: Owner::new("ann@desk:12").ok(),
-                metadata: Metadata::new(r#"{"job":7}"#).ok(),
-            },
-            ..Details::default()
+        request.claim.description = Description {
+            owner: Owner::new("ann@desk:12").ok(),
+            metadata: Metadata::new(r#"{"job":7}"#).ok(),
         };
-        self.apply(Action::AcquireAs(Box::new(Detailed { details, request })));
+        self.apply(Action::Acquire(request));
     }
 }

@@ -109,8 +109,9 @@ impl Fake {
 
 fn describe(action: &Action) -> Option<String> {
     Some(match action {
-        Action::AcquireAs(all) if all.details.is_empty() => return None,
-        Action::Extend(_) | Action::Release(_) => return None,
+        Action::Acquire(_) | Action::Extend(_) | Action::Release(_) if action.level() == 1 => {
+            return None;
+        }
         Action::CreateLicence(CreateLicence {
             name,
             identity,
@@ -125,7 +126,7 @@ fn describe(action: &Action) -> Option<String> {
             format!("update {id} {name:?} {limit:?} {expires_ms:?}")
         }
         Action::RevokeLicence(id) => format!("revoke {}", id.0),
-        Action::CreateApiKey { .. } | Action::CreateLimitedKey(_) => "create key".into(),
+        Action::CreateApiKey { .. } => "create key".into(),
         Action::DeleteApiKey { .. } => "delete key".into(),
         Action::DeleteApiKeyById { licence, key } => {
             format!("delete key {} of {}", key.0, licence.0)

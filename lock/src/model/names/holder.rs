@@ -102,7 +102,13 @@ impl fmt::Debug for Holder {
 
 impl Serialize for Holder {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&self.text())
+        match &self.0 {
+            // bincode writes bytes exactly like a string. This skips the UTF-8 check.
+            Form::Uuid(uuid) if !serializer.is_human_readable() => {
+                serializer.serialize_bytes(&format(uuid))
+            }
+            _ => serializer.serialize_str(&self.text()),
+        }
     }
 }
 
@@ -116,11 +122,18 @@ impl<'de> Deserialize<'de> for Holder {
                 write!(f, "1 to {HOLDER_BYTES_MAX} visible ASCII characters")
             }
 
+            fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Holder, E> {
+                if let Some(uuid) = parse(bytes) {
+                    return Ok(Holder::uuid(uuid));
+                }
+                self.visit_str(std::str::from_utf8(bytes).map_err(E::custom)?)
+            }
+
             fn visit_str<E: Error>(self, text: &str) -> Result<Holder, E> {
                 Holder::new(text).map_err(E::custom)
             }
         }
-        deserializer.deserialize_str(Text)
+        deserializer.deserialize_bytes(Text)
     }
 }
 
@@ -213,6 +226,11 @@ mod tests {
             let text = std::str::from_utf8(&text).unwrap();
             prop_assert_eq!(parse(text.as_bytes()), Some(bytes));
             prop_assert_eq!(Holder::new(text).unwrap(), Holder::uuid(bytes));
+            let config = bincode::config::standard();
+            let stored = bincode::serde::encode_to_vec(Holder::uuid(bytes), config).unwrap();
+            prop_assert_eq!(&stored, &bincode::serde::encode_to_vec(text, config).unwrap());
+            let read = bincode::serde::decode_from_slice::<Holder, _>(&stored, config);
+            prop_assert_eq!(read.unwrap().0, Holder::uuid(bytes));
         }
 
         #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::record::{Answer, Found, KeptRequest, RequestState};
+use super::record::{Answer, DedupRecord, Found, RequestState};
 use crate::command::{ClientOperation, Settled};
 use crate::ensure::ensure;
 use crate::limits::{
@@ -28,7 +28,7 @@ pub struct ClientRecord {
     last_sequence: u64,
     /// By sequence, in order. A settled one is kept only while it waits: its waiter lists it. Shared
     /// with copies of the table, as a client may have many.
-    operations: Arc<Vec<(u64, KeptRequest)>>,
+    operations: Arc<Vec<(u64, DedupRecord)>>,
 }
 
 impl ClientRecord {
@@ -60,16 +60,16 @@ impl ClientRecord {
         heard_ms.saturating_add(CLIENT_SILENCE_MS)
     }
 
-    pub(super) fn operations(&self) -> &[(u64, KeptRequest)] {
+    pub(super) fn operations(&self) -> &[(u64, DedupRecord)] {
         &self.operations
     }
 
-    pub(super) fn operation(&self, sequence: u64) -> Option<&KeptRequest> {
+    pub(super) fn operation(&self, sequence: u64) -> Option<&DedupRecord> {
         let at = self.position(sequence).ok()?;
         Some(&self.operations[at].1)
     }
 
-    fn operation_mut(&mut self, sequence: u64) -> Option<&mut KeptRequest> {
+    fn operation_mut(&mut self, sequence: u64) -> Option<&mut DedupRecord> {
         let at = self.position(sequence).ok()?;
         Some(&mut Arc::make_mut(&mut self.operations)[at].1)
     }
@@ -130,7 +130,7 @@ impl ClientRecord {
     }
 
     /// Keeps what became of an operation. `closes`: it is the last that is ever applied.
-    pub(super) fn keep(&mut self, sequence: u64, closes: bool, kept: KeptRequest, now_ms: u64) {
+    pub(super) fn keep(&mut self, sequence: u64, closes: bool, kept: DedupRecord, now_ms: u64) {
         self.last_ms = now_ms;
         if closes {
             self.last_sequence = sequence;

@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::client_record::ClientRecord;
-use super::record::{Answer, Found, KeptRequest, Lookup, RequestSlot, SlotAt};
+use super::record::{Answer, DedupRecord, Found, Lookup, RequestSlot, SlotAt};
 use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::command::ClientOperation;
 use crate::ensure::ensure;
@@ -196,8 +196,10 @@ impl Clients {
     /// Keeps what became of an operation.
     pub(super) fn keep(
         &mut self,
-        (client, sequence, closes): (&ClientKey, u64, bool),
-        kept: KeptRequest,
+        client: &ClientKey,
+        sequence: u64,
+        closes: bool,
+        kept: DedupRecord,
         now_ms: u64,
     ) {
         crate::mutant!(CloseWithoutTombstone: if closes && !kept.is_open() { return self.remove(client) });

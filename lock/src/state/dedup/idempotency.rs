@@ -6,20 +6,20 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::record::{Answer, Found, KeptRequest, Lookup, RequestSlot, RequestState, SlotAt};
+use super::record::{Answer, DedupRecord, Found, Lookup, RequestSlot, RequestState, SlotAt};
 use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::ensure::ensure;
 use crate::level::DIGEST_LEVEL;
 use crate::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
 use crate::outcome::{Limit, Refusal};
-use crate::request::{DigestId, IdempotencyId, KeptId, KeyDigest};
+use crate::request::{DedupId, DigestId, IdempotencyId, KeyDigest};
 use crate::state::changed::Changed;
 use crate::state::shares::Shares;
 
 /// One operation with an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyRecord {
-    pub(crate) request: KeptRequest,
+    pub(crate) request: DedupRecord,
     /// Unique and rising: the order of records that expire at the same time.
     sequence: u64,
     /// When the record expires; `None` while the acquire waits.
@@ -30,21 +30,21 @@ pub struct IdempotencyRecord {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
     /// Records that expire, by the time and their sequence.
-    deadlines: ChunkedMap<KeptId>,
+    deadlines: ChunkedMap<DedupId>,
     shares: Shares,
     /// The number of records that are named by a text.
     texts: usize,
 }
 
 impl Index {
-    fn count(&mut self, id: &KeptId, before: usize, after: usize) {
+    fn count(&mut self, id: &DedupId, before: usize, after: usize) {
         self.shares.change(id.identity(), before, after);
-        if matches!(id, KeptId::Text(_)) {
+        if matches!(id, DedupId::Text(_)) {
             self.texts = self.texts + after - before;
         }
     }
 
-    fn of(records: &CowMap<KeptId, IdempotencyRecord>) -> Self {
+    fn of(records: &CowMap<DedupId, IdempotencyRecord>) -> Self {
         let mut index = Self::default();
         for (id, record) in records.iter() {
             index.count(id, 0, 1);
@@ -60,10 +60,10 @@ impl Index {
 /// The store of all idempotency records.
 #[derive(Debug)]
 pub(crate) struct IdempotencyRecords {
-    records: CowMap<KeptId, IdempotencyRecord>,
+    records: CowMap<DedupId, IdempotencyRecord>,
     next_sequence: u64,
     index: Index,
-    pub(crate) changed: Changed<KeptId>,
+    pub(crate) changed: Changed<DedupId>,
 }
 
 impl IdempotencyRecords {
@@ -71,7 +71,7 @@ impl IdempotencyRecords {
         Self::restore(CowMap::new(hash_key), 1)
     }
 
-    pub(crate) fn restore(records: CowMap<KeptId, IdempotencyRecord>, next_sequence: u64) -> Self {
+    pub(crate) fn restore(records: CowMap<DedupId, IdempotencyRecord>, next_sequence: u64) -> Self {
         Self {
             index: Index::of(&records),
             records,
@@ -80,7 +80,7 @@ impl IdempotencyRecords {
         }
     }
 
-    pub(crate) fn records(&self) -> &CowMap<KeptId, IdempotencyRecord> {
+    pub(crate) fn records(&self) -> &CowMap<DedupId, IdempotencyRecord> {
         &self.records
     }
 
@@ -89,14 +89,14 @@ impl IdempotencyRecords {
     }
 
     /// The name of the record of a key, in a cluster of this level.
-    pub(super) fn id_of(&self, id: IdempotencyId, level: u8) -> KeptId {
+    pub(super) fn id_of(&self, id: IdempotencyId, level: u8) -> DedupId {
         // An expired record decides too. A disconnect can renew it, so a second record under the
         // digest could come to stand beside it.
-        let has_text = || self.records.get(&KeptId::Text(id.clone())).is_some();
+        let has_text = || self.records.get(&DedupId::Text(id.clone())).is_some();
         if level < DIGEST_LEVEL || self.index.texts > 0 && has_text() {
-            return KeptId::Text(id);
+            return DedupId::Text(id);
         }
-        KeptId::Digest(DigestId {
+        DedupId::Digest(DigestId {
             digest: KeyDigest::of(&id.key),
             identity: id.identity,
             operation: id.operation,
@@ -106,7 +106,7 @@ impl IdempotencyRecords {
     /// What is known of an operation with this key.
     pub(super) fn look_up(
         &self,
-        id: KeptId,
+        id: DedupId,
         fingerprint: [u8; 16],
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
@@ -133,7 +133,7 @@ impl IdempotencyRecords {
         })))
     }
 
-    pub(super) fn insert(&mut self, id: KeptId, request: KeptRequest, now_ms: u64) {
+    pub(super) fn insert(&mut self, id: DedupId, request: DedupRecord, now_ms: u64) {
         // Replaces the record of an earlier grant that was released, and one that has expired.
         self.remove(&id);
         let sequence = self.next_sequence;
@@ -155,7 +155,7 @@ impl IdempotencyRecords {
     }
 
     /// Gives an acquire that waited its answer.
-    pub(super) fn resolve(&mut self, id: &KeptId, answer: Answer, now_ms: u64) {
+    pub(super) fn resolve(&mut self, id: &DedupId, answer: Answer, now_ms: u64) {
         // A record that is not open belongs to an earlier acquire. It is replaced when this one is
         // kept.
         let record = self.records.get(id);
@@ -164,7 +164,7 @@ impl IdempotencyRecords {
         }
     }
 
-    pub(super) fn remove(&mut self, id: &KeptId) {
+    pub(super) fn remove(&mut self, id: &DedupId) {
         let Some(record) = self.records.remove(id) else {
             return;
         };
@@ -176,17 +176,17 @@ impl IdempotencyRecords {
     }
 
     /// What an acquire cost, if it was granted with this token.
-    pub(super) fn granted_with(&self, id: &KeptId, token: u64) -> Option<u32> {
+    pub(super) fn granted_with(&self, id: &DedupId, token: u64) -> Option<u32> {
         self.records.get(id)?.request.granted_with(token)
     }
 
     /// A grant was released. A retry is not charged again.
-    pub(super) fn give_credit(&mut self, id: &KeptId, attempts: u32, now_ms: u64) {
+    pub(super) fn give_credit(&mut self, id: &DedupId, attempts: u32, now_ms: u64) {
         self.change(id, RequestState::Paid { attempts }, now_ms);
     }
 
     /// Changes a record. It expires later from now on.
-    fn change(&mut self, id: &KeptId, state: RequestState, now_ms: u64) {
+    fn change(&mut self, id: &DedupId, state: RequestState, now_ms: u64) {
         let Some(record) = self.records.get_mut(id) else {
             return;
         };
@@ -204,7 +204,7 @@ impl IdempotencyRecords {
     }
 
     /// The first record that has expired.
-    pub(crate) fn first_expired(&self, now_ms: u64) -> Option<&KeptId> {
+    pub(crate) fn first_expired(&self, now_ms: u64) -> Option<&DedupId> {
         let ((until_ms, _), id) = self.index.deadlines.first()?;
         (until_ms < now_ms).then_some(id)
     }

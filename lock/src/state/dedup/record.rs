@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 use crate::ids::SessionId;
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::Refusal;
-use crate::request::{ClientKey, KeptId, OperationKind, RequestId};
+use crate::request::{ClientKey, DedupId, OperationKind, RequestId};
 
 /// An operation that is recognised when it is repeated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct KeptRequest {
+pub(crate) struct DedupRecord {
     /// A digest of the request.
     pub(super) fingerprint: [u8; 16],
     pub(super) state: RequestState,
@@ -111,7 +111,7 @@ impl RequestSlot {
 }
 
 pub(super) enum SlotAt {
-    Key(KeptId),
+    Key(DedupId),
     Client {
         client: ClientKey,
         sequence: u64,
@@ -119,7 +119,7 @@ pub(super) enum SlotAt {
     },
 }
 
-impl KeptRequest {
+impl DedupRecord {
     /// Whether the acquire still waits.
     pub(crate) fn is_open(&self) -> bool {
         self.open().is_some()

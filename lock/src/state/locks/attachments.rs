@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::lock::Lock;
-use super::queue::WaitingRequest;
+use super::waiter::WaitingRequest;
 use crate::collections::CowMap;
 use crate::ids::{KeyId, NodeId, OpId};
 use crate::names::Resource;

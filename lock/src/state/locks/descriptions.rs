@@ -1,14 +1,13 @@
 //! What holders and waiters say about themselves.
 
-use std::collections::BTreeMap;
-
 use crate::collections::{CowMap, HashKey};
 use crate::description::{ClaimId, Description};
 use crate::ensure::ensure;
 use crate::limits::{DESCRIPTION_BYTES_MAX, DESCRIPTION_BYTES_PER_IDENTITY_MAX};
-use crate::names::{Holder, IdentityId, Resource};
+use crate::names::{Holder, Resource};
 use crate::outcome::Limit;
 use crate::state::changed::Changed;
+use crate::state::shares::Shares;
 
 /// One description for each holder and waiter that has one. They are records of their own: a lock whose clients say
 /// nothing costs no byte more, and a long queue stays a small record.
@@ -16,8 +15,7 @@ use crate::state::changed::Changed;
 pub(crate) struct Descriptions {
     records: CowMap<ClaimId, Description>,
     /// Derived: the bytes of each identity that has any.
-    bytes: BTreeMap<IdentityId, usize>,
-    total_bytes: usize,
+    bytes: Shares,
     pub(crate) changed: Changed<ClaimId>,
 }
 
@@ -27,10 +25,8 @@ impl Descriptions {
     }
 
     pub(crate) fn restore(records: CowMap<ClaimId, Description>) -> Self {
-        let bytes = bytes(&records);
         Self {
-            total_bytes: bytes.values().sum(),
-            bytes,
+            bytes: bytes(&records),
             records,
             changed: Changed::default(),
         }
@@ -40,31 +36,28 @@ impl Descriptions {
         &self.records
     }
 
-    /// The bound that a new description would exceed. Each of several keys has a copy: `width` of them.
+    /// The bound that a new description would exceed. Each of several keys has a copy: `key_count` of them.
     pub(crate) fn limit(
         &self,
         resource: &Resource,
-        new: Option<&Description>,
-        width: u32,
+        new: &Description,
+        key_count: u32,
     ) -> Option<Limit> {
-        let new = new.filter(|new| !new.is_empty())?;
-        let new_bytes = new.bytes() * width as usize;
-        let of_identity = self.bytes.get(&resource.identity).copied();
-        let is_full = self.total_bytes + new_bytes > DESCRIPTION_BYTES_MAX
-            || of_identity.unwrap_or(0) + new_bytes > DESCRIPTION_BYTES_PER_IDENTITY_MAX;
+        if new.is_empty() {
+            return None;
+        }
+        let new_bytes = new.bytes() * key_count as usize;
+        let is_full = self.bytes.total() + new_bytes > DESCRIPTION_BYTES_MAX
+            || self.bytes.own(&resource.identity) + new_bytes > DESCRIPTION_BYTES_PER_IDENTITY_MAX;
         is_full.then_some(Limit::Descriptions)
     }
 
     /// Keeps what a new holder or waiter says.
-    pub(crate) fn add(&mut self, resource: &Resource, holder: &Holder, new: Option<Description>) {
-        let Some(new) = new.filter(|new| !new.is_empty()) else {
-            return;
-        };
+    pub(crate) fn add(&mut self, resource: &Resource, holder: &Holder, new: &Description) {
         self.remove(resource, holder);
         let id = ClaimId::new(resource, holder);
-        self.total_bytes += new.bytes();
-        *self.bytes.entry(resource.identity.clone()).or_default() += new.bytes();
-        self.records.insert(id.clone(), new);
+        self.bytes.change(&resource.identity, 0, new.bytes());
+        self.records.insert(id.clone(), new.clone());
         self.changed.added(id);
     }
 
@@ -86,24 +79,18 @@ impl Descriptions {
             return;
         };
         self.changed.dropped(id);
-        self.total_bytes -= old.bytes();
-        if let Some(bytes) = self.bytes.get_mut(&resource.identity) {
-            *bytes -= old.bytes();
-            if *bytes == 0 {
-                self.bytes.remove(&resource.identity);
-            }
-        }
+        self.bytes.change(&resource.identity, old.bytes(), 0);
     }
 
     /// Whether the counts match the records.
     pub(crate) fn is_index_true(&self) -> bool {
-        bytes(&self.records) == self.bytes && self.total_bytes == self.bytes.values().sum::<usize>()
+        bytes(&self.records) == self.bytes
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {
         ensure!(
-            self.total_bytes <= DESCRIPTION_BYTES_MAX
-                && (self.bytes.values()).all(|bytes| *bytes <= DESCRIPTION_BYTES_PER_IDENTITY_MAX),
+            self.bytes.total() <= DESCRIPTION_BYTES_MAX
+                && self.bytes.largest() <= DESCRIPTION_BYTES_PER_IDENTITY_MAX,
             "the descriptions are too long"
         );
         ensure!(
@@ -116,10 +103,10 @@ impl Descriptions {
     }
 }
 
-fn bytes(records: &CowMap<ClaimId, Description>) -> BTreeMap<IdentityId, usize> {
-    let mut bytes = BTreeMap::new();
+fn bytes(records: &CowMap<ClaimId, Description>) -> Shares {
+    let mut bytes = Shares::default();
     for (id, description) in records.iter() {
-        *bytes.entry(id.resource.identity.clone()).or_default() += description.bytes();
+        bytes.change(&id.resource.identity, 0, description.bytes());
     }
     bytes
 }

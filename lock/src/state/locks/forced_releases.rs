@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::description::ClaimId;
 use crate::ensure::ensure;
 use crate::limits::{
-    FORCED_RELEASE_MS, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
-    FORCED_RELEASES_PER_LOCK_MAX,
+    FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX, FORCED_RELEASES_PER_LOCK_MAX,
 };
 use crate::names::{Holder, Owner, Reason, Resource};
 use crate::outcome::Refusal;
@@ -53,27 +52,15 @@ impl ForcedReleases {
         &self.records
     }
 
-    /// Notes that a lease was ended. `expires_at_ms`: when it would have ended.
-    pub(crate) fn add(
-        &mut self,
-        id: ClaimId,
-        (fencing_token, expires_at_ms): (u64, u64),
-        (owner, reason): (Option<Owner>, Reason),
-        now_ms: u64,
-    ) {
+    /// Records a forced release, evicting another record if a limit is reached.
+    pub(crate) fn add(&mut self, id: ClaimId, release: ForcedRelease) {
         self.remove(&id);
-        let until_ms = expires_at_ms.min(now_ms.saturating_add(FORCED_RELEASE_MS));
-        let release = ForcedRelease {
-            fencing_token,
-            owner,
-            reason,
-            until_ms,
-        };
         if let Some(first) = self.displaced_by(&id.resource).cloned() {
             self.remove(&first);
         }
         self.shares.change(&id.resource.identity, 0, 1);
-        self.ends.insert((until_ms, fencing_token, id.clone()));
+        self.ends
+            .insert((release.until_ms, release.fencing_token, id.clone()));
         Arc::make_mut(&mut self.records).insert(id.clone(), release);
         self.changed.added(id);
     }
@@ -133,9 +120,7 @@ impl ForcedReleases {
 
     /// Forgets what a uuid lost: it acquires the lock again.
     pub(crate) fn forget(&mut self, resource: &Resource, holder: &Holder) {
-        if !self.records.is_empty() {
-            self.remove(&ClaimId::new(resource, holder));
-        }
+        self.remove(&ClaimId::new(resource, holder));
     }
 
     /// Removes one record that has expired. Returns whether there was one.
@@ -206,12 +191,13 @@ mod tests {
                 key: Key::new(key).unwrap(),
             };
             let id = ClaimId::new(&resource, &Holder::new(&token.to_string()).unwrap());
-            all.add(
-                id.clone(),
-                (token, 1_000),
-                (None, Reason::new("stuck").unwrap()),
-                0,
-            );
+            let release = ForcedRelease {
+                fencing_token: token,
+                owner: None,
+                reason: Reason::new("stuck").unwrap(),
+                until_ms: 1_000,
+            };
+            all.add(id.clone(), release);
             id
         };
         let quiet = force("quiet", "k");

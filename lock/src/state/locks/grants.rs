@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
 use super::grant::{Grant, SoleRequest};
-use super::holders::{Holders, HoldersRecord, TermedGrant};
-use crate::claim::{ClaimTerms, Share};
+use super::holders::{Holders, Holding};
+use super::waiter::Waiter;
+use crate::claim::{ClaimOptions, LockMode, NO_OPTIONS};
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
 use crate::names::Holder;
@@ -20,30 +19,10 @@ pub(crate) enum Grants {
     /// The holder of a lock without terms of its own, as nearly all are. Takes no more memory than an `Option`.
     One(Grant),
     /// All others.
-    Termed(Arc<Holders>),
+    Many(Arc<Holders>),
     /// The lock has no holder, and stays closed until this cluster time. With the fencing token of the lease that has
     /// expired.
     Delayed(u64, u64),
-}
-
-impl Serialize for Grants {
-    /// Only locks without terms are serialised with this: see [`crate::state::locks::lock::TermedLock`].
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Self::None => None::<&Grant>.serialize(serializer),
-            Self::One(grant) => Some(grant).serialize(serializer),
-            Self::Termed(_) | Self::Delayed(..) => {
-                Err(serde::ser::Error::custom("it has a format of its own"))
-            }
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for Grants {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let grant = Option::<Grant>::deserialize(deserializer)?;
-        Ok(grant.map_or(Self::None, Self::One))
-    }
 }
 
 impl Grants {
@@ -53,40 +32,50 @@ impl Grants {
     }
 
     /// Whether one more holder fits beside those there are.
-    pub(crate) fn admits(&self, share: Share) -> bool {
+    pub(crate) fn admits(&self, mode: LockMode) -> bool {
         match self {
             Self::None => true,
             Self::One(_) | Self::Delayed(..) => false,
-            Self::Termed(holders) => holders.admits(share),
+            Self::Many(holders) => holders.admits(mode),
         }
     }
 
     #[inline]
     fn holders(&self) -> Option<&Holders> {
         match self {
-            Self::Termed(holders) => Some(holders),
+            Self::Many(holders) => Some(holders),
             _ => None,
         }
     }
 
-    fn one(&self) -> Option<&Grant> {
+    /// Returns `false` if no claim can be granted in addition to the current ones.
+    #[inline]
+    pub(super) fn may_be_shared(&self) -> bool {
+        self.holders().is_some()
+    }
+
+    /// Returns the last ms of the lock delay and the token of the expired grant, during a delay.
+    pub(crate) fn delay(&self) -> Option<(u64, u64)> {
         match self {
+            Self::Delayed(until_ms, token) => Some((*until_ms, *token)),
+            _ => None,
+        }
+    }
+
+    /// Returns the grants, oldest first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Grant> {
+        let one = match self {
             Self::One(grant) => Some(grant),
             _ => None,
-        }
-    }
-
-    /// Oldest first.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Grant> {
-        let termed = self.holders().into_iter().flat_map(Holders::iter);
-        let termed = termed.map(|held| &held.grant);
-        self.one().into_iter().chain(termed)
+        };
+        let many = self.holders().into_iter().flat_map(Holders::iter);
+        one.into_iter().chain(many.map(|held| &held.grant))
     }
 
     pub(crate) fn of(&self, holder: &Holder) -> Option<&Grant> {
         match self {
             Self::One(grant) => (grant.holder == *holder).then_some(grant),
-            Self::Termed(holders) => holders.of(holder).map(|held| &held.grant),
+            Self::Many(holders) => holders.of(holder).map(|held| &held.grant),
             Self::None | Self::Delayed(..) => None,
         }
     }
@@ -94,44 +83,40 @@ impl Grants {
     pub(crate) fn with_token(&self, fencing_token: u64) -> Option<&Grant> {
         match self {
             Self::One(grant) => (grant.fencing_token == fencing_token).then_some(grant),
-            Self::Termed(holders) => Some(&holders.with_token(fencing_token)?.grant),
+            Self::Many(holders) => Some(&holders.with_token(fencing_token)?.grant),
             Self::None | Self::Delayed(..) => None,
         }
     }
 
     /// The grant with this token, if it has terms of its own.
-    pub(crate) fn termed(&self, fencing_token: u64) -> Option<&TermedGrant> {
+    pub(super) fn holding(&self, fencing_token: u64) -> Option<&Holding> {
         self.holders()?.with_token(fencing_token)
     }
 
     /// The oldest grant, if it has terms of its own.
-    pub(super) fn first(&self) -> Option<&TermedGrant> {
+    pub(super) fn first(&self) -> Option<&Holding> {
         self.holders()?.iter().next()
     }
 
     /// The keys that the holder has locked together; `None` if it is only this one.
     #[inline]
     pub(crate) fn keys(&self) -> Option<&KeySet> {
-        self.first()?.terms.keys.as_ref()
+        self.first()?.options.keys.as_ref()
     }
 
-    /// The session of the grant with this token.
-    pub(crate) fn session_of(&self, fencing_token: u64) -> Option<SessionId> {
-        self.termed(fencing_token)?.terms.session
-    }
-
-    /// What a grant takes of the resource.
-    pub(crate) fn share_of(&self, fencing_token: u64) -> Share {
-        let termed = self.termed(fencing_token);
-        termed.map_or(Share::Exclusive, |held| held.terms.share)
+    /// Returns the options of the grant with this token.
+    #[inline]
+    pub(crate) fn options_of(&self, fencing_token: u64) -> &ClaimOptions {
+        let held = self.holding(fencing_token);
+        held.map_or(&NO_OPTIONS, |held| &held.options)
     }
 
     /// What the oldest holder takes. All holders are of one kind.
-    pub(crate) fn share(&self) -> Option<Share> {
+    pub(crate) fn mode(&self) -> Option<LockMode> {
         match self {
             Self::None => None,
-            Self::One(_) | Self::Delayed(..) => Some(Share::Exclusive),
-            Self::Termed(holders) => Some(holders.share()),
+            Self::One(_) | Self::Delayed(..) => Some(LockMode::Exclusive),
+            Self::Many(holders) => Some(holders.mode()),
         }
     }
 
@@ -144,7 +129,7 @@ impl Grants {
     pub(crate) fn fence_from(&self) -> Option<u64> {
         match self {
             Self::One(grant) => Some(grant.fencing_token),
-            Self::Termed(holders) => Some(holders.fence_from()),
+            Self::Many(holders) => Some(holders.fence_from),
             Self::None | Self::Delayed(..) => None,
         }
     }
@@ -180,7 +165,7 @@ impl Grants {
         match self {
             Self::None => None,
             Self::One(grant) => Some((grant.expires_at_ms, grant.fencing_token)),
-            Self::Termed(holders) => {
+            Self::Many(holders) => {
                 let first = &holders.first_to_expire()?.grant;
                 // The others end with their sessions.
                 (first.expires_at_ms < u64::MAX)
@@ -199,23 +184,27 @@ impl Grants {
         };
         match self {
             Self::One(grant) if !grant.is_expired(now_ms) => Self::One(renewed(grant)),
-            Self::Termed(holders) => {
-                let mut record = HoldersRecord::from(&*holders);
-                record.grants.retain(|held| {
-                    !held.grant.is_expired(now_ms) && held.terms.session.is_none_or(&is_live)
+            Self::Many(holders) => {
+                let live = holders.iter().filter(|held| {
+                    !held.grant.is_expired(now_ms) && held.options.session.is_none_or(&is_live)
                 });
-                for held in &mut record.grants {
+                let live = live.cloned().map(|held| {
                     let expires_at_ms = held.grant.expires_at_ms;
-                    held.grant = renewed(held.grant.clone());
-                    if held.terms.session.is_some() {
-                        held.grant.expires_at_ms = expires_at_ms;
+                    let mut grant = renewed(held.grant);
+                    if held.options.session.is_some() {
+                        grant.expires_at_ms = expires_at_ms;
                     }
-                    held.granted_ms = now_ms;
-                }
-                if record.grants.is_empty() {
+                    Holding {
+                        grant,
+                        granted_ms: now_ms,
+                        ..held
+                    }
+                });
+                let holders = Holders::new(live, holders.phase_below, holders.fence_from);
+                if holders.is_empty() {
                     return Self::None;
                 }
-                Self::Termed(Arc::new(record.into()))
+                Self::Many(Arc::new(holders))
             }
             Self::Delayed(until_ms, _) if until_ms >= now_ms => self,
             Self::None | Self::One(_) | Self::Delayed(..) => Self::None,
@@ -227,7 +216,7 @@ impl Grants {
         match self {
             Self::None => 0,
             Self::One(_) | Self::Delayed(..) => 1,
-            Self::Termed(holders) => holders.len(),
+            Self::Many(holders) => holders.len(),
         }
     }
 
@@ -235,71 +224,77 @@ impl Grants {
     #[inline]
     pub(super) fn oldest_session(&self) -> Option<(SessionId, u64)> {
         let oldest = self.first()?;
-        Some((oldest.terms.session?, oldest.grant.fencing_token))
+        Some((oldest.options.session?, oldest.grant.fencing_token))
     }
 
     /// Changes the grant of a holder. The holder and its token must stay.
     pub(super) fn change(&mut self, holder: &Holder, change: impl FnOnce(&mut Grant)) {
         match self {
             Self::One(grant) if grant.holder == *holder => change(grant),
-            Self::Termed(holders) => {
+            Self::Many(holders) => {
                 Arc::make_mut(holders).change(holder, |held| change(&mut held.grant));
             }
             Self::None | Self::One(_) | Self::Delayed(..) => {}
         }
     }
 
-    /// # Panics
-    /// If the grant is not admitted: two holders of an exclusive lock must never exist.
-    pub(super) fn add(&mut self, grant: Grant) {
-        assert!(self.is_empty(), "a second grant on a held resource");
-        *self = Self::One(grant);
-    }
-
-    /// Adds a grant with terms. `next_ticket`: of the next request that waits.
+    /// Adds the grant for a waiter's claim. `next_ticket` is the ticket of the next new waiter.
     ///
     /// # Panics
-    /// As [`add`](Self::add).
-    pub(super) fn add_termed(&mut self, grant: TermedGrant, next_ticket: u64) {
-        assert!(
-            self.admits(grant.terms.share),
-            "a grant that does not fit beside the others"
-        );
-        if let Self::Termed(holders) = self {
-            Arc::make_mut(holders).insert(grant);
-        } else {
-            *self = Self::Termed(Arc::new(Holders::first(grant, next_ticket)));
-        }
-    }
-
-    /// Makes an exclusive holder a shared one.
-    pub(super) fn downgrade(&mut self, now_ms: u64, next_ticket: u64) {
-        let mut held = match std::mem::take(self) {
-            Self::One(grant) => TermedGrant {
-                lease_ms: grant.length_ms.into(),
-                terms: ClaimTerms::default(),
-                granted_ms: now_ms,
-                grant,
-            },
-            Self::Termed(holders) => {
-                let mut record = HoldersRecord::from(&*holders);
-                record.grants.remove(0)
-            }
-            other => {
-                *self = other;
-                return;
-            }
+    /// If the grant conflicts with a current one: an exclusive lock must never have two holders.
+    #[inline]
+    pub(super) fn add(&mut self, grant: Grant, waiter: &Waiter, now_ms: u64, next_ticket: u64) {
+        let Some(options) = waiter.options.as_deref() else {
+            assert!(self.is_empty(), "a second grant on a held resource");
+            *self = Self::One(grant);
+            return;
         };
-        held.terms.share = Share::Shared;
-        held.terms.lock_delay_ms = 0;
-        *self = Self::Termed(Arc::new(Holders::first(held, next_ticket)));
+        assert!(
+            self.admits(options.mode),
+            "a grant conflicts with the current holders"
+        );
+        let held = Holding {
+            grant,
+            options: options.clone(),
+            granted_ms: now_ms,
+            lease_ms: waiter.lease_ms,
+        };
+        match self {
+            Self::Many(holders) => Arc::make_mut(holders).insert(held),
+            _ => *self = Self::starting_with(held, next_ticket),
+        }
     }
 
-    /// See [`Holders::set_limit`].
-    pub(super) fn set_limit(&mut self, limit: u32) {
-        if let Self::Termed(holders) = self {
-            Arc::make_mut(holders).set_limit(limit);
-        }
+    /// Starts a new phase, with its first holder.
+    fn starting_with(held: Holding, next_ticket: u64) -> Self {
+        let fence_from = held.grant.fencing_token;
+        Self::Many(Arc::new(Holders::new([held], next_ticket, fence_from)))
+    }
+
+    /// Downgrades an exclusive holder to a shared one.
+    pub(super) fn downgrade(&mut self, now_ms: u64, next_ticket: u64) {
+        let mut held = match (&*self, self.first()) {
+            (Self::One(grant), _) => Holding {
+                grant: grant.clone(),
+                options: NO_OPTIONS.clone(),
+                granted_ms: now_ms,
+                lease_ms: grant.length_ms.into(),
+            },
+            (_, Some(held)) => held.clone(),
+            (_, None) => return,
+        };
+        held.options.mode = LockMode::Shared;
+        held.options.lock_delay_ms = 0;
+        *self = Self::starting_with(held, next_ticket);
+    }
+
+    /// See [`Holders::options_mut`].
+    pub(super) fn options_mut(&mut self) -> impl Iterator<Item = &mut ClaimOptions> {
+        let holders = match self {
+            Self::Many(holders) => Some(Arc::make_mut(holders)),
+            _ => None,
+        };
+        holders.into_iter().flat_map(Holders::options_mut)
     }
 
     /// Removes a grant, and returns its holder. `expired_ms`: cluster time if its lease has expired. Then the lock may
@@ -308,20 +303,20 @@ impl Grants {
         &mut self,
         fencing_token: u64,
         expired_ms: Option<u64>,
-    ) -> Option<(Holder, Share)> {
+    ) -> Option<(Holder, LockMode)> {
         match self {
             Self::One(grant) if grant.fencing_token == fencing_token => {
                 let holder = grant.holder.clone();
                 *self = Self::None;
-                Some((holder, Share::Exclusive))
+                Some((holder, LockMode::Exclusive))
             }
-            Self::Termed(holders) => {
+            Self::Many(holders) => {
                 let holders = Arc::make_mut(holders);
-                let TermedGrant { grant, terms, .. } = holders.remove(fencing_token)?;
+                let Holding { grant, options, .. } = holders.remove(fencing_token)?;
                 if holders.is_empty() {
-                    let until_ms = grant.expires_at_ms.saturating_add(terms.lock_delay_ms);
+                    let until_ms = grant.expires_at_ms.saturating_add(options.lock_delay_ms);
                     crate::mutant!(DelayAfterRelease: let expired_ms = expired_ms.or(Some(0)));
-                    let is_delayed = terms.lock_delay_ms > 0
+                    let is_delayed = options.lock_delay_ms > 0
                         && expired_ms.is_some_and(|now_ms| until_ms >= now_ms);
                     *self = if is_delayed {
                         Self::Delayed(until_ms, fencing_token)
@@ -329,7 +324,7 @@ impl Grants {
                         Self::None
                     };
                 }
-                Some((grant.holder, terms.share))
+                Some((grant.holder, options.mode))
             }
             Self::None | Self::One(_) | Self::Delayed(..) => None,
         }

@@ -2,33 +2,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
 use super::grant::Grant;
-use crate::claim::{ClaimTerms, Share};
+use crate::claim::{ClaimOptions, LockMode};
 use crate::ensure::ensure;
 use crate::limits::{HOLDERS_PER_RESOURCE_MAX, MAX_HOLD_LEASES, MAX_HOLD_MS_MIN, PERMITS_MAX};
 use crate::names::Holder;
 
 /// A grant with its terms.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TermedGrant {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Holding {
     pub(crate) grant: Grant,
-    pub(crate) terms: ClaimTerms,
+    pub(crate) options: ClaimOptions,
     /// Cluster time of the grant.
     pub(crate) granted_ms: u64,
     /// The lease that the acquire asked for.
     pub(crate) lease_ms: u64,
 }
 
-impl TermedGrant {
+impl Holding {
     /// The cluster time past which the lease cannot be extended. `has_waiters`: whether it keeps others out.
     ///
     /// Without a bound, shared holders that come and go and extend would keep an exclusive request waiting for ever.
     pub(crate) fn latest_end_ms(&self, has_waiters: bool) -> Option<u64> {
-        let max_ms = match (self.terms.max_hold_ms, self.terms.share) {
+        let max_ms = match (self.options.max_hold_ms, self.options.mode) {
             (Some(max_ms), _) => max_ms,
-            (None, Share::Exclusive) => return None,
+            (None, LockMode::Exclusive) => return None,
             (None, _) if !has_waiters => return None,
             (None, _) => (self.lease_ms.saturating_mul(MAX_HOLD_LEASES)).max(MAX_HOLD_MS_MIN),
         };
@@ -39,12 +37,12 @@ impl TermedGrant {
 /// All holders of one resource. Never empty inside a [`crate::state::locks::grants::Grants`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Holders {
-    by_token: BTreeMap<u64, TermedGrant>,
+    by_token: BTreeMap<u64, Holding>,
     /// Shared requests with lower tickets have waited since before the first of these grants. They are granted too,
     /// although an exclusive request may wait before them.
-    phase_below: u64,
+    pub(crate) phase_below: u64,
     /// The fencing token of the first grant since the resource was free.
-    fence_from: u64,
+    pub(crate) fence_from: u64,
     /// Derived: the token of each holder.
     tokens: BTreeMap<Holder, u64>,
     /// Derived: the ends of the leases, with their tokens.
@@ -53,55 +51,28 @@ pub(crate) struct Holders {
     permits: u64,
 }
 
-/// The format of [`Holders`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct HoldersRecord {
-    pub(crate) grants: Vec<TermedGrant>,
-    pub(crate) phase_below: u64,
-    pub(crate) fence_from: u64,
-}
-
-impl From<HoldersRecord> for Holders {
-    fn from(record: HoldersRecord) -> Self {
-        let mut holders = Self {
-            phase_below: record.phase_below,
-            fence_from: record.fence_from,
-            ..Self::default()
-        };
-        for grant in record.grants {
-            holders.insert(grant);
-        }
-        holders
-    }
-}
-
-impl From<&Holders> for HoldersRecord {
-    fn from(holders: &Holders) -> Self {
-        Self {
-            grants: holders.by_token.values().cloned().collect(),
-            phase_below: holders.phase_below,
-            fence_from: holders.fence_from,
-        }
-    }
-}
-
 impl Holders {
-    /// The first holder since the resource was free. `next_ticket`: of the next request that waits.
-    pub(super) fn first(grant: TermedGrant, next_ticket: u64) -> Self {
+    pub(crate) fn new(
+        all: impl IntoIterator<Item = Holding>,
+        phase_below: u64,
+        fence_from: u64,
+    ) -> Self {
         let mut holders = Self {
-            phase_below: next_ticket,
-            fence_from: grant.grant.fencing_token,
+            phase_below,
+            fence_from,
             ..Self::default()
         };
-        holders.insert(grant);
+        for held in all {
+            holders.insert(held);
+        }
         holders
     }
 
     /// Whether one more holder fits beside them.
-    pub(super) fn admits(&self, share: Share) -> bool {
-        let fits = match (self.share(), share) {
-            (Share::Shared, Share::Shared) => true,
-            (Share::Permits { limit, .. }, Share::Permits { permits, .. }) => {
+    pub(super) fn admits(&self, mode: LockMode) -> bool {
+        let fits = match (self.mode(), mode) {
+            (LockMode::Shared, LockMode::Shared) => true,
+            (LockMode::Permits { limit, .. }, LockMode::Permits { permits, .. }) => {
                 crate::mutant!(OnePermitTooMany: let limit = limit + 1);
                 self.permits + u64::from(permits) <= u64::from(limit)
             }
@@ -111,55 +82,51 @@ impl Holders {
     }
 
     /// The share of the oldest holder. The others have one of the same kind.
-    pub(super) fn share(&self) -> Share {
+    pub(super) fn mode(&self) -> LockMode {
         let first = self.by_token.first_key_value();
-        first.map_or(Share::Exclusive, |(_, held)| held.terms.share)
+        first.map_or(LockMode::Exclusive, |(_, held)| held.options.mode)
     }
 
     /// Whether a shared request with this ticket may pass an exclusive one that waits before it.
     pub(super) fn is_in_phase(&self, ticket: u64) -> bool {
-        ticket < self.phase_below && self.admits(Share::Shared)
-    }
-
-    pub(super) fn fence_from(&self) -> u64 {
-        self.fence_from
+        ticket < self.phase_below && self.admits(LockMode::Shared)
     }
 
     pub(super) fn permits(&self) -> u64 {
         self.permits
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &TermedGrant> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Holding> {
         self.by_token.values()
     }
 
-    pub(super) fn of(&self, holder: &Holder) -> Option<&TermedGrant> {
+    pub(super) fn of(&self, holder: &Holder) -> Option<&Holding> {
         self.with_token(*self.tokens.get(holder)?)
     }
 
-    pub(super) fn with_token(&self, fencing_token: u64) -> Option<&TermedGrant> {
+    pub(super) fn with_token(&self, fencing_token: u64) -> Option<&Holding> {
         self.by_token.get(&fencing_token)
     }
 
     /// The holder whose lease ends first.
-    pub(super) fn first_to_expire(&self) -> Option<&TermedGrant> {
+    pub(super) fn first_to_expire(&self) -> Option<&Holding> {
         self.with_token(self.ends.first()?.1)
     }
 
-    pub(super) fn insert(&mut self, grant: TermedGrant) {
+    pub(super) fn insert(&mut self, grant: Holding) {
         let token = grant.grant.fencing_token;
         self.tokens.insert(grant.grant.holder.clone(), token);
         self.ends.insert((grant.grant.expires_at_ms, token));
-        self.permits += u64::from(grant.terms.share.permits());
+        self.permits += u64::from(grant.options.mode.permits());
         self.by_token.insert(token, grant);
     }
 
-    pub(super) fn remove(&mut self, fencing_token: u64) -> Option<TermedGrant> {
+    pub(super) fn remove(&mut self, fencing_token: u64) -> Option<Holding> {
         let removed = self.by_token.remove(&fencing_token)?;
         self.tokens.remove(&removed.grant.holder);
         self.ends
             .remove(&(removed.grant.expires_at_ms, fencing_token));
-        self.permits -= u64::from(removed.terms.share.permits());
+        self.permits -= u64::from(removed.options.mode.permits());
         Some(removed)
     }
 
@@ -172,7 +139,7 @@ impl Holders {
     }
 
     /// Changes the grant of a holder. The holder and its token must stay.
-    pub(super) fn change(&mut self, holder: &Holder, change: impl FnOnce(&mut TermedGrant)) {
+    pub(super) fn change(&mut self, holder: &Holder, change: impl FnOnce(&mut Holding)) {
         if let Some(token) = self.tokens.get(holder).copied()
             && let Some(mut held) = self.remove(token)
         {
@@ -181,22 +148,20 @@ impl Holders {
         }
     }
 
-    /// Gives the semaphore another limit. What is held stays, even if it is more.
-    pub(super) fn set_limit(&mut self, limit: u32) {
-        for held in self.by_token.values_mut() {
-            held.terms.share = held.terms.share.with_limit(limit);
-        }
+    /// Returns the options of every holder. The caller must not change the permits.
+    pub(super) fn options_mut(&mut self) -> impl Iterator<Item = &mut ClaimOptions> {
+        self.by_token.values_mut().map(|held| &mut held.options)
     }
 
     pub(super) fn check(&self) -> Result<(), String> {
-        let share = self.share();
+        let mode = self.mode();
         let kinds_agree = (self.by_token.values()).all(|held| {
-            held.terms.share.limit() == share.limit()
-                && (self.by_token.len() == 1 || held.terms.share != Share::Exclusive)
+            held.options.mode.limit() == mode.limit()
+                && (self.by_token.len() == 1 || held.options.mode != LockMode::Exclusive)
         });
         ensure!(kinds_agree, "holders of different kinds hold one resource");
         ensure!(
-            share.limit().is_none_or(|limit| limit <= PERMITS_MAX),
+            mode.limit().is_none_or(|limit| limit <= PERMITS_MAX),
             "a semaphore has too many permits"
         );
         ensure!(

@@ -26,7 +26,7 @@ pub(super) struct Index {
     /// The free resources that a wait for several keys is first for, by its ticket.
     ready: BTreeMap<u64, BTreeSet<Resource>>,
     /// How many grants and waits have several keys.
-    pub(super) several: usize,
+    pub(super) multi_key: usize,
     /// Resources that an attached waiter waits for, by the session and the fencing token of their oldest holder.
     pub(super) with_session: BTreeMap<(SessionId, u64), Resource>,
     /// Only identities that have any.
@@ -38,7 +38,7 @@ pub(super) struct Index {
 pub(super) struct Counts {
     pub(super) leases: usize,
     pub(super) waiters: usize,
-    /// Those of the waiters that can add a lease: see [`crate::state::locks::queue::Waiter::adds_lease`].
+    /// Those of the waiters that can add a lease: see [`crate::state::locks::waiter::Waiter::adds_lease`].
     pub(super) sharing: usize,
 }
 
@@ -66,7 +66,7 @@ impl Indexed {
         let grantable = first.and_then(|first| lock.grantable_of(first));
         Self {
             lease,
-            grantable: grantable.map(|ticket| (ticket, lock.queue.width_of(ticket))),
+            grantable: grantable.map(|ticket| (ticket, lock.queue.key_count_of(ticket))),
         }
     }
 }
@@ -100,12 +100,11 @@ impl Index {
             });
             let leading = lock.queue.iter().filter(|waiter| waiter.leads(resource));
             for waiter in leading {
-                index.several += usize::from(waiter.keys().is_some());
-                let deadlines = (waiter.ends_ms(), waiter.ticket_expires_ms);
-                index.add_waiter(resource, waiter.ticket, deadlines);
+                index.multi_key += usize::from(waiter.keys().is_some());
+                index.add_waiter(resource, waiter.ticket, waiter.deadlines());
             }
             let keys = lock.grants.keys();
-            index.several += usize::from(keys.is_some_and(|keys| keys.is_led_by(resource)));
+            index.multi_key += usize::from(keys.is_some_and(|keys| keys.is_led_by(resource)));
             index.add(&Indexed::of(lock, resource), resource);
             index.move_session(resource, None, lock.contended_session(resource));
         }
@@ -121,10 +120,10 @@ impl Index {
             Some((ticket, 1)) => {
                 self.grantable.insert(ticket, resource.clone());
             }
-            Some((ticket, width)) => {
+            Some((ticket, key_count)) => {
                 let ready = self.ready.entry(ticket).or_default();
                 ready.insert(resource.clone());
-                if ready.len() == width as usize
+                if ready.len() == key_count as usize
                     && let Some(first) = ready.first()
                 {
                     self.grantable.insert(ticket, first.clone());
@@ -137,9 +136,9 @@ impl Index {
         if let Some((at, is_contended)) = indexed.lease {
             self.leases(is_contended).remove(&at);
         }
-        if let Some((ticket, width)) = indexed.grantable {
+        if let Some((ticket, key_count)) = indexed.grantable {
             self.grantable.remove(&ticket);
-            if width > 1
+            if key_count > 1
                 && let Some(ready) = self.ready.get_mut(&ticket)
             {
                 ready.remove(resource);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Locks;
 use super::index::Index;
-use super::queue::Waiter;
+use super::waiter::Waiter;
 use crate::ensure::ensure;
 use crate::limits::{
     ATTACHMENTS_PER_WAITER_MAX, FENCING_TOKEN_MAX, IDEMPOTENCY_KEYS_PER_WAITER_MAX, LEASE_MS_MAX,
@@ -38,9 +38,9 @@ impl Locks {
                 self.check_copies(resource),
                 "a claim on {name} and other keys is not the same on all"
             );
-            let mut shares = lock.queue.iter().map(Waiter::share);
+            let mut modes = lock.queue.iter().map(Waiter::mode);
             ensure!(
-                shares.all(|share| lock.check_kind(share).is_ok()),
+                modes.all(|mode| lock.check_kind(mode).is_ok()),
                 "requests of different kinds wait for {name}"
             );
             for grant in lock.grants.iter() {

@@ -4,14 +4,14 @@
 //! leads: deadlines, attachments and sessions refer to it. Most clusters have no such claim, and pay nothing for them.
 
 use super::Locks;
-use super::queue::Waiter;
+use super::waiter::Waiter;
 use crate::key_set::KeySet;
 use crate::names::{Holder, Resource};
 
 impl Locks {
     /// The keys of a holder's grant, if there are several.
     pub(super) fn keys_of_holder(&self, resource: &Resource, holder: &Holder) -> Option<KeySet> {
-        if self.index.several == 0 {
+        if self.index.multi_key == 0 {
             return None;
         }
         let grants = &self.get(resource)?.grants;
@@ -20,7 +20,7 @@ impl Locks {
 
     /// The keys of a grant, if there are several.
     pub(crate) fn keys_of_grant(&self, resource: &Resource, fencing_token: u64) -> Option<KeySet> {
-        if self.index.several == 0 {
+        if self.index.multi_key == 0 {
             return None;
         }
         let grants = &self.get(resource)?.grants;
@@ -30,24 +30,24 @@ impl Locks {
 
     /// The resource under which a wait for several keys is kept; `None` if it is for one.
     pub(crate) fn lead_of_wait(&self, resource: &Resource, ticket: u64) -> Option<Resource> {
-        if self.index.several == 0 {
+        if self.index.multi_key == 0 {
             return None;
         }
         let keys = self.waiter(resource, ticket)?.keys()?;
-        Some(keys.lead(&resource.identity))
+        Some(resource.with_key(keys.first()))
     }
 
     /// The number of keys that a waiter waits for.
-    pub(crate) fn width_of_wait(&self, resource: &Resource, ticket: u64) -> u32 {
-        if self.index.several == 0 {
+    pub(crate) fn key_count_of_wait(&self, resource: &Resource, ticket: u64) -> u32 {
+        if self.index.multi_key == 0 {
             return 1;
         }
-        self.waiter(resource, ticket).map_or(1, Waiter::width)
+        self.waiter(resource, ticket).map_or(1, Waiter::key_count)
     }
 
     /// Whether a waiter that is the next on one of its keys is the next on all of them.
     pub(crate) fn is_ready(&self, ticket: u64) -> bool {
-        self.index.several == 0 || self.index.grantable.contains_key(&ticket)
+        self.index.multi_key == 0 || self.index.grantable.contains_key(&ticket)
     }
 
     /// Whether a waiter can be granted as soon as a client is connected.
@@ -58,11 +58,12 @@ impl Locks {
             return lock.is_none_or(|lock| {
                 // A free key may be kept for an earlier wait.
                 let first = lock.queue.first_attached();
-                let kept = first.filter(|first| *first < ticket && lock.queue.width_of(*first) > 1);
-                lock.grants.admits(waiter.share()) && kept.is_none()
+                let kept =
+                    first.filter(|first| *first < ticket && lock.queue.key_count_of(*first) > 1);
+                lock.grants.admits(waiter.mode()) && kept.is_none()
             });
         };
-        keys.resources(&resource.identity).all(|resource| {
+        resource.each(Some(keys)).all(|resource| {
             self.get(&resource).is_none_or(|lock| {
                 let first = lock.queue.first_attached();
                 lock.grants.is_empty() && first.is_none_or(|first| first >= ticket)
@@ -75,10 +76,7 @@ impl Locks {
         let Some(waiter) = self.waiter(resource, ticket).cloned() else {
             return;
         };
-        let Some(keys) = waiter.keys() else {
-            return;
-        };
-        for other in keys.resources(&resource.identity).skip(1) {
+        for other in resource.others(waiter.keys()) {
             self.change(&other, |lock| {
                 lock.queue.change(ticket, |copy| *copy = waiter.clone())
             });
@@ -95,7 +93,7 @@ impl Locks {
             keys.is_none_or(|keys| {
                 let leads = keys.is_led_by(resource);
                 let others = if leads { usize::MAX } else { 1 };
-                let mut others = keys.resources(&resource.identity).take(others);
+                let mut others = resource.each(Some(keys)).take(others);
                 keys.contains(&resource.key) && others.all(|other| is_same(&other))
             })
         };

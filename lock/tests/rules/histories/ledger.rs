@@ -151,7 +151,7 @@ fn granted_to(acquire: &Acquire, outcome: &Outcome) -> Option<(Resource, Holder)
     };
     let resource = Resource {
         identity: identity(u8::try_from(acquire.caller.0).ok()?),
-        key: acquire.key.clone(),
+        key: acquire.claim.keys.first().clone(),
     };
     Some((resource, granted.holder.clone()))
 }
@@ -362,7 +362,7 @@ impl Ledger {
         let caller = u8::try_from(acquire.caller.0).unwrap_or_default();
         let resource = Resource {
             identity: identity(caller),
-            key: acquire.key.clone(),
+            key: acquire.claim.keys.first().clone(),
         };
         let name = name_of(acquire);
         // A repeated request waits with the first request's holder, and changes nothing.

@@ -116,6 +116,7 @@ impl World {
             enter(Action::CreateApiKey {
                 licence: licence_key(caller),
                 hash: KeyHash([caller; 32]),
+                terms: None,
             });
         }
     }

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use evermind_lock::lock_event::{Asked, LockChange, LockEvent, LockUse};
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, LockUse};
 use evermind_lock::names::{IdentityId, Key, Resource};
 use futures_util::FutureExt as _;
 
@@ -19,7 +19,7 @@ fn event(identity: &str, key: &str, token: u64) -> LockEvent {
         change: LockChange::Granted(token, None),
         at_ms: 0,
         details: None,
-        asked: Asked::default(),
+        asked: AcquireParams::default(),
     }
 }
 

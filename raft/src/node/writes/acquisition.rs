@@ -7,8 +7,8 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::claim::{ClaimTerms, Detailed, Details};
 use evermind_lock::command::{Acquire, Action, Attachment, OpId};
+use evermind_lock::description::Description;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{Decision, Outcome};
 use evermind_lock::table::LockTable;
@@ -47,16 +47,11 @@ enum Stage {
 
 impl Acquisition {
     /// Below cluster version 2, the description is dropped, and other lock options are refused.
-    pub(crate) fn start(
-        state: &Arc<NodeState>,
-        acquire: Acquire,
-        resource: Resource,
-        mut details: Details,
-    ) -> Self {
+    pub(crate) fn start(state: &Arc<NodeState>, mut acquire: Acquire, resource: Resource) -> Self {
         let mut is_refused = false;
-        if !details.is_empty() && state.table.read(LockTable::level) < DETAILED {
-            is_refused = details.terms != ClaimTerms::default();
-            details = Details::default();
+        if !acquire.claim.is_plain() && state.table.read(LockTable::level) < DETAILED {
+            is_refused = acquire.claim.has_options();
+            acquire.claim.description = Description::default();
         }
         let since = state.clock.since_boot();
         let mut acquisition = Self {
@@ -65,7 +60,6 @@ impl Acquisition {
             holder: acquire.holder.clone(),
             resumable: (acquire.window_ms > 0).then(|| Resumable {
                 acquire: acquire.clone(),
-                details: details.clone(),
                 since,
             }),
         };
@@ -76,14 +70,7 @@ impl Acquisition {
             acquisition.stage = Stage::Refused(NodeError::NotUpgraded);
             return acquisition;
         }
-        let action = if details.is_empty() {
-            Action::Acquire(acquire)
-        } else {
-            Action::AcquireAs(Box::new(Detailed {
-                details,
-                request: acquire,
-            }))
-        };
+        let action = Action::Acquire(acquire);
         let submitted = acquisition.submit(state, action, window, send_within);
         acquisition.stage = match submitted {
             Ok(operation) => Stage::Open {
@@ -122,15 +109,7 @@ impl Acquisition {
         let (resume, rest) = resumable.resume(answer, waited)?;
         let is_idempotent = resume.acquire.idempotency.is_some();
         let send_within = is_idempotent.then(|| SEND_IDEMPOTENT_WITHIN.saturating_sub(waited));
-        let details = resumable.details.clone();
-        let action = if details.is_empty() {
-            Action::Resume(resume)
-        } else {
-            Action::ResumeAs(Box::new(Detailed {
-                details,
-                request: resume,
-            }))
-        };
+        let action = Action::Resume(resume);
         self.submit(state, action, rest, send_within).ok()
     }
 

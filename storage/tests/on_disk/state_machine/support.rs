@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use evermind_lock::command::{
-    Acquire, Action, Command, Extend, KeyHash, KeyId, OpId, Operation, Release, Stamp,
+    Acquire, Action, Claim, Command, Extend, KeyHash, KeyId, OpId, Operation, Release, Stamp,
 };
 use evermind_lock::names::{Holder, IdentityId, Key};
 use evermind_lock::outcome::Event;
@@ -107,9 +107,11 @@ impl Log {
     pub(crate) fn lease(&mut self) -> Entry {
         let action = Action::Acquire(Acquire {
             caller: KeyId(1),
-            key: Key::new(&format!("lease-{}", self.next)).unwrap(),
+            claim: Claim::exclusive(
+                Key::new(&format!("lease-{}", self.next)).unwrap(),
+                86_400_000,
+            ),
             holder: Holder::new("h").unwrap(),
-            lease_ms: 86_400_000,
             retry_attempts: 0,
             window_ms: 0,
             fifo: false,
@@ -155,9 +157,8 @@ impl Log {
         match self.random.below(10) {
             0..=5 => Action::Acquire(Acquire {
                 caller,
-                key,
+                claim: Claim::exclusive(key, 1 + self.random.below(5_000)),
                 holder,
-                lease_ms: 1 + self.random.below(5_000),
                 retry_attempts: 3,
                 window_ms: self.random.below(2) * self.random.below(3_000),
                 fifo: true,
@@ -165,14 +166,14 @@ impl Log {
             }),
             6 => Action::Extend(Extend {
                 caller,
-                key,
+                keys: key.into(),
                 holder,
                 extend_by_ms: 1 + self.random.below(5_000),
                 idempotency,
             }),
             7 | 8 => Action::Release(Release {
                 caller,
-                key,
+                keys: key.into(),
                 holder,
                 idempotency,
             }),

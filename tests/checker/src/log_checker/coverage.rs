@@ -15,7 +15,14 @@ pub(super) struct Coverage(BTreeMap<String, u64>);
 
 impl Coverage {
     pub(super) fn action(&mut self, action: &Action) {
-        self.count(format!("action {}", variant(action)));
+        let has_two_layouts = action.as_acquire().is_some()
+            || matches!(
+                action,
+                Action::Extend(_) | Action::Release(_) | Action::CreateApiKey { .. }
+            );
+        let is_newer = has_two_layouts && action.level() > 1;
+        let suffix = if is_newer { " with options" } else { "" };
+        self.count(format!("action {}{suffix}", variant(action)));
     }
 
     pub(super) fn outcome(&mut self, outcome: &Outcome) {

@@ -88,25 +88,31 @@ impl Logged {
     pub(super) fn new(index: u64, command: &Command, names: &Names<'_>) -> Option<(OpId, Self)> {
         let operation = command.operation?.id;
         let (caller, key, holder, idempotency, op) = match &command.action {
-            Action::Extend(e) => {
+            Action::Extend(e) if e.keys.count() == 1 => {
                 let op = LoggedOp::Extend {
                     extend_by_ms: e.extend_by_ms,
                 };
-                (e.caller, &e.key, &e.holder, &e.idempotency, op)
+                (e.caller, e.keys.first(), &e.holder, &e.idempotency, op)
             }
-            Action::Release(r) => {
+            Action::Release(r) if r.keys.count() == 1 => {
                 let op = LoggedOp::Release;
-                (r.caller, &r.key, &r.holder, &r.idempotency, op)
+                (r.caller, r.keys.first(), &r.holder, &r.idempotency, op)
             }
             other => {
                 let a = other.as_acquire()?;
                 let op = LoggedOp::Acquire {
-                    lease_ms: a.lease_ms,
+                    lease_ms: a.claim.lifetime.lease_ms(),
                     retry_attempts: a.retry_attempts,
                     fifo: a.fifo,
                     window_ms: a.window_ms,
                 };
-                (a.caller, &a.key, &a.holder, &a.idempotency, op)
+                (
+                    a.caller,
+                    a.claim.keys.first(),
+                    &a.holder,
+                    &a.idempotency,
+                    op,
+                )
             }
         };
         let is_acquire = matches!(op, LoggedOp::Acquire { .. });

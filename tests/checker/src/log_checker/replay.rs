@@ -207,7 +207,7 @@ impl Replay<'_> {
             }
             return;
         }
-        if matches!(command.action, Action::Resume(_) | Action::ResumeAs(_)) {
+        if matches!(command.action, Action::Resume(_)) {
             self.note_resumed(operation, &logged, verdict);
         }
         let uuid = (logged.lock.clone(), logged.uuid.clone());

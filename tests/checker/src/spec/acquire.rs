@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use evermind_lock::claim::{ClaimTerms, Details, Share};
-use evermind_lock::command::{Acquire, OpId, Resume};
-use evermind_lock::key_set::KeySet;
+use evermind_lock::claim::LockMode;
+use evermind_lock::command::{Acquire, Description, OpId, Resume};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{Granted, HeldReason, Limit, Outcome, Refusal};
@@ -19,7 +18,7 @@ use super::limits::{
 };
 use super::several::locks_of;
 use super::{Model, no};
-use crate::records::{HeldRecord, KeptAnswer, KeptState, RequestName, WaiterRecord};
+use crate::records::{HeldRecord, KeptAnswer, KeptState, OptionsRecord, RequestName, WaiterRecord};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Terms {
@@ -42,7 +41,8 @@ pub(super) struct Attempt {
     /// For an acquire that resumes after its waiter was dropped: how long it had waited, and what it was
     /// charged.
     pub(super) resumed: Option<(u64, u32)>,
-    pub(super) details: Details,
+    pub(super) options: OptionsRecord,
+    pub(super) description: Description,
 }
 
 impl Attempt {
@@ -52,44 +52,30 @@ impl Attempt {
 }
 
 impl Model {
+    /// Resumes an acquire whose waiter was dropped. Nothing is charged twice.
+    pub(super) fn resume(&mut self, operation: OpId, resume: &Resume) -> Outcome {
+        let window_ms = resume.acquire.window_ms.min(WINDOW_MS_MAX);
+        let waited_ms = resume.waited_ms.min(window_ms);
+        let key_count = resume.acquire.claim.keys.count();
+        let paid = (resume.attempts).clamp(key_count, key_count * (1 + RETRY_ATTEMPTS_MAX));
+        let paid = Some((waited_ms, paid));
+        self.acquire(operation, &resume.acquire, paid)
+    }
+
     pub(super) fn acquire(
         &mut self,
         operation: OpId,
         acquire: &Acquire,
-        details: Details,
-    ) -> Outcome {
-        self.acquire_resumed(operation, acquire, details, None)
-    }
-
-    /// Resumes an acquire whose waiter was dropped. Nothing is charged twice.
-    pub(super) fn resume(&mut self, operation: OpId, resume: &Resume, details: Details) -> Outcome {
-        let window_ms = resume.acquire.window_ms.min(WINDOW_MS_MAX);
-        let waited_ms = resume.waited_ms.min(window_ms);
-        let width = details.terms.width();
-        let paid = (resume.attempts).clamp(width, width * (1 + RETRY_ATTEMPTS_MAX));
-        let paid = Some((waited_ms, paid));
-        self.acquire_resumed(operation, &resume.acquire, details, paid)
-    }
-
-    fn acquire_resumed(
-        &mut self,
-        operation: OpId,
-        acquire: &Acquire,
-        details: Details,
         resumed: Option<(u64, u32)>,
     ) -> Outcome {
         let idempotency = acquire.idempotency.as_ref();
-        let keys = details.terms.keys.clone();
-        let all: Vec<_> = keys.iter().flat_map(KeySet::iter).collect();
-        for key in &all {
+        let all = acquire.claim.keys.as_slice();
+        for key in all {
             self.process_due_for(acquire.caller, key, &acquire.holder);
-        }
-        if all.is_empty() {
-            self.process_due_for(acquire.caller, &acquire.key, &acquire.holder);
         }
         self.process_due_for_retry(acquire);
         let found = self.look_up(
-            (acquire.caller, &acquire.key),
+            (acquire.caller, acquire.claim.keys.first()),
             OperationKind::Acquire,
             idempotency,
         );
@@ -99,7 +85,7 @@ impl Model {
         };
         let resource = Resource {
             identity: caller.identity.clone(),
-            key: all.first().map_or(&acquire.key, |first| *first).clone(),
+            key: all[0].clone(),
         };
         let mut attempt = Attempt {
             operation,
@@ -108,13 +94,14 @@ impl Model {
             name: idempotency.map(|idempotency| self.name_of(&resource, idempotency)),
             credit: 0,
             terms: Some(Terms {
-                lease_ms: acquire.lease_ms.clamp(1, LEASE_MS_MAX),
+                lease_ms: acquire.claim.lifetime.lease_ms().clamp(1, LEASE_MS_MAX),
                 window_ms: acquire.window_ms.min(WINDOW_MS_MAX),
                 retry_attempts: acquire.retry_attempts.min(RETRY_ATTEMPTS_MAX),
                 fifo: acquire.fifo,
             }),
             resumed,
-            details,
+            options: OptionsRecord::of(&acquire.claim),
+            description: acquire.claim.description.clone(),
         };
         let new = match lookup {
             Lookup::None => None,
@@ -167,7 +154,7 @@ impl Model {
     fn process_due_for_retry(&mut self, acquire: &Acquire) {
         let idempotency = acquire.idempotency.as_ref();
         let found = self.look_up(
-            (acquire.caller, &acquire.key),
+            (acquire.caller, acquire.claim.keys.first()),
             OperationKind::Acquire,
             idempotency,
         );
@@ -225,9 +212,9 @@ impl Model {
         let Some(mut terms) = attempt.terms else {
             return Outcome::Stale;
         };
-        let mut wanted = within_bounds(&attempt.details.terms, terms.lease_ms);
-        wanted.share = self.with_pinned_limit(resource, wanted.share);
-        let width = wanted.width();
+        let mut wanted = within_bounds(&attempt.options, terms.lease_ms);
+        wanted.mode = self.with_pinned_limit(resource, wanted.mode);
+        let key_count = wanted.key_count();
         let locks = locks_of(resource, &wanted);
         if let Err(refusal) = self.check_same_keys(&locks, &attempt.holder, wanted.keys.as_ref()) {
             return no(refusal);
@@ -237,19 +224,19 @@ impl Model {
                 return no(Refusal::UuidInUse);
             }
             let held = held.clone();
-            return self.hold_again(resource, attempt, &held, wanted.share);
+            return self.hold_again(resource, attempt, &held, wanted.mode);
         }
         if let Some(ticket) = self.ticket_of(resource, &attempt.holder) {
             let waiter = self.waiter_at(resource, ticket);
             let is_other = |waiter: &WaiterRecord| {
-                (waiter.terms.share, waiter.terms.session) != (wanted.share, wanted.session)
+                (waiter.terms.mode, waiter.terms.session) != (wanted.mode, wanted.session)
             };
             if waiter.is_some_and(is_other) {
                 return no(Refusal::UuidInUse);
             }
             return self.attach(resource, ticket, attempt);
         }
-        if let Share::Permits { permits, limit } = wanted.share
+        if let LockMode::Permits { permits, limit } = wanted.mode
             && permits > limit
         {
             let attempts = attempt.resumed.map_or(0, |(_, paid)| paid);
@@ -257,20 +244,20 @@ impl Model {
         }
         let mut kinds = locks.iter();
         let possible = kinds
-            .try_for_each(|lock| self.check_kind(lock, wanted.share))
+            .try_for_each(|lock| self.check_kind(lock, wanted.mode))
             .and_then(|()| self.join_session(resource, attempt, &mut terms))
-            .and_then(|()| self.check_quota(licence, (width, attempt.credit)));
+            .and_then(|()| self.check_quota(licence, (key_count, attempt.credit)));
         if let Err(refusal) = possible {
             return no(refusal);
         }
-        let first_attempt = width.saturating_sub(attempt.credit);
+        let first_attempt = key_count.saturating_sub(attempt.credit);
         let mut all = locks.iter();
-        if all.all(|lock| self.fits(lock, wanted.share) && !self.connected.contains_key(lock)) {
-            if let Some(limit) = self.lease_limit(resource, width) {
+        if all.all(|lock| self.fits(lock, wanted.mode) && !self.connected.contains_key(lock)) {
+            if let Some(limit) = self.lease_limit(resource, key_count) {
                 return no(Refusal::LimitReached(limit));
             }
             self.charge(licence, first_attempt);
-            self.claim(&locks, &attempt.holder, &attempt.details.description);
+            self.claim(&locks, &attempt.holder, &attempt.description);
             let waiter = self.waiter(attempt, terms, wanted);
             let granted = self.grant(resource, &waiter, Some(attempt.operation));
             return granted.map_or(Outcome::Stale, Outcome::Granted);
@@ -283,7 +270,7 @@ impl Model {
             return no(Refusal::LimitReached(limit));
         }
         self.charge(licence, first_attempt);
-        self.claim(&locks, &attempt.holder, &attempt.details.description);
+        self.claim(&locks, &attempt.holder, &attempt.description);
         let waiter = self.waiter(attempt, terms, wanted);
         self.join(resource, waiter);
         Outcome::Queued
@@ -295,22 +282,22 @@ impl Model {
         resource: &Resource,
         attempt: &Attempt,
         held: &HeldRecord,
-        wanted: Share,
+        wanted: LockMode,
     ) -> Outcome {
-        let (grant, present) = (&held.grant, held.terms.share);
-        let shares_now = present == Share::Exclusive && wanted == Share::Shared;
-        if present == Share::Shared && wanted == Share::Exclusive {
+        let (grant, present) = (&held.grant, held.terms.mode);
+        let shares_now = present == LockMode::Exclusive && wanted == LockMode::Shared;
+        if present == LockMode::Shared && wanted == LockMode::Exclusive {
             return no(Refusal::WouldDeadlock);
         }
         if present != wanted && !shares_now {
             return no(Refusal::UuidInUse);
         }
         let licence = attempt.caller.licence;
-        let width = held.terms.width();
-        if let Err(refusal) = self.check_quota(licence, (width, attempt.credit)) {
+        let key_count = held.terms.key_count();
+        if let Err(refusal) = self.check_quota(licence, (key_count, attempt.credit)) {
             return no(refusal);
         }
-        self.charge(licence, width.saturating_sub(attempt.credit));
+        self.charge(licence, key_count.saturating_sub(attempt.credit));
         self.keep_on_disconnect(resource, &attempt.holder);
         if shares_now {
             self.share_lock(resource, &attempt.holder);
@@ -321,7 +308,7 @@ impl Model {
             fencing_token: grant.token,
             expires_in_ms: self.last_ms(held) - self.now_ms,
             waited_ms: attempt.waited_ms(),
-            attempts: attempt.resumed.map_or(width, |(_, paid)| paid),
+            attempts: attempt.resumed.map_or(key_count, |(_, paid)| paid),
         })
     }
 
@@ -333,11 +320,11 @@ impl Model {
         terms: Terms,
     ) -> Outcome {
         let licence = attempt.caller.licence;
-        let width = u32::try_from(locks.len()).expect("few");
-        if let Err(refusal) = self.check_quota(licence, (width, attempt.credit)) {
+        let key_count = u32::try_from(locks.len()).expect("few");
+        if let Err(refusal) = self.check_quota(licence, (key_count, attempt.credit)) {
             return no(refusal);
         }
-        let attempts = width * (1 + terms.retry_attempts);
+        let attempts = key_count * (1 + terms.retry_attempts);
         self.charge(licence, attempts.saturating_sub(attempt.credit));
         let reason = match attempt.resumed {
             Some(_) => HeldReason::WindowPassed,
@@ -346,14 +333,14 @@ impl Model {
         no(self.held(locks, reason, attempts))
     }
 
-    pub(super) fn lease_limit(&self, resource: &Resource, width: u32) -> Option<Limit> {
+    pub(super) fn lease_limit(&self, resource: &Resource, key_count: u32) -> Option<Limit> {
         let of = |counts: &BTreeMap<_, usize>| {
             let own = counts.get(&resource.identity).copied();
             (own.unwrap_or_default(), counts.values().sum::<usize>())
         };
         // Free locks with waiters count as held, and so does every waiter for a shared grant.
         let ((own, all), (sharing, all_sharing)) = (of(&self.leases_of), of(&self.sharing_of));
-        let to_come = self.to_grant.len() + width as usize - 1;
+        let to_come = self.to_grant.len() + key_count as usize - 1;
         if all + all_sharing + to_come >= LOCKS_MAX {
             Some(Limit::Locks)
         } else if own + sharing + to_come >= LOCKS_PER_IDENTITY_MAX {
@@ -363,10 +350,10 @@ impl Model {
         }
     }
 
-    fn wait_limit(&self, locks: &[Resource], wanted: &ClaimTerms) -> Option<Limit> {
+    fn wait_limit(&self, locks: &[Resource], wanted: &OptionsRecord) -> Option<Limit> {
         let resource = locks.first()?;
-        if (wanted.share != Share::Exclusive || locks.len() > 1)
-            && let Some(limit) = self.lease_limit(resource, wanted.width())
+        if (wanted.mode != LockMode::Exclusive || locks.len() > 1)
+            && let Some(limit) = self.lease_limit(resource, wanted.key_count())
         {
             return Some(limit);
         }

@@ -24,7 +24,7 @@ impl Model {
         let claim = waiter
             .map(|waiter| waiter.terms.clone())
             .unwrap_or_default();
-        let lease_limit = self.lease_limit(resource, claim.width());
+        let lease_limit = self.lease_limit(resource, claim.key_count());
         let Some(waiter) = self.waiter_mut(resource, ticket) else {
             return Outcome::Stale;
         };
@@ -183,8 +183,8 @@ impl Model {
             return Outcome::Done;
         };
         let is_free = self.is_open_for(resource, ticket);
-        let width = waiter.terms.width();
-        let no_room = is_free && self.lease_limit(resource, width).is_some();
+        let key_count = waiter.terms.key_count();
+        let no_room = is_free && self.lease_limit(resource, key_count).is_some();
         let mut detached = waiter.detached.iter();
         let request = detached.find(|request| request.operation == attachment.operation);
         let Some(mut request) = request.cloned() else {

@@ -323,10 +323,10 @@ impl Model {
 
     /// A change of a waiter counts once for each of its locks.
     fn spend_for(&mut self, resource: &Resource, ticket: u64) {
-        let width = self
+        let key_count = self
             .waiter_at(resource, ticket)
-            .map_or(1, WaiterRecord::width);
-        for _ in 0..width {
+            .map_or(1, WaiterRecord::key_count);
+        for _ in 0..key_count {
             self.spend();
         }
     }

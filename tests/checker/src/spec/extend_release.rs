@@ -73,15 +73,15 @@ impl Model {
         Ok((resource, new))
     }
 
-    /// `keys`: for a multi-key request, all keys that the uuid must hold.
-    pub(super) fn extend(&mut self, extend: &Extend, keys: Option<&KeySet>) -> Outcome {
-        self.process_due_for(extend.caller, &extend.key, &extend.holder);
+    pub(super) fn extend(&mut self, extend: &Extend) -> Outcome {
+        let keys = extend.keys.set();
+        self.process_due_for(extend.caller, extend.keys.first(), &extend.holder);
         let idempotency = extend.idempotency.as_ref();
         let begun = self.begin(
             extend.caller,
             OperationKind::Extend,
             idempotency,
-            &extend.key,
+            extend.keys.first(),
         );
         let (resource, new) = match begun {
             Ok(begun) => begun,
@@ -120,7 +120,7 @@ impl Model {
         if held.terms.session.is_some() {
             return Err(Refusal::SessionLock);
         }
-        let (locks, share) = (locks_of(resource, &held.terms), held.terms.share);
+        let (locks, mode) = (locks_of(resource, &held.terms), held.terms.mode);
         let delay_ms = held.terms.lock_delay_ms;
         let latest_ms = self.latest_end_ms(resource, held);
         let grant = self.grant_mut(resource, holder);
@@ -142,7 +142,7 @@ impl Model {
         grant.length_ms = left_ms;
         let token = grant.token;
         self.note_lease(left_ms + delay_ms);
-        self.tell(&locks, holder, share, LockChange::Extended(token));
+        self.tell(&locks, holder, mode, LockChange::Extended(token));
         self.schedule(&self.kept_under(resource));
         Ok((token, left_ms))
     }
@@ -157,15 +157,15 @@ impl Model {
         self.leases_by_day.get(&day).copied().unwrap_or_default()
     }
 
-    /// `keys`: as in [`Model::extend`].
-    pub(super) fn release(&mut self, release: &Release, keys: Option<&KeySet>) -> Outcome {
-        self.process_due_for(release.caller, &release.key, &release.holder);
+    pub(super) fn release(&mut self, release: &Release) -> Outcome {
+        let keys = release.keys.set();
+        self.process_due_for(release.caller, release.keys.first(), &release.holder);
         let idempotency = release.idempotency.as_ref();
         let begun = self.begin(
             release.caller,
             OperationKind::Release,
             idempotency,
-            &release.key,
+            release.keys.first(),
         );
         let (resource, new) = match begun {
             Ok(begun) => begun,

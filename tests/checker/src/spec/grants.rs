@@ -1,6 +1,6 @@
 //! Granting a lock, and ending a grant.
 
-use evermind_lock::claim::Share;
+use evermind_lock::claim::LockMode;
 use evermind_lock::command::OpId;
 use evermind_lock::lock_event::LockChange;
 use evermind_lock::names::Resource;
@@ -59,7 +59,7 @@ impl Model {
         self.hold(resource, grant, waiter);
         let ticket = (waiter.ticket > 0).then_some(waiter.ticket);
         let change = LockChange::Granted(token, ticket);
-        self.tell(&locks, &waiter.holder, waiter.terms.share, change);
+        self.tell(&locks, &waiter.holder, waiter.terms.mode, change);
         let leases = self.leases_of.entry(resource.identity.clone());
         *leases.or_default() += locks.len();
         for lock in &locks {
@@ -124,11 +124,11 @@ impl Model {
             let first = self.waits_under(resource, ticket);
             let waiter = self.leave(&first, ticket)?;
             let left = self.left;
-            for _ in 0..waiter.width() {
+            for _ in 0..waiter.key_count() {
                 self.spend();
             }
             answer = answer.or(self.grant(&first, &waiter, answering));
-            if self.readers_left > 0 && waiter.terms.share == Share::Shared {
+            if self.readers_left > 0 && waiter.terms.mode == LockMode::Shared {
                 (self.left, self.readers_left) = (left, self.readers_left - 1);
             }
         }
@@ -164,7 +164,7 @@ impl Model {
             }
             // A lease that has run out ended at its last ms, however late it is processed.
             free_ms = now_ms.min(expires_ms.saturating_add(1));
-            former = Some((held.grant.holder, held.terms.share));
+            former = Some((held.grant.holder, held.terms.mode));
         } else if let Some((ends_ms, _)) = holding.closed.take() {
             free_ms = now_ms.min(ends_ms + 1);
             if let Some(leases) = self.leases_of.get_mut(&resource.identity) {
@@ -174,8 +174,8 @@ impl Model {
         if holding.held.is_empty() && holding.closed.is_none() {
             self.holdings.remove(resource);
         }
-        if let Some((former, share)) = former {
-            self.tell(&locks, &former, share, change);
+        if let Some((former, mode)) = former {
+            self.tell(&locks, &former, mode, change);
         }
         for lock in &locks {
             self.spend();

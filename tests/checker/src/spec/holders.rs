@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evermind_lock::claim::{ClaimTerms, Share};
+use evermind_lock::claim::LockMode;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::Refusal;
 
@@ -13,7 +13,8 @@ use super::limits::{
 };
 use super::several::locks_of;
 use crate::records::{
-    GrantRecord, HeldRecord, HoldersRecord, LockRecord, TableRecord, TermedLockRecord, WaiterRecord,
+    GrantRecord, HeldRecord, HoldersRecord, LockRecord, LockWithOptionsRecord, OptionsRecord,
+    TableRecord, WaiterRecord,
 };
 
 /// The holders of one resource, by fencing token.
@@ -42,15 +43,15 @@ impl Holding {
 }
 
 /// Clamps the requested options to their limits.
-pub(super) fn within_bounds(asked: &ClaimTerms, lease_ms: u64) -> ClaimTerms {
+pub(super) fn within_bounds(asked: &OptionsRecord, lease_ms: u64) -> OptionsRecord {
     let mut terms = asked.clone();
     if asked.keys.is_some() {
-        terms.share = Share::Exclusive;
+        terms.mode = LockMode::Exclusive;
     }
     let shortest_ms = asked.session.map_or(lease_ms, |_| 1);
-    if let Share::Permits { permits, limit } = terms.share {
+    if let LockMode::Permits { permits, limit } = terms.mode {
         let limit = limit.clamp(1, PERMITS_MAX);
-        terms.share = Share::Permits {
+        terms.mode = LockMode::Permits {
             permits: permits.clamp(1, limit),
             limit,
         };
@@ -58,8 +59,8 @@ pub(super) fn within_bounds(asked: &ClaimTerms, lease_ms: u64) -> ClaimTerms {
     terms.max_hold_ms = asked
         .max_hold_ms
         .map(|max_ms| max_ms.max(shortest_ms).min(LEASE_MS_MAX));
-    terms.lock_delay_ms = match terms.share {
-        Share::Exclusive if asked.keys.is_none() => asked.lock_delay_ms.min(LOCK_DELAY_MS_MAX),
+    terms.lock_delay_ms = match terms.mode {
+        LockMode::Exclusive if asked.keys.is_none() => asked.lock_delay_ms.min(LOCK_DELAY_MS_MAX),
         _ => 0,
     };
     terms
@@ -106,18 +107,18 @@ impl Model {
     }
 
     /// Returns `true` if a new holder in this mode is compatible with the current holders.
-    pub(super) fn fits(&self, resource: &Resource, share: Share) -> bool {
+    pub(super) fn fits(&self, resource: &Resource, mode: LockMode) -> bool {
         let Some(holding) = self.holding(resource) else {
             return true;
         };
         if holding.closed.is_some() || holding.held.len() >= HOLDERS_PER_RESOURCE_MAX {
             return false;
         }
-        let mut present = holding.held.values().map(|held| held.terms.share);
-        match share {
-            Share::Exclusive => holding.held.is_empty(),
-            Share::Shared => present.all(|other| other == Share::Shared),
-            Share::Permits { permits, limit } => {
+        let mut present = holding.held.values().map(|held| held.terms.mode);
+        match mode {
+            LockMode::Exclusive => holding.held.is_empty(),
+            LockMode::Shared => present.all(|other| other == LockMode::Shared),
+            LockMode::Permits { permits, limit } => {
                 let taken: u64 = present.map(|other| u64::from(other.permits())).sum();
                 taken + u64::from(permits) <= u64::from(limit)
             }
@@ -145,11 +146,11 @@ impl Model {
         let connected = self.connected.get(resource)?;
         let first = *connected.first()?;
         let waiter = |ticket: &u64| self.waiter_at(resource, *ticket);
-        if self.fits(resource, waiter(&first)?.terms.share) {
+        if self.fits(resource, waiter(&first)?.terms.mode) {
             return Some(first);
         }
         let phase_ends = self.holding(resource)?.phase.0;
-        if !self.fits(resource, Share::Shared)
+        if !self.fits(resource, LockMode::Shared)
             || connected.iter().filter_map(waiter).any(|w| w.fifo)
         {
             return None;
@@ -157,12 +158,12 @@ impl Model {
         let early = connected.range(..phase_ends);
         let mut early = early.take_while(|t| waiter(t).is_some_and(|w| w.terms.keys.is_none()));
         early
-            .find(|ticket| waiter(ticket).is_some_and(|w| w.terms.share == Share::Shared))
+            .find(|ticket| waiter(ticket).is_some_and(|w| w.terms.mode == LockMode::Shared))
             .copied()
     }
 
     /// The mode of the first holder, or else of the first waiter.
-    pub(super) fn present_share(&self, resource: &Resource) -> Option<Share> {
+    pub(super) fn present_share(&self, resource: &Resource) -> Option<LockMode> {
         let holding = self.holding(resource);
         let closed = holding.and_then(|holding| holding.closed);
         let held = holding.and_then(|holding| holding.held.values().next());
@@ -170,19 +171,19 @@ impl Model {
             .queues
             .get(resource)
             .and_then(|queue| queue.values().next());
-        let for_several = self.places.get(resource).map(|_| Share::Exclusive);
-        held.map(|held| held.terms.share)
-            .or(closed.map(|_| Share::Exclusive))
-            .or(waiting.map(|waiter| waiter.terms.share))
+        let for_several = self.places.get(resource).map(|_| LockMode::Exclusive);
+        held.map(|held| held.terms.mode)
+            .or(closed.map(|_| LockMode::Exclusive))
+            .or(waiting.map(|waiter| waiter.terms.mode))
             .or(for_several)
     }
 
     /// Locks and semaphores do not mix, nor do semaphores of different size.
-    pub(super) fn check_kind(&self, resource: &Resource, share: Share) -> Result<(), Refusal> {
-        match (self.present_share(resource), share.limit()) {
+    pub(super) fn check_kind(&self, resource: &Resource, mode: LockMode) -> Result<(), Refusal> {
+        match (self.present_share(resource), mode.limit()) {
             (None, _) => Ok(()),
             (Some(present), limit) if present.limit() == limit => Ok(()),
-            (Some(Share::Permits { limit, .. }), Some(_)) => {
+            (Some(LockMode::Permits { limit, .. }), Some(_)) => {
                 Err(Refusal::LimitMismatch { limit, attempts: 0 })
             }
             _ => Err(Refusal::KindMismatch),
@@ -190,7 +191,7 @@ impl Model {
     }
 
     pub(super) fn hold(&mut self, resource: &Resource, grant: GrantRecord, waiter: &WaiterRecord) {
-        assert!(self.fits(resource, waiter.terms.share), "it is held");
+        assert!(self.fits(resource, waiter.terms.mode), "it is held");
         let next_ticket = self.tickets + 1;
         let token = grant.token;
         let holding = self.holdings.entry(resource.clone()).or_default();
@@ -219,11 +220,11 @@ impl Model {
         };
         for held in holding.held.values_mut() {
             if held.grant.holder == *holder {
-                if held.terms == ClaimTerms::default() {
+                if held.terms == OptionsRecord::default() {
                     held.granted_ms = now_ms;
                     held.lease_ms = held.grant.length_ms;
                 }
-                held.terms.share = Share::Shared;
+                held.terms.mode = LockMode::Shared;
                 held.terms.lock_delay_ms = 0;
                 holding.phase = (next_ticket, held.grant.token);
             }
@@ -235,7 +236,7 @@ impl Model {
     pub(super) fn latest_end_ms(&self, resource: &Resource, held: &HeldRecord) -> Option<u64> {
         let keeps_out = self.connected.contains_key(resource);
         let by_default = (MAX_HOLD_LEASES * held.lease_ms).max(MAX_HOLD_MS_MIN);
-        let is_shared = held.terms.share != Share::Exclusive;
+        let is_shared = held.terms.mode != LockMode::Exclusive;
         let by_default = (is_shared && keeps_out).then_some(by_default);
         let max_ms = held.terms.max_hold_ms.or(by_default)?;
         Some(held.granted_ms + max_ms)
@@ -256,33 +257,33 @@ impl Model {
         let mut terms = Vec::new();
         for waiter in &mut queue {
             let own = std::mem::take(&mut waiter.terms);
-            if own != ClaimTerms::default() {
+            if own != OptionsRecord::default() {
                 terms.push((waiter.ticket, own));
             }
         }
-        let is_plain = |held: &&HeldRecord| held.terms == ClaimTerms::default();
+        let is_plain = |held: &&HeldRecord| held.terms == OptionsRecord::default();
         let plain = LockRecord {
             grant: (holding.held.values().find(is_plain)).map(|held| held.grant.clone()),
             queue,
         };
-        let termed: Vec<_> = holding
+        let with_options: Vec<_> = holding
             .held
             .values()
             .filter(|held| !is_plain(held))
             .cloned()
             .collect();
-        if termed.is_empty() && terms.is_empty() && holding.closed.is_none() {
+        if with_options.is_empty() && terms.is_empty() && holding.closed.is_none() {
             return TableRecord::Lock(plain);
         }
-        let (phase_below, fence_from) = if termed.is_empty() {
+        let (phase_below, fence_from) = if with_options.is_empty() {
             (0, 0)
         } else {
             holding.phase
         };
-        TableRecord::TermedLock(TermedLockRecord {
+        TableRecord::LockWithOptions(LockWithOptionsRecord {
             plain,
             holders: HoldersRecord {
-                grants: termed,
+                grants: with_options,
                 phase_below,
                 fence_from,
             },

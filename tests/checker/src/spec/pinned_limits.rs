@@ -1,6 +1,6 @@
 //! Pinned limits: an explicitly set semaphore limit overrides the limit in requests.
 
-use evermind_lock::claim::Share;
+use evermind_lock::claim::LockMode;
 use evermind_lock::command::SetLimit;
 use evermind_lock::lock_event::WaitEnd;
 use evermind_lock::names::Resource;
@@ -13,17 +13,17 @@ use super::{Ends, Model, Subject, no};
 use crate::records::WaiterRecord;
 
 /// The mode with its semaphore limit replaced by `limit`.
-fn with_limit(share: Share, limit: u32) -> Share {
-    match share {
-        Share::Permits { permits, .. } => Share::Permits { permits, limit },
-        Share::Exclusive | Share::Shared => share,
+fn with_limit(mode: LockMode, limit: u32) -> LockMode {
+    match mode {
+        LockMode::Permits { permits, .. } => LockMode::Permits { permits, limit },
+        LockMode::Exclusive | LockMode::Shared => mode,
     }
 }
 
 impl WaiterRecord {
     /// Returns `true` if the waiter requests more permits than the semaphore's limit.
     pub(super) fn wants_too_much(&self) -> bool {
-        matches!(self.terms.share, Share::Permits { permits, limit } if permits > limit)
+        matches!(self.terms.mode, LockMode::Permits { permits, limit } if permits > limit)
     }
 }
 
@@ -33,16 +33,16 @@ impl Model {
     }
 
     /// Applies the pinned limit to a requested mode, and keeps the pin for another day.
-    pub(super) fn with_pinned_limit(&mut self, resource: &Resource, share: Share) -> Share {
+    pub(super) fn with_pinned_limit(&mut self, resource: &Resource, mode: LockMode) -> LockMode {
         let is_in_use = self.is_in_use(resource);
-        match (self.pinned.get_mut(resource), share) {
-            (Some((limit, until_ms)), Share::Permits { .. })
+        match (self.pinned.get_mut(resource), mode) {
+            (Some((limit, until_ms)), LockMode::Permits { .. })
                 if is_in_use || *until_ms >= self.now_ms =>
             {
                 *until_ms = self.now_ms + PINNED_LIMIT_MS;
-                with_limit(share, *limit)
+                with_limit(mode, *limit)
             }
-            _ => share,
+            _ => mode,
         }
     }
 
@@ -69,7 +69,7 @@ impl Model {
             Err(refusal) => return no(refusal),
         };
         self.process_grant(&resource);
-        let present = self.present_share(&resource).map(Share::limit);
+        let present = self.present_share(&resource).map(LockMode::limit);
         if present == Some(None) {
             return no(Refusal::KindMismatch);
         }
@@ -86,13 +86,13 @@ impl Model {
         self.pinned.insert(resource.clone(), (limit, until_ms));
         let held = self.holding(&resource).into_iter();
         let held = held.flat_map(|holding| holding.held.values());
-        let permits = held.map(|held| u64::from(held.terms.share.permits())).sum();
+        let permits = held.map(|held| u64::from(held.terms.mode.permits())).sum();
         Outcome::LimitSet { permits }
     }
 
     fn change_limit(&mut self, resource: &Resource, present: u32, limit: u32) {
         // 1. Waits that were already due end for their original reason.
-        let too_much = |waiter: &WaiterRecord| waiter.terms.share.permits() > limit.min(present);
+        let too_much = |waiter: &WaiterRecord| waiter.terms.mode.permits() > limit.min(present);
         let queue = self.queues.get(resource).into_iter().flatten();
         let above: Vec<_> = queue
             .filter(|(_, waiter)| too_much(waiter))
@@ -106,13 +106,13 @@ impl Model {
         // 2. Holders keep their permits.
         if let Some(holding) = self.holdings.get_mut(resource) {
             for held in holding.held.values_mut() {
-                held.terms.share = with_limit(held.terms.share, limit);
+                held.terms.mode = with_limit(held.terms.mode, limit);
             }
         }
         // 3. Waits for more permits than the new limit end as of the previous ms.
         let last_ms = self.now_ms.saturating_sub(1);
         for (ticket, waiter) in self.queues.get_mut(resource).into_iter().flatten() {
-            waiter.terms.share = with_limit(waiter.terms.share, limit);
+            waiter.terms.mode = with_limit(waiter.terms.mode, limit);
             if !waiter.wants_too_much() {
                 continue;
             }
@@ -137,7 +137,7 @@ impl Model {
         };
         let attempts = waiter.attempts_after_window();
         self.charge_rest(&waiter, attempts);
-        let limit = waiter.terms.share.limit().unwrap_or_default();
+        let limit = waiter.terms.mode.limit().unwrap_or_default();
         for request in waiter.requests() {
             self.due_ms.insert(request.operation, waiter.ends_ms() + 1);
             let outcome = no(Refusal::LimitMismatch { limit, attempts });

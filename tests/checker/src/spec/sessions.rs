@@ -43,15 +43,16 @@ impl Model {
         };
         self.record_use(command.caller);
         let (id, now_ms) = (command.id, self.now_ms);
-        if let SessionStep::OpenOnce {
+        if let SessionStep::Open {
             ttl_ms,
             description,
-            idempotency,
+            idempotency: Some(idempotency),
         } = &command.step
         {
             let step = SessionStep::Open {
                 ttl_ms: *ttl_ms,
                 description: description.clone(),
+                idempotency: None,
             };
             return match self.look_up_request(caller, OperationKind::OpenSession, Some(idempotency))
             {
@@ -71,6 +72,7 @@ impl Model {
         if let SessionStep::Open {
             ttl_ms,
             description,
+            ..
         } = &command.step
             && !is_known
         {
@@ -96,7 +98,7 @@ impl Model {
             return Outcome::Stale;
         };
         match command.step {
-            SessionStep::Open { .. } | SessionStep::OpenOnce { .. } => {}
+            SessionStep::Open { .. } => {}
             SessionStep::KeepAlive => session.ends_ms = now_ms + session.ttl_ms,
             SessionStep::Close => {
                 session.closed_ms = Some(now_ms.max(1));
@@ -161,7 +163,7 @@ impl Model {
         attempt: &mut Attempt,
         terms: &mut Terms,
     ) -> Result<(), Refusal> {
-        let Some(id) = attempt.details.terms.session else {
+        let Some(id) = attempt.options.session else {
             return Ok(());
         };
         let session = self.sessions.get(&id);
@@ -171,7 +173,7 @@ impl Model {
             return Err(Refusal::LimitReached(Limit::ClaimsPerSession));
         }
         terms.lease_ms = session.ttl_ms;
-        let says = &mut attempt.details.description;
+        let says = &mut attempt.description;
         if says.owner.is_none() {
             says.owner.clone_from(&session.description.owner);
         }

@@ -4,16 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evermind_lock::claim::ClaimTerms;
 use evermind_lock::key_set::KeySet;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::Refusal;
 
 use super::Model;
-use crate::records::WaiterRecord;
+use crate::records::{OptionsRecord, WaiterRecord};
 
 /// Every lock of a claim, the given one first.
-pub(super) fn locks_of(first: &Resource, terms: &ClaimTerms) -> Vec<Resource> {
+pub(super) fn locks_of(first: &Resource, terms: &OptionsRecord) -> Vec<Resource> {
     let Some(keys) = &terms.keys else {
         return vec![first.clone()];
     };
@@ -25,8 +24,8 @@ pub(super) fn locks_of(first: &Resource, terms: &ClaimTerms) -> Vec<Resource> {
 }
 
 impl WaiterRecord {
-    pub(super) fn width(&self) -> u32 {
-        self.terms.width()
+    pub(super) fn key_count(&self) -> u32 {
+        self.terms.key_count()
     }
 }
 
@@ -72,7 +71,7 @@ impl Model {
             let before = self.waiter_at(resource, *first);
             *first < ticket && before.is_some_and(|before| before.terms.keys.is_some())
         });
-        self.fits(resource, waiter.terms.share) && !is_kept
+        self.fits(resource, waiter.terms.mode) && !is_kept
     }
 
     /// Checks that a uuid always uses a lock with the same set of keys.

@@ -1,6 +1,6 @@
 //! The wait queue of a lock.
 
-use evermind_lock::claim::{ClaimTerms, Share};
+use evermind_lock::claim::LockMode;
 use evermind_lock::command::OpId;
 use evermind_lock::lock_event::{LockChange, WaitEnd};
 use evermind_lock::names::{Holder, Resource};
@@ -10,7 +10,7 @@ use super::acquire::{Attempt, Terms};
 use super::limits::DETACHED_MS;
 use super::several::locks_of;
 use super::{Ends, Model, Subject, no};
-use crate::records::{KeptAnswer, WaiterRecord, WaitingRequest};
+use crate::records::{KeptAnswer, OptionsRecord, WaiterRecord, WaitingRequest};
 
 impl WaiterRecord {
     /// The waiter's requests, including detached ones.
@@ -30,7 +30,7 @@ impl WaiterRecord {
     /// `1 + min(retryAttempts, ceil(wait x retryAttempts / window))`. Retries that were made under earlier
     /// terms still count.
     pub(super) fn attempts(&self, now_ms: u64) -> u32 {
-        self.width() * (1 + self.polls(now_ms))
+        self.key_count() * (1 + self.polls(now_ms))
     }
 
     pub(super) fn polls(&self, now_ms: u64) -> u32 {
@@ -45,7 +45,7 @@ impl WaiterRecord {
     }
 
     pub(super) fn attempts_after_window(&self) -> u32 {
-        self.width() * (1 + self.retry_attempts.max(self.polled))
+        self.key_count() * (1 + self.retry_attempts.max(self.polled))
     }
 }
 
@@ -65,7 +65,7 @@ impl Model {
         &self,
         attempt: &Attempt,
         terms: Terms,
-        claim: ClaimTerms,
+        claim: OptionsRecord,
     ) -> WaiterRecord {
         WaiterRecord {
             holder: attempt.holder.clone(),
@@ -75,7 +75,7 @@ impl Model {
             window_ms: terms.window_ms,
             retry_attempts: terms.retry_attempts,
             polled: 0,
-            credit: attempt.credit.saturating_sub(claim.width()),
+            credit: attempt.credit.saturating_sub(claim.key_count()),
             lease_ms: terms.lease_ms,
             fifo: terms.fifo,
             attached: vec![self.waiting_request(attempt)],
@@ -92,12 +92,12 @@ impl Model {
         waiter.ticket = ticket;
         let locks = locks_of(resource, &waiter.terms);
         let change = LockChange::Queued(ticket);
-        self.tell(&locks, &waiter.holder, waiter.terms.share, change);
+        self.tell(&locks, &waiter.holder, waiter.terms.mode, change);
         *self
             .waiters_of
             .entry(resource.identity.clone())
             .or_default() += locks.len();
-        if waiter.terms.share != Share::Exclusive || locks.len() > 1 {
+        if waiter.terms.mode != LockMode::Exclusive || locks.len() > 1 {
             let sharing = self.sharing_of.entry(resource.identity.clone());
             *sharing.or_default() += locks.len();
         }
@@ -133,7 +133,7 @@ impl Model {
         if let Some(waiters) = self.waiters_of.get_mut(&resource.identity) {
             *waiters -= locks.len();
         }
-        if (waiter.terms.share != Share::Exclusive || locks.len() > 1)
+        if (waiter.terms.mode != LockMode::Exclusive || locks.len() > 1)
             && let Some(sharing) = self.sharing_of.get_mut(&resource.identity)
         {
             *sharing -= locks.len();
@@ -314,7 +314,7 @@ impl Model {
     pub(super) fn charge_rest(&mut self, waiter: &WaiterRecord, attempts: u32) {
         self.charge(
             waiter.licence,
-            (attempts - waiter.width()).saturating_sub(waiter.credit),
+            (attempts - waiter.key_count()).saturating_sub(waiter.credit),
         );
     }
 

@@ -1,7 +1,7 @@
 //! Generates the events for watchers.
 
-use evermind_lock::claim::Share;
-use evermind_lock::lock_event::{Asked, LockChange, LockEvent, WaitEnd};
+use evermind_lock::claim::LockMode;
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, WaitEnd};
 use evermind_lock::names::{Holder, Resource};
 
 use super::Model;
@@ -14,20 +14,20 @@ impl Model {
         &mut self,
         locks: &[Resource],
         holder: &Holder,
-        share: Share,
+        mode: LockMode,
         change: LockChange,
     ) {
         for lock in locks {
             let says = self.descriptions.get(&(lock.clone(), holder.clone()));
-            let has_details = says.is_some() || share != Share::Exclusive;
-            let details = (says.cloned().unwrap_or_default(), share);
+            let has_details = says.is_some() || mode != LockMode::Exclusive;
+            let details = (says.cloned().unwrap_or_default(), mode);
             self.lock_events.push(LockEvent {
                 resource: lock.clone(),
                 change,
                 at_ms: self.now_ms,
                 details: has_details.then(|| Box::new(details)),
                 // For statistics only.
-                asked: Asked::default(),
+                asked: AcquireParams::default(),
             });
         }
     }
@@ -38,8 +38,8 @@ impl Model {
             resource: Resource::of_identity(session.identity),
             change: LockChange::SessionEnded { is_closed },
             at_ms: self.now_ms,
-            details: Some(Box::new((session.description, Share::Exclusive))),
-            asked: Asked::default(),
+            details: Some(Box::new((session.description, LockMode::Exclusive))),
+            asked: AcquireParams::default(),
         });
     }
 
@@ -53,7 +53,7 @@ impl Model {
         let waiter = self.leave(resource, ticket)?;
         let locks = locks_of(resource, &waiter.terms);
         let change = LockChange::WaitEnded(ticket, why);
-        self.tell(&locks, &waiter.holder, waiter.terms.share, change);
+        self.tell(&locks, &waiter.holder, waiter.terms.mode, change);
         Some(waiter)
     }
 }

@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use evermind_checker::history::Op;
-use evermind_lock::command::{Acquire, Action, Extend, Idempotency, KeyId, Release};
+use evermind_lock::command::{Acquire, Action, Claim, Extend, Idempotency, KeyId, Release};
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 
 pub(crate) fn resource(key: &str) -> Resource {
@@ -27,9 +27,8 @@ pub(crate) fn action(key: &str, uuid: &str, op: &Op, idempotency: Option<Idempot
             ..
         } => Action::Acquire(Acquire {
             caller,
-            key,
+            claim: Claim::exclusive(key, lease_ms),
             holder,
-            lease_ms,
             retry_attempts,
             window_ms: u64::from(retry_attempts) * retry_delay_ms,
             fifo,
@@ -37,14 +36,14 @@ pub(crate) fn action(key: &str, uuid: &str, op: &Op, idempotency: Option<Idempot
         }),
         Op::Extend { extend_by_ms } => Action::Extend(Extend {
             caller,
-            key,
+            keys: key.into(),
             holder,
             extend_by_ms,
             idempotency,
         }),
         Op::Release => Action::Release(Release {
             caller,
-            key,
+            keys: key.into(),
             holder,
             idempotency,
         }),

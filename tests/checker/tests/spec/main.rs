@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use evermind_checker::records::{self, difference};
 use evermind_checker::spec::Model;
 use evermind_lock::command::Action;
-use evermind_lock::lock_event::{Asked, LockChange, LockEvent};
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
 use evermind_lock::outcome::Event;
 use evermind_lock::table::{ApplyBudget, LockTable};
 use proptest::collection::vec;
@@ -57,8 +57,8 @@ fn compare(
         let decision = table.apply(at, command.clone(), &mut events);
         let step = model.apply(at, Some(command.clone()));
         reach(reached, &decision.outcome);
-        if let Action::AcquireAs(detailed) = &command.action
-            && detailed.details.terms.keys.is_some()
+        if let Action::Acquire(acquire) = &command.action
+            && acquire.claim.keys.count() > 1
         {
             reach(reached, &("Several", &decision.outcome));
         }
@@ -79,7 +79,7 @@ fn compare(
         let lock_events = lock_events.filter(|event| !matches!(event.change, LockChange::Used(_)));
         let lock_events: Vec<_> = lock_events
             .map(|event| LockEvent {
-                asked: Asked::default(),
+                asked: AcquireParams::default(),
                 ..event
             })
             .collect();

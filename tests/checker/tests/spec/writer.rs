@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use evermind_lock::command::{
-    Acquire, Action, AddMember, Attachment, AuditEntry, AuditId, ChangeMember, ClaimTerms,
-    ClientId, ClientOperation, Command, CreateLicence, CreateLimitedKey, Description, Detailed,
-    Details, EvictWaiter, Extend, ForceRelease, Idempotency, KeyHash, KeyId, KeySet, LicenceId,
-    MemberReport, OfSeveral, OpId, Operation, Release, RequestName, Resume, SessionCommand,
-    SessionId, SessionStep, SetLimit, Settled, Share, Stamp, UpdateLicence,
+    Acquire, Action, AddMember, Attachment, AuditEntry, AuditId, ChangeMember, Claim, ClientId,
+    ClientOperation, Command, CreateLicence, Description, EvictWaiter, Extend, ForceRelease,
+    Idempotency, KeyHash, KeyId, KeySet, LicenceId, Lifetime, LockKeys, LockMode, MemberReport,
+    OpId, Operation, Release, RequestName, Resume, SessionCommand, SessionId, SessionStep,
+    SetLimit, Settled, Stamp, UpdateLicence,
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
@@ -66,32 +66,30 @@ fn several(lease_ms: u64) -> Option<KeySet> {
 
 /// Half of the clients send a description. The first key is a shared lock, the second mostly a
 /// semaphore.
-fn details(of: &Acquire) -> Option<Details> {
-    let number = of.lease_ms;
+fn claim(key: Key, number: u64) -> Claim {
+    let keys = LockKeys::new(key, several(number));
     let permits = u32::try_from(1 + number % 2).unwrap();
-    let share = match (of.key.as_str(), number % 5) {
-        ("key-0", 0..=2) => Share::Shared,
-        ("key-1", 0..=3) => Share::Permits {
+    let mode = match (keys.first().as_str(), number % 5) {
+        ("key-0", 0..=2) => LockMode::Shared,
+        ("key-1", 0..=3) => LockMode::Permits {
             permits,
             limit: if number.is_multiple_of(11) { 2 } else { 3 },
         },
-        _ => Share::Exclusive,
+        _ => LockMode::Exclusive,
     };
-    let details = Details {
+    let session = (number % 7 < 2).then(|| session(number % 2));
+    Claim {
+        keys,
+        mode,
+        lifetime: Lifetime::new(number, session),
+        max_hold_ms: (number.is_multiple_of(6)).then_some(number * 3 / 2),
+        lock_delay_ms: if number.is_multiple_of(3) { number } else { 0 },
         description: Description {
             owner: (number.is_multiple_of(2))
                 .then(|| Owner::new(&format!("owner-{number}")).unwrap()),
             metadata: (number.is_multiple_of(4)).then(|| Metadata::new("{}").unwrap()),
         },
-        terms: ClaimTerms {
-            share,
-            max_hold_ms: (number.is_multiple_of(6)).then_some(number * 3 / 2),
-            lock_delay_ms: if number.is_multiple_of(3) { number } else { 0 },
-            session: (number % 7 < 2).then(|| session(number % 2)),
-            keys: several(number),
-        },
-    };
-    (!details.is_empty()).then_some(details)
+    }
 }
 
 /// Some nodes share an address.
@@ -174,23 +172,15 @@ impl Writer {
                 retry_attempts,
                 window_ms,
                 ref named,
-            } => {
-                let first = several(lease_ms).map(|keys| keys.first().clone());
-                let request = Acquire {
-                    caller: KeyId(caller),
-                    key: first.unwrap_or_else(|| key(number)),
-                    holder: holder(uuid),
-                    lease_ms,
-                    retry_attempts,
-                    window_ms,
-                    fifo: lease_ms % 2 == 0,
-                    idempotency: self.idempotency(named.as_ref(), u64::from(lease_ms % 16 == 0)),
-                };
-                match details(&request) {
-                    None => Action::Acquire(request),
-                    Some(details) => Action::AcquireAs(Box::new(Detailed { details, request })),
-                }
-            }
+            } => Action::Acquire(Acquire {
+                caller: KeyId(caller),
+                claim: claim(key(number), lease_ms),
+                holder: holder(uuid),
+                retry_attempts,
+                window_ms,
+                fifo: lease_ms % 2 == 0,
+                idempotency: self.idempotency(named.as_ref(), u64::from(lease_ms % 16 == 0)),
+            }),
             What::Extend {
                 caller,
                 key: number,
@@ -202,42 +192,32 @@ impl Writer {
                 let recent = asked(usize::try_from(by_ms / 2 % 4).unwrap());
                 let recent = recent.filter(|_| by_ms.is_multiple_of(2));
                 let (caller, key, holder) = match recent {
-                    Some((acquire, _)) => (acquire.caller, acquire.key, acquire.holder),
+                    Some((acquire, _)) => (
+                        acquire.caller,
+                        acquire.claim.keys.first().clone(),
+                        acquire.holder,
+                    ),
                     None => (KeyId(caller), key(number), holder(uuid)),
                 };
-                let request = Extend {
+                Action::Extend(Extend {
                     caller,
-                    key,
+                    keys: keys_from(key, several(by_ms)),
                     holder,
                     extend_by_ms: by_ms,
                     idempotency: self.idempotency(named.as_ref(), u64::from(by_ms % 16 == 0)),
-                };
-                match several(by_ms) {
-                    Some(keys) if *keys.first() == request.key => {
-                        Action::ExtendSeveral(Box::new(OfSeveral { keys, request }))
-                    }
-                    _ => Action::Extend(request),
-                }
+                })
             }
             What::Release {
                 caller,
                 key: number,
                 holder: uuid,
                 ref named,
-            } => {
-                let request = Release {
-                    caller: KeyId(caller),
-                    key: key(number),
-                    holder: holder(uuid),
-                    idempotency: self.idempotency(named.as_ref(), 0),
-                };
-                match several(self.index % 12) {
-                    Some(keys) if *keys.first() == request.key => {
-                        Action::ReleaseSeveral(Box::new(OfSeveral { keys, request }))
-                    }
-                    _ => Action::Release(request),
-                }
-            }
+            } => Action::Release(Release {
+                caller: KeyId(caller),
+                keys: keys_from(key(number), several(self.index % 12)),
+                holder: holder(uuid),
+                idempotency: self.idempotency(named.as_ref(), 0),
+            }),
             What::Abandon(back) => attachment(back).map_or(Action::Expire, Action::Abandon),
             What::Reattach(back) => attachment(back).map_or(Action::Expire, Action::Reattach),
             What::Resume(back, waited_ms, attempts) => {
@@ -246,14 +226,7 @@ impl Writer {
                     waited_ms,
                     attempts,
                 });
-                let details = resume.as_ref().and_then(|resume| details(&resume.acquire));
-                match (resume, details) {
-                    (None, _) => Action::Expire,
-                    (Some(resume), None) => Action::Resume(resume),
-                    (Some(request), Some(details)) => {
-                        Action::ResumeAs(Box::new(Detailed { details, request }))
-                    }
-                }
+                resume.map_or(Action::Expire, Action::Resume)
             }
             What::ForceRelease(number, identity, back, by) => Action::ForceRelease(ForceRelease {
                 caller: by.map(KeyId),
@@ -263,7 +236,8 @@ impl Writer {
             }),
             What::SetLimit(back, limit, by) => {
                 // Prefer a semaphore that has holders or waiters.
-                let is_semaphore = |asked: &(Acquire, Attachment)| asked.0.key == key(1);
+                let is_semaphore =
+                    |asked: &(Acquire, Attachment)| *asked.0.claim.keys.first() == key(1);
                 let semaphore = (0..back).filter_map(asked).find(is_semaphore);
                 Action::SetLimit(SetLimit {
                     caller: by.map(KeyId),
@@ -306,6 +280,7 @@ impl Writer {
             What::CreateKey(licence, number) => Action::CreateApiKey {
                 licence: hash(100 + licence),
                 hash: hash(number),
+                terms: None,
             },
             What::CreateLimitedKey(licence, number, prefix, acquires, date) => {
                 let more = if acquires {
@@ -313,16 +288,16 @@ impl Writer {
                 } else {
                     Permission::Force
                 };
-                Action::CreateLimitedKey(CreateLimitedKey {
+                Action::CreateApiKey {
                     licence: hash(100 + licence),
                     hash: hash(number),
-                    terms: KeyTerms {
+                    terms: Some(KeyTerms {
                         name: KeyName::new("limited").ok(),
                         expires_ms: date.map(|date| self.wall_ms + date),
                         prefix: prefix.map(key),
                         permissions: Permissions::of([Permission::Read, more]),
-                    },
-                })
+                    }),
+                }
             }
             What::DeleteKey(licence, number) => Action::DeleteApiKey {
                 licence: hash(100 + licence),
@@ -363,6 +338,7 @@ impl Writer {
                                 owner: Owner::new("a session").ok(),
                                 metadata: None,
                             },
+                            idempotency: None,
                         },
                         (None, true) => SessionStep::KeepAlive,
                         (None, false) => SessionStep::Close,
@@ -372,11 +348,11 @@ impl Writer {
             What::OpenOnce(caller, id, ref named) => Action::Session(Box::new(SessionCommand {
                 caller: KeyId(caller),
                 id: session(id),
-                step: SessionStep::open(
-                    2_000,
-                    Description::default(),
-                    self.idempotency(named.as_ref(), 0),
-                ),
+                step: SessionStep::Open {
+                    ttl_ms: 2_000,
+                    description: Description::default(),
+                    idempotency: self.idempotency(named.as_ref(), 0),
+                },
             })),
             What::Reserve(token) => Action::ReserveNode { token },
             What::Change(node, role, replaces) => Action::ChangeMember(ChangeMember {
@@ -468,7 +444,7 @@ impl Writer {
                 operation: operation.id,
                 resource: Resource {
                     identity: IdentityId::new(identity).unwrap(),
-                    key: acquire.key.clone(),
+                    key: acquire.claim.keys.first().clone(),
                 },
                 holder: acquire.holder.clone(),
             };
@@ -500,4 +476,10 @@ pub(crate) fn beginning() -> Vec<What> {
         What::CreateKey(1, 4),
         What::CreateKey(2, 5),
     ]
+}
+
+/// Returns the key set if it starts with `key`, and otherwise only `key`.
+fn keys_from(key: Key, set: Option<KeySet>) -> LockKeys {
+    let set = set.filter(|set| *set.first() == key);
+    LockKeys::new(key, set)
 }

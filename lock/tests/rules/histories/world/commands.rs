@@ -1,8 +1,8 @@
 //! Turns the steps of a history into commands.
 
 use evermind_lock::command::{
-    Acquire, Action, Attachment, Command, Extend, KeyHash, KeyId, LicenceId, OpId, Operation,
-    Release, UpdateLicence,
+    Acquire, Action, Attachment, Claim, Command, Extend, KeyHash, KeyId, LicenceId, OpId,
+    Operation, Release, UpdateLicence,
 };
 use evermind_lock::names::{Holder, Key, Resource};
 use proptest::prelude::*;
@@ -60,9 +60,8 @@ impl World {
                 self.on.insert(id, resource);
                 Action::Acquire(Acquire {
                     caller: KeyId(u64::from(caller)),
-                    key: key(on),
+                    claim: Claim::exclusive(key(on), lease_ms),
                     holder: holder(by),
-                    lease_ms,
                     retry_attempts: retries,
                     window_ms,
                     fifo: false,
@@ -77,7 +76,7 @@ impl World {
                 named,
             } => Action::Extend(Extend {
                 caller: KeyId(u64::from(caller)),
-                key: key(on),
+                keys: key(on).into(),
                 holder: holder(by),
                 extend_by_ms: by_ms,
                 idempotency: idempotency(named, on, Some(by)),
@@ -89,7 +88,7 @@ impl World {
                 named,
             } => Action::Release(Release {
                 caller: KeyId(u64::from(caller)),
-                key: key(on),
+                keys: key(on).into(),
                 holder: holder(by),
                 idempotency: idempotency(named, on, Some(by)),
             }),

@@ -31,7 +31,7 @@ impl KnownGrant {
         match &command.action {
             Action::Release(release) => {
                 release.holder == self.holder
-                    && release.key == resource.key
+                    && *release.keys.first() == resource.key
                     && u8::try_from(release.caller.0).map(identity).as_ref()
                         == Ok(&resource.identity)
             }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use evermind_lock::claim::Details;
 use evermind_lock::command::{Acquire, Resume};
 use evermind_lock::limits::IDEMPOTENCY_MS;
 use evermind_lock::metering::retries;
@@ -35,7 +34,6 @@ pub(super) const SEND_IDEMPOTENT_WITHIN: Duration = Duration::from_millis(IDEMPO
 /// The original request of a waiting acquire.
 pub(super) struct Resumable {
     pub(super) acquire: Acquire,
-    pub(super) details: Details,
     /// Arrival time, by [`Clocks::since_boot`](crate::node::Clocks::since_boot).
     pub(super) since: Duration,
 }
@@ -77,7 +75,8 @@ impl Resumable {
                     window_ms,
                     ..
                 } = self.acquire;
-                self.details.terms.width() * (1 + retries(waited_ms, retry_attempts, window_ms))
+                self.acquire.claim.keys.count()
+                    * (1 + retries(waited_ms, retry_attempts, window_ms))
             }
             _ => return None,
         };

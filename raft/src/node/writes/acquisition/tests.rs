@@ -1,7 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use evermind_lock::claim::Details;
-use evermind_lock::command::{Idempotency, KeyId};
+use evermind_lock::command::{Claim, Idempotency, KeyId};
 use evermind_lock::names::{IdempotencyKey, IdentityId, Key};
 use evermind_lock::outcome::{HeldReason, Refusal};
 
@@ -21,20 +20,15 @@ fn resumable(is_idempotent: bool) -> Resumable {
     });
     let acquire = Acquire {
         caller: KeyId(1),
-        key: Key::new("k").unwrap(),
+        claim: Claim::exclusive(Key::new("k").unwrap(), 1_000),
         holder: Holder::new("h").unwrap(),
-        lease_ms: 1_000,
         retry_attempts: 240,
         window_ms: 120_000,
         fifo: false,
         idempotency,
     };
     let since = Duration::ZERO;
-    Resumable {
-        acquire,
-        details: Details::default(),
-        since,
-    }
+    Resumable { acquire, since }
 }
 
 fn resource() -> Resource {
@@ -106,12 +100,7 @@ fn id(sequence: u64) -> OpId {
 /// An acquire whose wait ended as `ended`, and that will resume it.
 fn interrupted(ended: &Answer) -> (Arc<NodeState>, ProposerQueue, Acquisition) {
     let (state, queue) = testing::state();
-    let acquisition = Acquisition::start(
-        &state,
-        resumable(true).acquire,
-        resource(),
-        Details::default(),
-    );
+    let acquisition = Acquisition::start(&state, resumable(true).acquire, resource());
     let mut operations = state.operations.lock();
     operations.send(1, LEADER, state.clock.since_boot());
     operations.decided(id(1), &queued(), &mut FollowUps::default());
@@ -148,12 +137,7 @@ async fn a_resumed_wait_that_outlives_its_window_is_refused_and_not_unknown() {
 #[tokio::test(start_paused = true)]
 async fn an_idempotent_acquire_is_not_sent_after_a_suspend() {
     let (state, _queue) = testing::state();
-    let mut acquisition = Acquisition::start(
-        &state,
-        resumable(true).acquire,
-        resource(),
-        Details::default(),
-    );
+    let mut acquisition = Acquisition::start(&state, resumable(true).acquire, resource());
     // No timer has moved, but the record of a repetition on another node may have expired.
     let resumed_at = state.clock.since_boot() + SEND_IDEMPOTENT_WITHIN;
     let sent = state.operations.lock().send(1, LEADER, resumed_at);

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use evermind_lock::command::Acquire;
+use evermind_lock::command::{Acquire, Claim};
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 use evermind_lock::outcome::{Granted, Outcome};
 
@@ -37,9 +37,8 @@ fn one_sent() -> (Operations, OpId, AnswerReceiver) {
 fn acquire() -> Action {
     Action::Acquire(Acquire {
         caller: KeyId(1),
-        key: resource().key,
+        claim: Claim::exclusive(resource().key, 1_000),
         holder: Holder::new("h").unwrap(),
-        lease_ms: 1_000,
         retry_attempts: 1,
         window_ms: 1_000,
         fifo: false,

@@ -1,6 +1,6 @@
 //! Events as `docs/spec.md` describes them.
 
-use evermind_lock::claim::Share;
+use evermind_lock::claim::LockMode;
 use evermind_lock::lock_event::{LockChange, LockEvent, WaitEnd};
 use evermind_lock::outcome::HeldReason;
 use serde_json::{Value, json};
@@ -78,9 +78,9 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
         value["metadata"] = serde_json::from_str(metadata.as_str()).unwrap_or_default();
     }
     match share {
-        Share::Exclusive => {}
-        Share::Shared => value["mode"] = json!("shared"),
-        Share::Permits { permits, limit } => {
+        LockMode::Exclusive => {}
+        LockMode::Shared => value["mode"] = json!("shared"),
+        LockMode::Permits { permits, limit } => {
             value["permits"] = json!(permits);
             value["limit"] = json!(limit);
         }

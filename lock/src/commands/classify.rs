@@ -1,0 +1,101 @@
+//! Decides which case of an acquire applies. Changes nothing.
+
+use super::request::Request;
+use crate::claim::LockMode;
+use crate::outcome::{Granted, Refusal};
+use crate::state::State;
+use crate::state::locks::grant::Grant;
+use crate::state::locks::lock::Lock;
+
+pub(super) enum Case {
+    /// The uuid holds the lock. `downgrades` is true if it changes from exclusive to shared.
+    AlreadyHolds { granted: Granted, downgrades: bool },
+    /// The uuid waits for the lock with the same claim.
+    AlreadyWaits,
+    /// Every key can be granted now.
+    Free,
+    /// A key is held, or reserved for an earlier waiter. `queue_len` is the longest queue's length.
+    Busy { queue_len: usize },
+}
+
+#[inline]
+pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Refusal> {
+    let resource = &request.resource;
+    let (holder, claim) = (&request.acquire.holder, &request.acquire.claim);
+    if state.has_other_keys(resource, holder, &claim.keys) {
+        return Err(Refusal::UuidInUse);
+    }
+    let lock = state.locks.get(resource);
+    if let Some(lock) = lock
+        && let Some(grant) = lock.grants.of(holder)
+    {
+        return already_holds(state, request, lock, grant);
+    }
+    // After a restore, clients may still hold locks that the backup does not contain.
+    state.hold_off.check(state.now_ms)?;
+    if let Some(waiter) = lock.and_then(|lock| lock.queue.of(holder)) {
+        let is_same = waiter.mode() == claim.mode && waiter.options().has_scope_of(claim);
+        return is_same
+            .then_some(Case::AlreadyWaits)
+            .ok_or(Refusal::UuidInUse);
+    }
+    if let LockMode::Permits { permits, limit } = claim.mode
+        && permits > limit
+    {
+        let attempts = request.progress.attempts;
+        return Err(Refusal::LimitMismatch { limit, attempts });
+    }
+    let (mut is_free, mut queue_len) = availability(lock, claim.mode)?;
+    for other in resource.others(claim.keys.set()) {
+        let (is_this_free, len) = availability(state.locks.get(&other), claim.mode)?;
+        crate::mutant!(HalfOfSeveral: let is_this_free = true);
+        is_free &= is_this_free;
+        queue_len = queue_len.max(len);
+    }
+    Ok(if is_free {
+        Case::Free
+    } else {
+        Case::Busy { queue_len }
+    })
+}
+
+fn already_holds(
+    state: &State,
+    request: &Request<'_>,
+    lock: &Lock,
+    grant: &Grant,
+) -> Result<Case, Refusal> {
+    let claim = &request.acquire.claim;
+    let held = lock.grants.options_of(grant.fencing_token);
+    let downgrades = match (held.mode, claim.mode) {
+        _ if !held.has_scope_of(claim) => return Err(Refusal::UuidInUse),
+        (current, wanted) if current == wanted => false,
+        (LockMode::Exclusive, LockMode::Shared) => true,
+        // Two holders that both upgrade would wait for each other.
+        (LockMode::Shared, LockMode::Exclusive) => return Err(Refusal::WouldDeadlock),
+        _ => return Err(Refusal::UuidInUse),
+    };
+    let granted = Granted {
+        holder: grant.holder.clone(),
+        fencing_token: grant.fencing_token,
+        expires_in_ms: state.end_ms(lock, grant) - state.now_ms,
+        waited_ms: request.progress.waited_ms,
+        attempts: request.progress.attempts.max(request.bill.attempts(0)),
+    };
+    Ok(Case::AlreadyHolds {
+        granted,
+        downgrades,
+    })
+}
+
+/// Returns whether a new request can be granted a lock, and the length of its queue. A free lock
+/// with waiters is reserved for the first of them: a new request must not overtake it.
+fn availability(lock: Option<&Lock>, mode: LockMode) -> Result<(bool, usize), Refusal> {
+    let Some(lock) = lock else {
+        return Ok((true, 0));
+    };
+    lock.check_kind(mode)?;
+    let is_free = lock.grants.admits(mode) && lock.queue.first_attached().is_none();
+    crate::mutant!(ReaderPassesWriter: let is_free = is_free || mode == LockMode::Shared && lock.grants.admits(mode));
+    Ok((is_free, lock.queue.len()))
+}

@@ -1,0 +1,347 @@
+//! The layouts of actions. They are for bincode only: decoding ignores how tuples are nested.
+
+use std::fmt;
+
+use serde::de::{SeqAccess, Visitor};
+use serde::ser::SerializeTuple as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::next;
+use crate::claim::{Claim, ClaimOptions, Lifetime};
+use crate::command::{Acquire, Action, Extend, Release, Resume};
+use crate::key_set::LockKeys;
+use crate::level::{ClusterVersion, LEVEL_MIN};
+use crate::session::{SessionCommand, SessionStep};
+
+/// An upper bound on the fields of a layout. It is not stored.
+const FIELDS_MAX: usize = 16;
+
+/// The layout of an action. Its position is stored, so new tags go at the end.
+#[derive(Serialize, Deserialize)]
+enum Tag {
+    Acquire,
+    Extend,
+    Release,
+    Abandon,
+    Reattach,
+    DetachNode,
+    Expire,
+    Bootstrap,
+    RecordMember,
+    AddApiKey,
+    CreateLicence,
+    RevokeLicence,
+    CreateApiKey,
+    DeleteApiKey,
+    DeleteApiKeyById,
+    Resume,
+    AddMember,
+    ChangeMember,
+    RemoveMember,
+    RaiseLevel,
+    UpdateLicence,
+    CreateLimitedKey,
+    BeginAudit,
+    EndAudit,
+    AcquireAs,
+    ResumeAs,
+    ForceRelease,
+    EvictWaiter,
+    Session,
+    ReserveNode,
+    ExtendSeveral,
+    ReleaseSeveral,
+    SetLimit,
+    KeepSessions,
+}
+
+/// The layout of a [`SessionStep`].
+#[derive(Serialize, Deserialize)]
+enum StepTag {
+    Open,
+    KeepAlive,
+    Close,
+    OpenOnce,
+}
+
+impl Action {
+    /// Returns the lowest cluster version whose log may contain this action.
+    pub fn level(&self) -> ClusterVersion {
+        let needs_version_2 = match self {
+            Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
+                !acquire.claim.is_plain()
+            }
+            Self::Extend(Extend { keys, .. }) | Self::Release(Release { keys, .. }) => {
+                keys.set().is_some()
+            }
+            Self::CreateApiKey { terms, .. } => terms.is_some(),
+            Self::UpdateLicence(_)
+            | Self::BeginAudit(_)
+            | Self::EndAudit { .. }
+            | Self::ForceRelease(_)
+            | Self::EvictWaiter(_)
+            | Self::ReserveNode { .. }
+            | Self::Session(_)
+            | Self::KeepSessions(_)
+            | Self::SetLimit(_) => true,
+            _ => false,
+        };
+        if needs_version_2 { 2 } else { LEVEL_MIN }
+    }
+}
+
+impl Serialize for Action {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Acquire(acquire) => write_acquire(s, [Tag::Acquire, Tag::AcquireAs], acquire, ()),
+            Self::Resume(resume) => {
+                let progress = (resume.waited_ms, resume.attempts);
+                write_acquire(s, [Tag::Resume, Tag::ResumeAs], &resume.acquire, progress)
+            }
+            Self::Extend(e) => {
+                let key = e.keys.first();
+                let fields = (e.caller, key, &e.holder, e.extend_by_ms, &e.idempotency);
+                match e.keys.set() {
+                    None => (Tag::Extend, fields).serialize(s),
+                    Some(keys) => (Tag::ExtendSeveral, keys, fields).serialize(s),
+                }
+            }
+            Self::Release(r) => {
+                let fields = (r.caller, r.keys.first(), &r.holder, &r.idempotency);
+                match r.keys.set() {
+                    None => (Tag::Release, fields).serialize(s),
+                    Some(keys) => (Tag::ReleaseSeveral, keys, fields).serialize(s),
+                }
+            }
+            Self::CreateApiKey {
+                licence,
+                hash,
+                terms,
+            } => match terms {
+                None => (Tag::CreateApiKey, licence, hash).serialize(s),
+                Some(terms) => (Tag::CreateLimitedKey, licence, hash, terms).serialize(s),
+            },
+            Self::Session(command) => write_session(s, command),
+            Self::Expire => Tag::Expire.serialize(s),
+            Self::Abandon(value) => (Tag::Abandon, value).serialize(s),
+            Self::Reattach(value) => (Tag::Reattach, value).serialize(s),
+            Self::RecordMember(value) => (Tag::RecordMember, value).serialize(s),
+            Self::CreateLicence(value) => (Tag::CreateLicence, value).serialize(s),
+            Self::RevokeLicence(value) => (Tag::RevokeLicence, value).serialize(s),
+            Self::AddMember(value) => (Tag::AddMember, value).serialize(s),
+            Self::ChangeMember(value) => (Tag::ChangeMember, value).serialize(s),
+            Self::RemoveMember(value) => (Tag::RemoveMember, value).serialize(s),
+            Self::RaiseLevel(value) => (Tag::RaiseLevel, value).serialize(s),
+            Self::UpdateLicence(value) => (Tag::UpdateLicence, value).serialize(s),
+            Self::BeginAudit(value) => (Tag::BeginAudit, value).serialize(s),
+            Self::ForceRelease(value) => (Tag::ForceRelease, value).serialize(s),
+            Self::EvictWaiter(value) => (Tag::EvictWaiter, value).serialize(s),
+            Self::SetLimit(value) => (Tag::SetLimit, value).serialize(s),
+            Self::KeepSessions(value) => (Tag::KeepSessions, value).serialize(s),
+            Self::DetachNode { node, incarnation } => {
+                (Tag::DetachNode, node, incarnation).serialize(s)
+            }
+            Self::Bootstrap {
+                global_prefix,
+                founders,
+            } => (Tag::Bootstrap, global_prefix, founders).serialize(s),
+            Self::AddApiKey { hash, identity } => (Tag::AddApiKey, hash, identity).serialize(s),
+            Self::DeleteApiKey { licence, hash } => (Tag::DeleteApiKey, licence, hash).serialize(s),
+            Self::DeleteApiKeyById { licence, key } => {
+                (Tag::DeleteApiKeyById, licence, key).serialize(s)
+            }
+            Self::EndAudit { event, outcome } => (Tag::EndAudit, event, outcome).serialize(s),
+            Self::ReserveNode { token } => (Tag::ReserveNode, token).serialize(s),
+        }
+    }
+}
+
+/// Encodes an acquire, followed by `rest`.
+#[inline]
+fn write_acquire<S: Serializer>(
+    s: S,
+    [plain, with_options]: [Tag; 2],
+    acquire: &Acquire,
+    rest: impl Serialize,
+) -> Result<S::Ok, S::Error> {
+    let claim = &acquire.claim;
+    let mut fields = s.serialize_tuple(FIELDS_MAX)?;
+    if claim.is_plain() {
+        fields.serialize_element(&plain)?;
+    } else {
+        fields.serialize_element(&(with_options, &claim.description, claim.options()))?;
+    }
+    fields.serialize_element(&acquire.caller)?;
+    fields.serialize_element(claim.keys.first())?;
+    fields.serialize_element(&acquire.holder)?;
+    fields.serialize_element(&claim.lifetime.lease_ms())?;
+    fields.serialize_element(&acquire.retry_attempts)?;
+    fields.serialize_element(&acquire.window_ms)?;
+    fields.serialize_element(&acquire.fifo)?;
+    fields.serialize_element(&acquire.idempotency)?;
+    fields.serialize_element(&rest)?;
+    fields.end()
+}
+
+fn write_session<S: Serializer>(s: S, command: &SessionCommand) -> Result<S::Ok, S::Error> {
+    let head = (Tag::Session, command.caller, command.id);
+    match &command.step {
+        SessionStep::Open {
+            ttl_ms,
+            description,
+            idempotency,
+        } => match idempotency {
+            None => (head, StepTag::Open, ttl_ms, description).serialize(s),
+            Some(once) => (head, StepTag::OpenOnce, ttl_ms, description, once).serialize(s),
+        },
+        SessionStep::KeepAlive => (head, StepTag::KeepAlive).serialize(s),
+        SessionStep::Close => (head, StepTag::Close).serialize(s),
+    }
+}
+
+impl<'de> Deserialize<'de> for Action {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_tuple(FIELDS_MAX, ActionVisitor)
+    }
+}
+
+struct ActionVisitor;
+
+impl<'de> Visitor<'de> for ActionVisitor {
+    type Value = Action;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an action")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Action, A::Error> {
+        let f = &mut fields;
+        let tag = next(f)?;
+        Ok(match tag {
+            Tag::Acquire => Action::Acquire(read_plain_acquire(f)?),
+            Tag::AcquireAs => Action::Acquire(read_acquire(f)?),
+            Tag::Resume | Tag::ResumeAs => Action::Resume(Resume {
+                acquire: match tag {
+                    Tag::Resume => read_plain_acquire(f)?,
+                    _ => read_acquire(f)?,
+                },
+                waited_ms: next(f)?,
+                attempts: next(f)?,
+            }),
+            Tag::Extend | Tag::ExtendSeveral => {
+                let set = next_if(matches!(tag, Tag::ExtendSeveral), f)?;
+                Action::Extend(Extend {
+                    caller: next(f)?,
+                    keys: LockKeys::new(next(f)?, set),
+                    holder: next(f)?,
+                    extend_by_ms: next(f)?,
+                    idempotency: next(f)?,
+                })
+            }
+            Tag::Release | Tag::ReleaseSeveral => {
+                let set = next_if(matches!(tag, Tag::ReleaseSeveral), f)?;
+                Action::Release(Release {
+                    caller: next(f)?,
+                    keys: LockKeys::new(next(f)?, set),
+                    holder: next(f)?,
+                    idempotency: next(f)?,
+                })
+            }
+            Tag::CreateApiKey | Tag::CreateLimitedKey => Action::CreateApiKey {
+                licence: next(f)?,
+                hash: next(f)?,
+                terms: next_if(matches!(tag, Tag::CreateLimitedKey), f)?,
+            },
+            Tag::Session => Action::Session(Box::new(SessionCommand {
+                caller: next(f)?,
+                id: next(f)?,
+                step: match next(f)? {
+                    step @ (StepTag::Open | StepTag::OpenOnce) => SessionStep::Open {
+                        ttl_ms: next(f)?,
+                        description: next(f)?,
+                        idempotency: next_if(matches!(step, StepTag::OpenOnce), f)?,
+                    },
+                    StepTag::KeepAlive => SessionStep::KeepAlive,
+                    StepTag::Close => SessionStep::Close,
+                },
+            })),
+            Tag::Expire => Action::Expire,
+            Tag::Abandon => Action::Abandon(next(f)?),
+            Tag::Reattach => Action::Reattach(next(f)?),
+            Tag::RecordMember => Action::RecordMember(next(f)?),
+            Tag::CreateLicence => Action::CreateLicence(next(f)?),
+            Tag::RevokeLicence => Action::RevokeLicence(next(f)?),
+            Tag::AddMember => Action::AddMember(next(f)?),
+            Tag::ChangeMember => Action::ChangeMember(next(f)?),
+            Tag::RemoveMember => Action::RemoveMember(next(f)?),
+            Tag::RaiseLevel => Action::RaiseLevel(next(f)?),
+            Tag::UpdateLicence => Action::UpdateLicence(next(f)?),
+            Tag::BeginAudit => Action::BeginAudit(next(f)?),
+            Tag::ForceRelease => Action::ForceRelease(next(f)?),
+            Tag::EvictWaiter => Action::EvictWaiter(next(f)?),
+            Tag::SetLimit => Action::SetLimit(next(f)?),
+            Tag::KeepSessions => Action::KeepSessions(next(f)?),
+            Tag::DetachNode => Action::DetachNode {
+                node: next(f)?,
+                incarnation: next(f)?,
+            },
+            Tag::Bootstrap => Action::Bootstrap {
+                global_prefix: next(f)?,
+                founders: next(f)?,
+            },
+            Tag::AddApiKey => Action::AddApiKey {
+                hash: next(f)?,
+                identity: next(f)?,
+            },
+            Tag::DeleteApiKey => Action::DeleteApiKey {
+                licence: next(f)?,
+                hash: next(f)?,
+            },
+            Tag::DeleteApiKeyById => Action::DeleteApiKeyById {
+                licence: next(f)?,
+                key: next(f)?,
+            },
+            Tag::EndAudit => Action::EndAudit {
+                event: next(f)?,
+                outcome: next(f)?,
+            },
+            Tag::ReserveNode => Action::ReserveNode { token: next(f)? },
+        })
+    }
+}
+
+/// Decodes a field that only the newer of two layouts has.
+fn next_if<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(
+    is_stored: bool,
+    f: &mut A,
+) -> Result<Option<T>, A::Error> {
+    is_stored.then(|| next(f)).transpose()
+}
+
+#[inline]
+fn read_plain_acquire<'de, A: SeqAccess<'de>>(f: &mut A) -> Result<Acquire, A::Error> {
+    let (caller, key, holder) = (next(f)?, next(f)?, next(f)?);
+    Ok(Acquire {
+        caller,
+        holder,
+        claim: Claim::exclusive(LockKeys::One(key), next(f)?),
+        retry_attempts: next(f)?,
+        window_ms: next(f)?,
+        fifo: next(f)?,
+        idempotency: next(f)?,
+    })
+}
+
+fn read_acquire<'de, A: SeqAccess<'de>>(f: &mut A) -> Result<Acquire, A::Error> {
+    let (description, options): (_, ClaimOptions) = next(f)?;
+    let plain = read_plain_acquire(f)?;
+    let claim = Claim {
+        keys: options.keys.map_or(plain.claim.keys, LockKeys::MultiKey),
+        mode: options.mode,
+        lifetime: (options.session).map_or(plain.claim.lifetime, Lifetime::Session),
+        max_hold_ms: options.max_hold_ms,
+        lock_delay_ms: options.lock_delay_ms,
+        description,
+    };
+    Ok(Acquire { claim, ..plain })
+}

@@ -1,0 +1,161 @@
+//! One waiter in a queue, with its requests.
+
+use serde::{Deserialize, Serialize};
+
+use crate::claim::{ClaimOptions, LockMode, NO_OPTIONS};
+use crate::description::Description;
+use crate::ids::{KeyId, LicenceId, OpId, SessionId};
+use crate::key_set::KeySet;
+use crate::lock_event::AcquireParams;
+use crate::metering::{Bill, retries};
+use crate::names::{Holder, Resource, text_digest};
+use crate::request::RequestId;
+
+/// One HTTP request that waits.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WaitingRequest {
+    pub(crate) operation: OpId,
+    /// The API key it came with.
+    pub(crate) caller: KeyId,
+    /// Cluster time of the entry that first applied `operation`.
+    pub(crate) since_ms: u64,
+    /// The generation of its node's requests: see [`crate::state::dedup::node_records::NodeRecord`].
+    pub(crate) generation: u64,
+    /// `None` if the client did not name it.
+    pub(crate) name: Option<RequestId>,
+}
+
+/// One holder in the queue, with every request that waits for it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Waiter {
+    pub(crate) holder: Holder,
+    /// The licence that is charged: one attempt when the wait begins, the rest when it ends.
+    pub(crate) licence: LicenceId,
+    /// The position in the queue: unique in the cluster, and rising. Assigned when it joins.
+    pub(crate) ticket: u64,
+    /// Cluster time of joining. Attempts count from here.
+    pub(crate) joined_ms: u64,
+    /// From joining to the end of the newest request's window.
+    pub(crate) window_ms: u64,
+    /// Of the newest request.
+    pub(crate) retry_attempts: u32,
+    /// Retries counted up to the newest request: its terms apply to later ones only.
+    pub(crate) polled: u32,
+    /// Attempts that were charged before this wait, and are not charged again.
+    pub(crate) credit: u32,
+    /// Of the newest request.
+    pub(crate) lease_ms: u64,
+    pub(crate) fifo: bool,
+    /// In the order of attaching.
+    pub(crate) attached: Vec<WaitingRequest>,
+    /// Requests whose node was considered dead. They can return with
+    /// [`crate::command::Action::Reattach`].
+    pub(crate) detached: Vec<WaitingRequest>,
+    /// When the waiter is removed. Set exactly while no request is attached.
+    pub(crate) ticket_expires_ms: Option<u64>,
+    /// The requests that this wait resolves, including detached ones.
+    pub(crate) names: Vec<RequestId>,
+    /// `None` if the claim has no options. `format/` stores them apart from the other fields.
+    #[serde(skip)]
+    pub(crate) options: Option<Box<ClaimOptions>>,
+}
+
+impl Waiter {
+    #[inline]
+    pub(crate) fn options(&self) -> &ClaimOptions {
+        self.options.as_deref().unwrap_or(&NO_OPTIONS)
+    }
+
+    pub(crate) fn mode(&self) -> LockMode {
+        self.options().mode
+    }
+
+    pub(crate) fn session(&self) -> Option<SessionId> {
+        self.options.as_ref()?.session
+    }
+
+    /// Returns the claim's key set, or `None` for a single key.
+    pub(crate) fn keys(&self) -> Option<&KeySet> {
+        self.options.as_ref()?.keys.as_ref()
+    }
+
+    pub(crate) fn key_count(&self) -> u32 {
+        self.keys().map_or(1, KeySet::count)
+    }
+
+    /// Returns the billing state. The first poll was charged when the wait began.
+    pub(crate) fn bill(&self) -> Bill {
+        Bill {
+            licence: self.licence,
+            key_count: self.key_count(),
+            paid: self.key_count().saturating_add(self.credit),
+        }
+    }
+
+    /// Whether this is the resource under which it is kept. The queues of its other keys have copies.
+    pub(crate) fn leads(&self, resource: &Resource) -> bool {
+        self.keys().is_none_or(|keys| keys.is_led_by(resource))
+    }
+
+    /// Whether its grant can add to the number of leases. That of others takes the place of a lease that has ended.
+    pub(crate) fn adds_lease(&self) -> bool {
+        self.mode() != LockMode::Exclusive || self.keys().is_some()
+    }
+
+    /// Its settings, for statistics.
+    pub(crate) fn params(&self, description: Option<&Description>) -> AcquireParams {
+        let owner = description.and_then(|description| description.owner.as_ref());
+        let ms = |ms| u32::try_from(ms).unwrap_or(u32::MAX);
+        AcquireParams {
+            since_ms: self.joined_ms,
+            lease_ms: self.session().map_or(ms(self.lease_ms), |_| 0),
+            window_ms: ms(self.window_ms),
+            retry_attempts: self.retry_attempts,
+            fifo: self.fifo,
+            is_shared: self.mode() != LockMode::Exclusive,
+            is_several: self.keys().is_some(),
+            caller: owner.map_or_else(|| self.holder.digest(), |owner| text_digest(owner.as_str())),
+        }
+    }
+
+    /// The window has passed once cluster time is past this.
+    pub(crate) fn ends_ms(&self) -> u64 {
+        self.joined_ms.saturating_add(self.window_ms)
+    }
+
+    /// Returns the end of the wait window, and the expiry of the ticket.
+    pub(super) fn deadlines(&self) -> (u64, Option<u64>) {
+        (self.ends_ms(), self.ticket_expires_ms)
+    }
+
+    /// Every request that may still have a client to answer.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = &WaitingRequest> {
+        self.attached.iter().chain(&self.detached)
+    }
+
+    /// The attempts that polling would have taken until `now_ms`.
+    pub(crate) fn attempts(&self, now_ms: u64) -> u32 {
+        self.bill().attempts(self.polls(now_ms))
+    }
+
+    /// The retries that polling would have taken until `now_ms`.
+    pub(crate) fn polls(&self, now_ms: u64) -> u32 {
+        let waited_ms = now_ms.saturating_sub(self.joined_ms);
+        retries(waited_ms, self.retry_attempts, self.window_ms).max(self.polled)
+    }
+
+    /// The window has passed from now on, and no more attempts are counted.
+    pub(super) fn end_now(&mut self, now_ms: u64) {
+        self.polled = self.polls(now_ms);
+        self.retry_attempts = self.polled;
+        // Nothing is over in the ms of its end.
+        let end_ms = now_ms.saturating_sub(1);
+        self.joined_ms = self.joined_ms.min(end_ms);
+        self.window_ms = end_ms - self.joined_ms;
+    }
+
+    /// The attempts that polling would take for the whole window.
+    pub(crate) fn attempts_max(&self) -> u32 {
+        self.bill().attempts(self.retry_attempts.max(self.polled))
+    }
+}
