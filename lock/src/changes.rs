@@ -7,8 +7,8 @@ use crate::record::{ClientKey, RecordKey};
 use crate::request::DedupId;
 use crate::state::changed::Changed;
 
-/// The keys of records that were added, changed or dropped. A lock that was added and dropped in
-/// between is left out. Bounded by the entries in between.
+/// The keys of the records that were added, changed or deleted since the last checkpoint. A lock
+/// that was both added and deleted is omitted.
 #[derive(Debug, Clone, Default)]
 pub struct Changes {
     pub(crate) meta: bool,
@@ -29,7 +29,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// The number of records.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         usize::from(self.meta)
             + self.locks.len()
@@ -48,12 +48,12 @@ impl Changes {
             + self.pinned_limits.len()
     }
 
-    /// Whether nothing changed.
+    /// Returns `true` if nothing changed.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The keys, in order.
+    /// Returns the keys, in order.
     pub fn keys(&self) -> impl Iterator<Item = RecordKey> {
         let meta = self.meta.then_some(RecordKey::Meta).into_iter();
         let locks = self.locks.keys().cloned().map(RecordKey::Lock);

@@ -1,5 +1,5 @@
-//! Collections made for a table of a million locks. `docs/adr/0008-own-collections.md` says why the
-//! standard ones do not do, with the measurements.
+//! Collections for a table of a million locks. See `docs/adr/0008-own-collections.md` for the
+//! measurements against the standard collections.
 //!
 //! - `CowMap`: a sharded map that is frozen in time proportional to its groups, not to its entries.
 //! - `AdaptiveMap`: one shard of it. A sorted list while it is small, a tree when it is large.

@@ -1,16 +1,16 @@
-//! Seeded bugs. The proofs must find them; otherwise their silence about the real code means
-//! little.
+//! Seeded bugs for mutation testing. The checks must detect each of them.
 //!
 //! They exist only under `--cfg evermind_mutants`, which requires debug assertions. One build has
 //! them all, and [`pick`] chooses one, or none, for the whole process. Each is a bug that a
 //! developer could have written, in one line of the code it breaks: see [`crate::mutant!`].
 //!
-//! The checks are those of the checker. `M`: mutual exclusion, as the holders see it. `F1`: a token
+//! The checker defines these checks. `M`: mutual exclusion, as the holders see it. `F1`: a token
 //! belongs to one uuid. `F2`: tokens rise in real time. `Q`: the order of the queue. `L`:
 //! linearizable reads. `X`: a store with fencing. Against the committed log, `W0`: nothing is lost.
 //! `W1`: real-time order. `W2`: no early expiry. `W3`: the specification, replayed. `W4`:
 //! operations take effect once. `W5`: equal replicas. On a healthy cluster, `T1`: answers come in
-//! time. `T2`, `T3`: ends and grants are reported in time. `T5`: disconnects are propagated. `E`: those who watch locks get every event.
+//! time. `T2`, `T3`: ends and grants are reported in time. `T5`: disconnects are propagated. `E`:
+//! watchers get every event.
 //!
 //! | bug | triggered by | found by |
 //! | --- | --- | --- |
@@ -68,7 +68,7 @@
 //! | `limit-not-checked` | two clients that disagree about a semaphore | W3 |
 //! | `half-of-several` | a request for two keys, of which the second is held | W3, a broken invariant |
 //! | `events-lost-over-snapshot` | a node that installs a snapshot while a client watches locks there | E |
-//! | `cursor-skips-entry` | a client that goes on behind the first of several events of one entry | E |
+//! | `cursor-skips-entry` | a client that resumes after the first of several events of one entry | E |
 //! | `pin-lost-over-snapshot` | a node that restarts or installs a snapshot after the limit of a semaphore was changed | W3 W5 |
 //! | `wait-above-limit-kept` | a lower limit while a client waits for more permits | W3 |
 //! | `name-without-body` | an idempotency key that is reused with another request | W4 |
@@ -78,7 +78,7 @@ use std::hint::black_box;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
-/// In every program that has these bugs, and in no other.
+/// A marker that only binaries with seeded bugs contain.
 pub static MARK: &str = "this evermind was built with seeded bugs";
 
 /// Position in [`Mutant::ALL`], from 1; 0 is none.
@@ -158,20 +158,20 @@ mutants! {
     DelayAfterRelease = "delay-after-release": "a lock stays closed after a release as after an expired lease";
     LimitNotChecked = "limit-not-checked": "two clients use one semaphore with different limits";
     HalfOfSeveral = "half-of-several": "a request for several keys gets them as soon as the first is free";
-    EventsLostOverSnapshot = "events-lost-over-snapshot": "those who watch locks are not told that a snapshot has replaced events";
-    CursorSkipsEntry = "cursor-skips-entry": "a client that goes on behind an event misses the others of the same entry";
+    EventsLostOverSnapshot = "events-lost-over-snapshot": "watchers are not told that a snapshot has replaced events";
+    CursorSkipsEntry = "cursor-skips-entry": "a client that resumes after an event misses the others of the same entry";
     PinLostOverSnapshot = "pin-lost-over-snapshot": "a restored table does not know the limits that were set";
-    WaitAboveLimitKept = "wait-above-limit-kept": "a wait for more permits than there are goes on when the limit is lowered";
+    WaitAboveLimitKept = "wait-above-limit-kept": "a wait for more permits than there are continues when the limit is lowered";
     NameWithoutBody = "name-without-body": "an idempotency key is valid for any request";
 }
 
 impl Mutant {
-    /// The name it is picked by.
+    /// Returns the name it is picked by.
     pub fn name(self) -> &'static str {
         self.described().0
     }
 
-    /// What is wrong, in one line.
+    /// Returns a one-line description of the bug.
     pub fn about(self) -> &'static str {
         self.described().1
     }
@@ -215,19 +215,19 @@ pub fn pick(mutant: Option<Mutant>) {
     );
 }
 
-/// The bug that this process has.
+/// Returns the bug that this process has.
 pub fn picked() -> Option<Mutant> {
     let place = PICKED.load(Ordering::SeqCst).checked_sub(1)?;
     Mutant::ALL.get(usize::from(place)).copied()
 }
 
-/// Whether this process has this bug.
+/// Returns `true` if this process has this bug.
 pub fn is(mutant: Mutant) -> bool {
     black_box(MARK);
     PICKED.load(Ordering::Relaxed) == mutant as u8 + 1
 }
 
-/// Whether this process has this bug, and this call is one in `one_in`.
+/// Returns `true` if this process has this bug, and this call is one in `one_in`.
 pub fn is_turn(mutant: Mutant, one_in: u64) -> bool {
     static TURNS: AtomicU64 = AtomicU64::new(0);
     is(mutant) && TURNS.fetch_add(1, Ordering::Relaxed) % one_in == one_in - 1

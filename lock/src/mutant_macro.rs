@@ -1,4 +1,4 @@
-//! How a seeded bug gets into the rules: in one line, which is nothing in every other build.
+//! The macro that injects a seeded bug. It expands to nothing in normal builds.
 
 /// A seeded bug of `mutant::Mutant`. Without `--cfg evermind_mutants` it is left out by the
 /// compiler.

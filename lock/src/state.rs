@@ -58,7 +58,7 @@ pub(crate) struct State {
     pub(crate) forced_releases: ForcedReleases,
     pub(crate) sessions: Sessions,
     pub(crate) pinned_limits: PinnedLimits,
-    /// What the present entry did. Not a part of the replicated state.
+    /// The events of the current entry. Not replicated.
     pub(crate) lock_events: Vec<LockEvent>,
 }
 
@@ -84,7 +84,7 @@ impl State {
         }
     }
 
-    /// Notes a change, for those who watch the lock. `waiter`: the acquire whose change it is.
+    /// Emits a lock event. `waiter` is the acquire that it concerns.
     pub(crate) fn note(
         &mut self,
         resource: &Resource,
@@ -119,7 +119,7 @@ impl State {
         }
     }
 
-    /// Removes a session that is over and has nothing left.
+    /// Removes a session that has ended and has nothing left.
     pub(crate) fn remove_session(&mut self, id: SessionId) {
         let Some(session) = self.sessions.remove(id) else {
             return;
@@ -135,7 +135,7 @@ impl State {
         });
     }
 
-    /// Notes what is only for statistics.
+    /// Emits an event that only statistics use.
     pub(crate) fn note_use(&mut self, resource: &Resource, used: LockUse, asked: AcquireParams) {
         self.lock_events.push(LockEvent {
             resource: resource.clone(),
@@ -146,7 +146,7 @@ impl State {
         });
     }
 
-    /// Notes that a client wanted to use a grant that has ended, if this refusal says so.
+    /// Emits an event if the refusal shows that a client used a grant that no longer exists.
     pub(crate) fn note_if_late(&mut self, resource: &Resource, refusal: &Refusal) {
         if matches!(refusal, Refusal::LockNotFound | Refusal::NotOwner) {
             self.note_use(resource, LockUse::CameTooLate, AcquireParams::default());
@@ -207,14 +207,14 @@ impl State {
         self.sessions.end_ms(&lock.grants, grant)
     }
 
-    /// What is left of the grant with this token; `None` if it has ended.
+    /// The remaining grant with this token; `None` if it has ended.
     pub(crate) fn left_ms(&self, resource: &Resource, fencing_token: u64) -> Option<u64> {
         let lock = self.locks.get(resource)?;
         let grant = lock.grants.with_token(fencing_token)?;
         self.end_ms(lock, grant).checked_sub(self.now_ms)
     }
 
-    /// What others see of the holders of a lock: the fencing token of the oldest, and what is left of its lease.
+    /// Returns the fencing token and the remaining lease of the oldest holder.
     pub(crate) fn shown(&self, lock: &Lock) -> Option<(u64, u64)> {
         let (token, end_ms) = lock
             .grants
@@ -222,7 +222,7 @@ impl State {
         Some((token, end_ms - self.now_ms))
     }
 
-    /// Whether anything must be ended or granted for another reason than a deadline.
+    /// Returns `true` if anything must be ended or granted for another reason than a deadline.
     pub(crate) fn has_follow_ups(&self) -> bool {
         self.locks.first_grantable().is_some()
             || self.attachments.has_stale()
@@ -230,8 +230,8 @@ impl State {
             || self.has_over_session()
     }
 
-    /// The earliest deadline of any lease, wait or ticket. What is known of old requests has none:
-    /// later entries remove it, and an idle cluster writes nothing for it.
+    /// Returns the earliest deadline of a lease, wait or ticket. Deduplication records have none,
+    /// so that an idle cluster writes nothing for them.
     pub(crate) fn first_deadline_ms(&self) -> Option<u64> {
         let session_ms = self.sessions.first_over_ms();
         let last_ms = session_ms.map(|over_ms| over_ms.saturating_sub(1));
@@ -239,19 +239,20 @@ impl State {
         first_ms.into_iter().chain(last_ms).min()
     }
 
-    /// Whether a session is over that still has locks or waits.
+    /// Returns `true` if a session has ended that still has locks or waits.
     pub(crate) fn has_over_session(&self) -> bool {
         self.sessions.first_over(self.now_ms).is_some()
     }
 
-    /// A lock that others wait for, with its fencing token, if its session is the first that is over.
+    /// A lock that others wait for, with its fencing token, if its session is the first that has
+    /// ended.
     pub(crate) fn contended_of_session(&self) -> Option<(&Resource, u64)> {
         let session = self.sessions.first_over(self.now_ms)?;
         self.locks.contended_of(session)
     }
 
-    /// Whether any lease or wait has expired and is not removed yet, or any free lock is not
-    /// granted yet.
+    /// Returns `true` if any lease or wait has expired and is not removed yet, or any free lock is
+    /// not granted yet.
     pub(crate) fn is_behind(&self) -> bool {
         self.has_follow_ups() || self.first_deadline_ms().is_some_and(|ms| ms < self.now_ms)
     }

@@ -40,9 +40,9 @@ pub struct EntryContext {
 /// nodes of a cluster must have the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApplyBudget {
-    /// Of an [`Action::Expire`].
+    /// The budget of an [`Action::Expire`].
     pub expire: u32,
-    /// Before any other command, and again with it, its own effects included.
+    /// The budget of any other command, applied once before it and once with it.
     pub command: u32,
 }
 
@@ -92,12 +92,12 @@ impl Default for LockTable {
 }
 
 impl LockTable {
-    /// An empty table at cluster time 0, for tests: its hash key is known.
+    /// Returns an empty table at cluster time 0, for tests: its hash key is known.
     pub fn new() -> Self {
         Self::with_hash_key(HashKey::default())
     }
 
-    /// An empty table at cluster time 0.
+    /// Returns an empty table at cluster time 0.
     pub fn with_hash_key(hash_key: HashKey) -> Self {
         Self {
             state: State::new(hash_key),
@@ -106,10 +106,10 @@ impl LockTable {
         }
     }
 
-    /// The same table with another budget, for tests with short histories.
+    /// Returns the table with another budget, for tests with short histories.
     ///
     /// # Panics
-    /// If one of them is 0: nothing would ever end.
+    /// If a budget is 0: nothing would ever expire.
     #[must_use]
     pub fn with_budget(mut self, budget: ApplyBudget) -> Self {
         assert!(budget.expire > 0 && budget.command > 0, "{budget:?}");
@@ -154,8 +154,7 @@ impl LockTable {
             t.free_readers = budget.saturating_mul(2);
         }
         let decision = run(&mut t, command);
-        // 3. It may have ended or freed something. Without that, and as no time has passed, there
-        //    is nothing to do unless there was too much before.
+        // 3. Process what the command freed or ended, and any backlog from step 1.
         if was_too_much || t.state.has_follow_ups() {
             t.expire_all_due();
         }
@@ -172,7 +171,7 @@ impl LockTable {
         self.state.lock_events.drain(..)
     }
 
-    /// Takes the time of an entry. A stamp of another term than the entry's says nothing.
+    /// Advances time to the entry's stamp. A stamp from another term is ignored.
     fn advance(&mut self, at: EntryContext) {
         self.is_meta_changed = true;
         if let Some(stamp) = at.stamp.filter(|stamp| stamp.term == at.term) {

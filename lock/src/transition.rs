@@ -29,7 +29,8 @@ pub(crate) struct Transition<'a> {
     pub(crate) events: &'a mut Vec<Event>,
     /// Removals, grants and detachments that the entry may still make.
     pub(crate) budget: u32,
-    /// Shared grants that do not count against the budget, so that one release hands a lock to all readers of a usual queue.
+    /// Shared grants that do not count against the budget, so that one release hands a lock to all
+    /// readers of a usual queue.
     pub(crate) free_readers: u32,
 }
 

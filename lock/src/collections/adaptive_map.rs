@@ -1,23 +1,21 @@
 //! An ordered map that is a sorted list while it is small, and a tree once it is large.
 //!
 //! A tree leaves a third to a half of its memory unused, and reading or copying it jumps from node
-//! to node. Adding to a list moves all entries behind the new one.
+//! to node. Adding to a list moves all entries after the new one.
 
 use std::collections::btree_map::{self, BTreeMap, Entry};
 use std::ops::{Bound, RangeBounds};
 use std::slice;
 
-/// Entries of a list. With 1,000,000 entries in a [`super::CowMap`] each shard has about sixty, so
-/// only keys that were chosen for it get further. A tree stays one until it is empty.
+/// Maximum length of a list. A shard averages 60 entries at 1,000,000 in total, so only adversarial
+/// keys exceed it. A tree stays a tree until it is empty.
 const LIST_MAX: usize = 256;
 
 /// Lists grow by this many entries, and shrink once twice as many are unused.
 const ROOM: usize = 4;
 
-/// The map.
 #[derive(Debug)]
 pub(crate) enum AdaptiveMap<K, V> {
-    /// In the keys' order.
     List(Vec<(K, V)>),
     Tree(BTreeMap<K, V>),
 }

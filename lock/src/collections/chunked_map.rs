@@ -17,8 +17,7 @@ const ROOM: usize = 4;
 /// The map. Adding and removing cost a search, and a move within one chunk.
 #[derive(Debug)]
 pub(crate) struct ChunkedMap<V> {
-    /// Each chunk by a time that is not after its first entry, and after all of the chunk before.
-    /// None is empty.
+    /// Non-empty chunks, keyed by a lower bound of their entries that is above the previous chunk.
     chunks: BTreeMap<At, Vec<(At, V)>>,
 }
 
@@ -83,7 +82,7 @@ impl<V> ChunkedMap<V> {
         let next = self.chunks.range(at..).next();
         let next = next.map(|(key, chunk)| (*key, chunk.len() < CHUNK_LEN));
         let mut chunk = match next {
-            // The next chunk has room, and begins earlier from now on.
+            // The next chunk has capacity, and begins earlier from now on.
             Some((key, true)) => self.chunks.remove(&key).unwrap_or_default(),
             Some((_, false)) => Vec::new(),
             // At the end, where most entries are added.

@@ -9,19 +9,16 @@ use ahash::RandomState;
 
 use super::adaptive_map::{AdaptiveMap, Entries};
 
-/// Groups of a map.
 const GROUPS: usize = 128;
 
-/// Shards of a group.
 const SHARDS_PER_GROUP: usize = 128;
 
-/// Shards of a map. With 1,000,000 entries each has about sixty. Copying one takes some 10 us, as
-/// its entries are spread over the memory, and a batch of 64 log entries may have to copy 64.
+/// Shards of a map. With 1,000,000 entries each has about 60. Copying one takes some 10 us, as its
+/// entries are spread over the memory, and a batch of 64 log entries may have to copy 64.
 pub(crate) const SHARDS: usize = GROUPS * SHARDS_PER_GROUP;
 
-/// Decides the shard of each key. Each node draws it at random when it starts and keeps it secret,
-/// so that a client cannot choose keys that all fall into one shard. No answer of a table depends
-/// on it.
+/// The secret seed that maps keys to shards. Each node generates it at startup, so that clients
+/// cannot overload one shard. No outcome depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct HashKey(pub [u8; 16]);
 
@@ -29,7 +26,6 @@ impl HashKey {
     /// The hash of a key with two parts.
     pub(crate) fn hash(self, parts: [&[u8]; 2]) -> u64 {
         let key = u128::from_le_bytes(self.0);
-        // Its halves. Two of the four seeds may be 0.
         #[allow(clippy::cast_possible_truncation, reason = "see above")]
         let state = RandomState::with_seeds(key as u64, (key >> 64) as u64, 0, 0);
         let mut hasher = state.build_hasher();
@@ -183,7 +179,7 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         groups.flat_map(|group| group.shards())
     }
 
-    /// Every entry, shard by shard: a fixed order, but not that of the keys.
+    /// Every entry, shard by shard: in a fixed order, but not in key order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.shards().flat_map(AdaptiveMap::iter)
     }

@@ -38,8 +38,7 @@ pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
     }
 
     // 4. It was granted, and no other request was answered with the grant: release the lock. The
-    //    grant is found by the operation. A repeated request whose uuid was left out has another
-    //    holder.
+    //    grant is found by the operation. A retry whose uuid was left out has another holder.
     crate::mutant!(DisconnectEndsRetriedGrant: if t.end_grant_of(resource, &attachment.holder) { return });
     crate::mutant!(UndeliveredGrantKept: return);
     let lock = t.state.locks.get(resource);

@@ -1,4 +1,4 @@
-//! Licences and API keys. The waits of a key that is refused from now on end.
+//! Changes to licences and API keys. Invalidating a key cancels its waits.
 
 use crate::command::UpdateLicence;
 use crate::ids::{KeyHash, KeyId, LicenceId};
@@ -10,8 +10,8 @@ type Result = std::result::Result<(), Refusal>;
 
 pub(super) fn update_licence(t: &mut Transition<'_>, update: UpdateLicence) -> Result {
     let renewed = t.state.accounts.update(update, t.state.wall_ms)?;
-    // The expiry has ended their waits. An entry that removes one later would take the new waits of
-    // the same key for old ones.
+    // The expiry cancelled these waits. Remove them now, or a later entry would cancel new waits
+    // too.
     for key in renewed {
         t.end_all_waits_of_key(key);
     }

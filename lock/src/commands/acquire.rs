@@ -17,8 +17,8 @@ use crate::state::accounts::Caller;
 use crate::state::dedup::record::{Answer, Lookup, RequestSlot};
 use crate::transition::Transition;
 
-/// Runs a new acquire, or a resumed one that has made `progress`. A resumed acquire joins the end of
-/// the queue for the rest of its window, and is charged as if it had never been interrupted.
+/// Runs a new acquire, or a resumed one that has made `progress`. A resumed acquire joins the end
+/// of the queue for the rest of its window, and is charged as if it had never been interrupted.
 pub(super) fn run(
     t: &mut Transition<'_>,
     operation: OpId,
@@ -210,7 +210,7 @@ fn begin(
     Ok(())
 }
 
-/// A repeated request changes nothing, and is answered with the lease as it is now.
+/// A retry changes nothing, and is answered with the lease as it is now.
 fn replay(
     t: &mut Transition<'_>,
     resource: &Resource,

@@ -50,8 +50,8 @@ pub(super) fn attach(
         return Err(request.refuse(t));
     }
 
-    // 3. The newest request decides the lease and the window. Not a resumed one: it is an older
-    //    request, and the node of the newest answers it when its window ends.
+    // 3. The newest request sets the lease and the window. A resumed request is older than the
+    //    others, so it changes neither.
     let renews = !is_retry && !progress.is_resumed();
     let now_ms = t.now_ms();
     let (new_name, attached) = (new_name.cloned(), request.attached(t));

@@ -1,4 +1,4 @@
-//! A node is silent: its waiting requests are detached, all at once.
+//! A node is unresponsive: its waiting requests are detached, all at once.
 
 use crate::ids::NodeId;
 use crate::transition::Transition;

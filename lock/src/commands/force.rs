@@ -1,4 +1,4 @@
-//! What an operator, or an API key with that permission, does to the locks and waits of others.
+//! Administrative operations on other clients' locks and waits.
 
 use crate::command::{EvictWaiter, ForceRelease, SetLimit};
 use crate::description::{ClaimId, Description};
@@ -12,7 +12,7 @@ use crate::state::locks::forced_releases::ForcedRelease;
 use crate::state::locks::lock::Lock;
 use crate::transition::Transition;
 
-/// Ends one grant, and no later one of the same lock. Coming again, it is answered as the first time.
+/// Force-releases the grant with a given token. A retry gets the original outcome.
 pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Outcome, Refusal> {
     let resource = authorized(t, force.caller, force.resource)?;
     let token = force.fencing_token;
@@ -67,7 +67,8 @@ pub(super) fn evict(t: &mut Transition<'_>, evict: EvictWaiter) -> Result<(), Re
     Ok(())
 }
 
-/// Sets the limit of a semaphore. Holders keep their permits; requests that wait for more than the limit end.
+/// Sets the limit of a semaphore. Holders keep their permits; requests that wait for more than the
+/// limit end.
 pub(super) fn set_limit(t: &mut Transition<'_>, set: SetLimit) -> Result<Outcome, Refusal> {
     let resource = authorized(t, set.caller, set.resource)?;
     let limit = set.limit.clamp(1, PERMITS_MAX);

@@ -11,7 +11,7 @@ use crate::state::accounts::Caller;
 use crate::state::dedup::record::{Answer, Lookup};
 use crate::transition::Transition;
 
-/// The client of an operation, and what is known if it was repeated.
+/// Authenticates the caller, and looks up the request in the deduplication stores.
 pub(super) fn look_up(
     t: &mut Transition<'_>,
     caller: KeyId,

@@ -35,7 +35,7 @@ pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
     {
         return;
     }
-    // 3. Attach it in the node's present generation: the old one counts as detached. The waiter has
+    // 3. Attach it in the node's current generation: the old one counts as detached. The waiter has
     //    kept its ticket, and with it its position in the queue.
     request.generation = state.node_records.generation(operation.node);
     t.attach_request(resource, ticket, request, |_| {});

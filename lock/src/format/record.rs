@@ -1,4 +1,4 @@
-//! The table as records: what a checkpoint writes and a snapshot sends.
+//! The records that checkpoints and snapshots store.
 
 use std::fmt;
 
@@ -32,7 +32,7 @@ pub use crate::state::locks::pinned_limits::PinnedLimit;
 /// The key of a record. Ordered, so that the records of a checkpoint have one order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RecordKey {
-    /// Of the only [`Meta`] record.
+    /// The single [`Meta`] record.
     Meta,
     /// The grants and the wait queue of a resource.
     Lock(Resource),
@@ -52,7 +52,7 @@ pub enum RecordKey {
     KeyTerms(KeyId),
     /// An event of the audit log.
     Audit(AuditId),
-    /// What a holder or a waiter says about itself.
+    /// The owner label and metadata of a holder or a waiter.
     Description(ClaimId),
     /// A forced release, for the responses to the former holder.
     ForcedRelease(ClaimId),
@@ -60,14 +60,15 @@ pub enum RecordKey {
     ReservedNode(NodeId),
     /// A session.
     Session(SessionId),
-    /// The limit of a semaphore that counts in place of those that requests name.
+    /// A semaphore limit that overrides the limits in requests.
     PinnedLimit(Resource),
-    /// An operation with an idempotency key, by the digest of the key. Has a [`Record::Idempotency`].
+    /// An operation with an idempotency key, by the digest of the key. Has a
+    /// [`Record::Idempotency`].
     IdempotencyDigest(DigestId),
 }
 
 impl RecordKey {
-    /// The level that it is stored with: 2 if it has a [`KeyDigest`]. See [`crate::level`].
+    /// Returns the cluster version that the key is stored with: 2 if it has a [`KeyDigest`].
     pub fn level(&self) -> ClusterVersion {
         match self {
             Self::IdempotencyDigest(_) => DIGEST_LEVEL,
@@ -85,7 +86,7 @@ impl From<DedupId> for RecordKey {
     }
 }
 
-/// One record. Each encodes to less than 16 MiB.
+/// One stored record of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each is the record of the key with its name")]
 pub enum Record {
@@ -107,7 +108,8 @@ pub enum Record {
 }
 
 impl Record {
-    /// The level that it is stored with: 2 if it has, or may have, a [`KeyDigest`]. See [`crate::level`].
+    /// Returns the cluster version that the record is stored with: 2 for a lock with options, a
+    /// lock delay or a [`KeyDigest`].
     pub fn level(&self) -> ClusterVersion {
         match self {
             Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => DIGEST_LEVEL,

@@ -1,24 +1,24 @@
 //! Events of the audit log: who changed what in the cluster.
 //!
-//! An event is written before its change, so that there is none without an event. Its outcome is added afterwards. An
-//! event without one belongs to a change that may have taken effect.
+//! An event is written before its change, so that there is none without an event. Its outcome is
+//! added afterwards. An event without one belongs to a change that may have taken effect.
 
 use serde::{Deserialize, Serialize};
 
 use crate::names::AuditText;
 
-/// What someone is about to do.
+/// An administrative change that is about to be made.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
     /// The credentials: the name of an admin token, or the id of a licence.
     pub by: AuditText,
-    /// The IP address of the client, or of the proxy before the node.
+    /// The IP address of the client, or of the proxy in front of the node.
     pub address: AuditText,
     /// The id of the request.
     pub request: AuditText,
     /// The change, as in `update-licence`.
     pub action: AuditText,
-    /// What it is about, and the new values.
+    /// The target of the change, and the new values.
     pub details: AuditText,
 }
 
@@ -27,7 +27,7 @@ pub struct AuditEntry {
 pub struct AuditEvent {
     /// The wall clock, in ms since 1970.
     pub at_ms: u64,
-    /// Who did what.
+    /// The actor and the change.
     pub entry: AuditEntry,
     /// `done`, or the code of a failure. `None` if it is not known.
     pub outcome: Option<AuditText>,

@@ -7,25 +7,25 @@ use crate::ids::SessionId;
 use crate::key_set::{KeySet, LockKeys};
 use crate::limits::{LEASE_MS_MAX, LOCK_DELAY_MS_MAX, PERMITS_MAX};
 
-/// How much of a resource one holder takes.
+/// The mode in which a holder has a lock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockMode {
-    /// All of it: a lock that has one holder.
+    /// The only holder.
     #[default]
     Exclusive,
-    /// A lock, beside other shared holders.
+    /// One of several shared holders (readers).
     Shared,
     /// Some permits of a semaphore.
     Permits {
-        /// How many: 1 to `limit`.
+        /// Permits that this holder takes: 1 to `limit`.
         permits: u32,
-        /// How many the semaphore has: 1 to [`crate::limits::PERMITS_MAX`].
+        /// Total permits of the semaphore: 1 to [`crate::limits::PERMITS_MAX`].
         limit: u32,
     },
 }
 
 impl LockMode {
-    /// The permits of the whole semaphore; `None` for a lock.
+    /// Returns the permits of the whole semaphore; `None` for a lock.
     pub fn limit(self) -> Option<u32> {
         match self {
             Self::Exclusive | Self::Shared => None,
@@ -33,12 +33,12 @@ impl LockMode {
         }
     }
 
-    /// Whether it takes more than there is: the limit was lowered since.
+    /// Returns `true` if the permits exceed the limit, which was lowered after the request.
     pub(crate) fn is_above_limit(self) -> bool {
         self.limit().is_some_and(|limit| self.permits() > limit)
     }
 
-    /// The same share of a semaphore with this limit. Locks have none.
+    /// Returns the mode with another semaphore limit. Other modes are unchanged.
     #[must_use]
     pub(crate) fn with_limit(self, limit: u32) -> Self {
         match self {
@@ -47,7 +47,7 @@ impl LockMode {
         }
     }
 
-    /// The permits that this holder takes; 0 for a lock.
+    /// Returns the permits that this holder takes; 0 for a lock.
     pub fn permits(self) -> u32 {
         match self {
             Self::Exclusive | Self::Shared => 0,

@@ -5,20 +5,20 @@ use serde::{Deserialize, Serialize};
 use crate::ids::ClientId;
 use crate::limits::{CLIENT_SEQUENCE_MAX, SETTLED_RANGES_MAX};
 
-/// One operation, as its client describes it.
+/// An operation that its client has numbered for deduplication.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientOperation {
     /// The client.
     pub client: ClientId,
-    /// Its number among the operations of this client: 1 to [`CLIENT_SEQUENCE_MAX`].
+    /// The operation's sequence number for this client: 1 to [`CLIENT_SEQUENCE_MAX`].
     pub sequence: u64,
-    /// The operations whose outcome the client knows, or no longer wants. Those are never applied
-    /// again, and their outcomes are dropped.
+    /// The operations that the client has acknowledged or abandoned. They are never applied again,
+    /// and their outcomes are deleted.
     pub settled: Settled,
-    /// Set if the client may be unknown to the cluster: the cluster time that the node had applied
-    /// when it read the request, in ms.
+    /// The node's applied cluster time when it received the request, in ms. Set only if the request
+    /// may register a new client.
     pub opened_ms: Option<u64>,
-    /// Whether this is the client's last operation.
+    /// True if this is the client's last operation.
     pub closes: bool,
 }
 
@@ -40,8 +40,8 @@ impl Default for Settled {
 }
 
 impl Settled {
-    /// All sequences below a mark, and these ranges, each with its first and its last. `None` if a
-    /// range is empty or beyond [`CLIENT_SEQUENCE_MAX`], or if there are more than
+    /// Creates the set of all sequences below `below`, plus the inclusive `ranges`. Returns `None`
+    /// if a range is empty or exceeds [`CLIENT_SEQUENCE_MAX`], or if there are more than
     /// [`SETTLED_RANGES_MAX`].
     pub fn new(below: u64, ranges: &[(u64, u64)]) -> Option<Self> {
         let is_range = |(first, last): &(u64, u64)| {
@@ -61,13 +61,13 @@ impl Settled {
         })
     }
 
-    /// Whether a sequence is in the set.
+    /// Returns `true` if a sequence is in the set.
     pub fn contains(&self, sequence: u64) -> bool {
         let mut ranges = self.ranges.iter();
         sequence < self.below || ranges.any(|(first, last)| (*first..=*last).contains(&sequence))
     }
 
-    /// The mark, and the ranges above it, each with its first and its last.
+    /// Returns the low-water mark, and the inclusive ranges above it.
     pub fn parts(&self) -> (u64, &[(u64, u64)]) {
         (self.below, &self.ranges)
     }

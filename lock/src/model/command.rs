@@ -30,10 +30,10 @@ pub struct Stamp {
     pub wall_ms: u64,
 }
 
-/// The name under which a command takes effect at most once.
+/// The deduplication id of a command, which makes it take effect at most once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Unique in the cluster.
+    /// The id, unique in the cluster.
     pub id: OpId,
     /// Every operation of this incarnation with a lower sequence was answered: its decision is
     /// dropped, and a late duplicate is never applied.
@@ -45,7 +45,7 @@ pub struct Operation {
 pub struct Command {
     /// `None` for the cluster's own commands: applying one of them twice changes nothing.
     pub operation: Option<Operation>,
-    /// What to do.
+    /// The requested change.
     pub action: Action,
 }
 
@@ -65,7 +65,7 @@ impl fmt::Display for Command {
     }
 }
 
-/// What a command does.
+/// The change that a command makes to the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     /// Acquires a lock, or waits for it.
@@ -80,24 +80,24 @@ pub enum Action {
     Reattach(Attachment),
     /// The leader no longer hears from a node: detaches the node's waiting requests.
     DetachNode {
-        /// The silent node.
+        /// The unresponsive node.
         node: NodeId,
-        /// Its newest incarnation that the leader knows. A newer one is left alone.
+        /// The node's newest incarnation that the leader has seen. A newer incarnation is
+        /// unaffected.
         incarnation: u64,
     },
     /// Removes expired leases, waits and records. Also carries cluster time into the log.
     Expire,
-    /// Settles what every node must agree on about the cluster. Only the first counts.
+    /// Sets the initial cluster configuration. Later bootstraps are ignored.
     Bootstrap {
-        /// Shown before each resource: `<GlobalPrefix>:<IdentityId>:<Key>`.
+        /// The prefix of displayed resource names: `<GlobalPrefix>:<IdentityId>:<Key>`.
         global_prefix: String,
-        /// The first members, up to [`crate::limits::MEMBERS_MAX`].
+        /// The initial members, up to [`crate::limits::MEMBERS_MAX`].
         founders: BTreeSet<NodeId>,
     },
-    /// Records what a member says about itself and, at first contact, its disk.
+    /// Records a member's addresses and version and, on first contact, its disk id.
     RecordMember(MemberReport),
-    /// Adds a configured API key to the built-in licence of an identity, which is created with the
-    /// first.
+    /// Adds a configured API key to an identity's built-in licence, creating the licence if needed.
     AddApiKey {
         /// The hash of the API key.
         hash: KeyHash,
@@ -124,41 +124,42 @@ pub enum Action {
         /// The hash of the API key.
         hash: KeyHash,
     },
-    /// The same for the operator, who has the keys' numbers only. Also for built-in licences.
+    /// Deletes an API key by its id, for operators. Also works for built-in licences.
     DeleteApiKeyById {
         /// The licence that the key belongs to.
         licence: LicenceId,
         /// The API key to delete.
         key: KeyId,
     },
-    /// Continues a wait whose ticket expired while its node was silent, at the end of the queue.
+    /// Resumes a wait whose ticket expired while its node was unreachable, at the end of the queue.
     Resume(Resume),
     /// Adds a node that joins, under an id that no node ever had.
     AddMember(AddMember),
-    /// Changes what a member is to be. The leader then changes the voters.
+    /// Sets a member's desired role. The leader then changes the Raft membership.
     ChangeMember(ChangeMember),
-    /// Removes a member that is leaving and gets the log no more. Its id is refused from then on.
+    /// Removes a leaving member that no longer receives the log. Its id is rejected from then on.
     RemoveMember(NodeId),
-    /// Raises the level of the cluster, if every member knows that level.
+    /// Raises the cluster version, if every member supports the new version.
     RaiseLevel(ClusterVersion),
     /// Changes the name, the limit or the expiry of a licence. Its keys and its usage stay.
     UpdateLicence(UpdateLicence),
-    /// Writes into the audit log what someone is about to change.
+    /// Adds an audit event for a change that is about to be made.
     BeginAudit(AuditEntry),
-    /// Adds the outcome.
+    /// Adds the outcome to an audit event.
     EndAudit {
         /// The event.
         event: AuditId,
         /// See [`crate::audit::AuditEvent::outcome`].
         outcome: AuditText,
     },
-    /// Ends the grant of someone else.
+    /// Force-releases another client's grant.
     ForceRelease(ForceRelease),
-    /// Ends the wait of someone else.
+    /// Removes another client's waiter from the queue.
     EvictWaiter(EvictWaiter),
-    /// Opens a session, keeps it alive, or ends it.
+    /// Opens a session, keeps it alive, or closes it.
     Session(Box<SessionCommand>),
-    /// Keeps the next id for the node that will join with a token, so that its certificate can be made before.
+    /// Reserves the next node id for a join token, so that the node's certificate can be issued in
+    /// advance.
     ReserveNode {
         /// The number of the join token.
         token: u64,
@@ -171,7 +172,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// A word for logs.
+    /// Returns the action's name, for logs.
     pub fn name(&self) -> &'static str {
         match self {
             Action::Acquire(_) => "acquire",
@@ -204,7 +205,7 @@ impl Action {
         }
     }
 
-    /// The acquire in it, if it is one or continues one.
+    /// Returns the acquire of an `Acquire` or `Resume` action.
     pub fn as_acquire(&self) -> Option<&Acquire> {
         match self {
             Action::Acquire(acquire) | Action::Resume(Resume { acquire, .. }) => Some(acquire),
@@ -213,84 +214,85 @@ impl Action {
     }
 }
 
-/// See [`Action::Acquire`]. Values outside their bounds are clamped.
+/// A request to acquire locks. Values that are out of range are clamped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acquire {
-    /// The API key. It decides the identity.
+    /// The API key, which determines the identity.
     pub caller: KeyId,
     /// The requested locks, within the identity of the API key.
     pub claim: Claim,
-    /// The client's name for this acquisition (`uuid` in the API).
+    /// The holder's id (`uuid` in the API).
     pub holder: Holder,
     /// Retries that polling would make in the window, up to [`crate::limits::RETRY_ATTEMPTS_MAX`].
     /// For metering only.
     pub retry_attempts: u32,
-    /// The longest wait, up to [`crate::limits::WINDOW_MS_MAX`]; 0 never waits.
+    /// The maximum wait in ms, up to [`crate::limits::WINDOW_MS_MAX`]; 0 does not wait.
     pub window_ms: u64,
-    /// Whether the client relies on the order of the queue. Shown, and otherwise without effect:
-    /// every queue is served in order.
+    /// True if the client requires strict FIFO order: shared requests then cannot overtake in this
+    /// queue.
     pub fifo: bool,
-    /// `None` if the client does not name the operation.
+    /// Identifies retries of this request; `None` disables deduplication.
     pub idempotency: Option<Idempotency>,
 }
 
-/// See [`Action::Resume`].
+/// A request to resume an interrupted wait.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resume {
-    /// The first request, with its whole window and all its retries.
+    /// The original request, with its full window and all its retries.
     pub acquire: Acquire,
-    /// How much of the window has passed.
+    /// The elapsed part of the window, in ms.
     pub waited_ms: u64,
-    /// What was charged so far: at least the first attempt.
+    /// The attempts charged so far: at least 1 for each key.
     pub attempts: u32,
 }
 
-/// See [`Action::Extend`].
+/// A request to extend a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Extend {
-    /// The API key. It decides the identity.
+    /// The API key, which determines the identity.
     pub caller: KeyId,
     /// Any one key of the claim, or exactly all of its keys.
     pub keys: LockKeys,
-    /// Must have the lock.
+    /// The uuid that holds the lock.
     pub holder: Holder,
-    /// Added to the current expiry: 1 to [`crate::limits::LEASE_MS_MAX`].
+    /// Time added to the current expiry, in ms: 1 to [`crate::limits::LEASE_MS_MAX`].
     pub extend_by_ms: u64,
-    /// `None` if the client does not name the operation.
+    /// Identifies retries of this request; `None` disables deduplication.
     pub idempotency: Option<Idempotency>,
 }
 
-/// See [`Action::Release`].
+/// A request to release a lock or cancel a wait.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
-    /// The API key. It decides the identity.
+    /// The API key, which determines the identity.
     pub caller: KeyId,
     /// Any one key of the claim, or exactly all of its keys.
     pub keys: LockKeys,
-    /// Must have the lock, or wait for it.
+    /// The uuid that holds the lock or waits for it.
     pub holder: Holder,
-    /// `None` if the client does not name the operation.
+    /// Identifies retries of this request; `None` disables deduplication.
     pub idempotency: Option<Idempotency>,
 }
 
-/// See [`Action::ForceRelease`].
+/// A request to release another client's grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForceRelease {
-    /// The API key, which needs [`crate::key_terms::Permission::Force`] and works in its own identity. `None` for the
-    /// operator.
+    /// The API key, which needs the `force` permission and is confined to its identity. `None` for
+    /// an operator.
     pub caller: Option<KeyId>,
     /// The lock.
     pub resource: Resource,
-    /// The grant to end. A later grant of the same lock stays.
+    /// The token of the grant to release. A later grant of the lock is unaffected.
     pub fencing_token: u64,
-    /// Told to the former holder.
+    /// The reason reported to the former holder.
     pub reason: Reason,
 }
 
-/// See [`Action::EvictWaiter`].
+/// A request to remove another client's waiter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EvictWaiter {
-    /// As in [`ForceRelease`].
+    /// The API key, which needs the `force` permission and is confined to its identity. `None` for
+    /// an operator.
     pub caller: Option<KeyId>,
     /// The lock.
     pub resource: Resource,
@@ -298,22 +300,23 @@ pub struct EvictWaiter {
     pub ticket: u64,
 }
 
-/// See [`Action::SetLimit`].
+/// A request to change the limit of a semaphore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetLimit {
-    /// As in [`ForceRelease`].
+    /// The API key, which needs the `force` permission and is confined to its identity. `None` for
+    /// an operator.
     pub caller: Option<KeyId>,
     /// The semaphore. It need not be in use.
     pub resource: Resource,
-    /// 1 to [`crate::limits::PERMITS_MAX`]; other values are clamped. Counts in place of the limits that requests name,
-    /// until [`crate::limits::PINNED_LIMIT_MS`] after the last use.
+    /// The new limit, clamped to 1 to [`crate::limits::PERMITS_MAX`]. Overrides the limits in
+    /// requests until [`crate::limits::PINNED_LIMIT_MS`] after the last use.
     pub limit: u32,
 }
 
-/// See [`Action::CreateLicence`].
+/// A request to create a licence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateLicence {
-    /// The operator's name for it. Need not be unique.
+    /// The licence's display name. Need not be unique.
     pub name: LicenceName,
     /// The identity whose locks its API keys can use. Several licences may share one.
     pub identity: IdentityId,
@@ -321,35 +324,36 @@ pub struct CreateLicence {
     pub key: KeyHash,
     /// Attempts in one period, up to [`crate::limits::ALLOWANCE_MAX`]; `None` is unlimited.
     pub limit: Option<u64>,
-    /// How often the quota is renewed.
+    /// The interval at which the quota resets.
     pub period: Period,
-    /// When it expires, in wall-clock ms since 1970.
+    /// The expiry, in ms since 1970; `None` if there is none.
     pub expires_ms: Option<u64>,
 }
 
-/// See [`Action::UpdateLicence`]. A field that is `None` stays as it is.
+/// A request to update a licence. A field that is `None` is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(clippy::option_option, reason = "unchanged, removed, or a value")]
 pub struct UpdateLicence {
     /// The licence. Built-in ones can be updated too.
     pub licence: LicenceId,
-    /// As in [`CreateLicence`].
+    /// The new display name.
     pub name: Option<LicenceName>,
-    /// As in [`CreateLicence`]. At or below the present usage, it refuses every further acquire.
+    /// The new quota per period; `Some(None)` is unlimited. A quota at or below the current usage
+    /// refuses further acquires.
     pub limit: Option<Option<u64>>,
-    /// As in [`CreateLicence`]. A later date renews an expired licence; one that has passed expires
-    /// it at once.
+    /// The new expiry in ms since 1970; `Some(None)` removes it. A future date renews an expired
+    /// licence, and a past date expires it.
     pub expires_ms: Option<Option<u64>>,
 }
 
 /// The link between one acquire and its wait or grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attachment {
-    /// The acquire.
+    /// The id of the acquire.
     pub operation: OpId,
-    /// The lock that it asked for.
+    /// The requested lock.
     pub resource: Resource,
-    /// The holder that it asked for.
+    /// The uuid of the request.
     pub holder: Holder,
 }
 

@@ -1,21 +1,21 @@
-//! What clients say about themselves, for others who want the same lock.
+//! Owner labels and metadata, which other clients can read.
 
 use serde::{Deserialize, Serialize};
 
 use crate::collections::{HashKey, ShardKey};
 use crate::names::{Holder, Metadata, Owner, Resource};
 
-/// What others see of a holder or a waiter. Never its uuid, which is the right to release.
+/// The public description of a holder or a waiter. Excludes the uuid, which authorises a release.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// Who it is.
+    /// The owner label.
     pub owner: Option<Owner>,
-    /// Anything else that the client wants to show.
+    /// Arbitrary JSON metadata.
     pub metadata: Option<Metadata>,
 }
 
 impl Description {
-    /// Whether it says nothing.
+    /// Returns `true` if there is neither an owner nor metadata.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.owner.is_none() && self.metadata.is_none()
@@ -29,12 +29,12 @@ impl Description {
         }
     }
 
-    /// What it counts for in [`crate::limits::DESCRIPTION_BYTES_MAX`].
+    /// Returns the size that counts towards [`crate::limits::DESCRIPTION_BYTES_MAX`].
     pub(crate) fn bytes(&self) -> usize {
         crate::limits::DESCRIPTION_OVERHEAD_BYTES + self.text_bytes()
     }
 
-    /// The length of its texts.
+    /// Returns the total length of the owner and the metadata, in bytes.
     pub fn text_bytes(&self) -> usize {
         let owner = self.owner.as_ref().map_or(0, |owner| owner.as_str().len());
         let metadata = self.metadata.as_ref().map_or(0, |data| data.as_str().len());

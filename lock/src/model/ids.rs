@@ -1,4 +1,4 @@
-//! The numbers by which nodes, operations, licences and API keys are known.
+//! The ids of nodes, operations, licences, API keys, clients and sessions.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -15,7 +15,7 @@ pub type NodeId = u64;
 pub struct OpId {
     /// The node that serves the HTTP request.
     pub node: NodeId,
-    /// How often that node's data directory has been started. Increases with each start.
+    /// The start count of the node's data directory.
     pub incarnation: u64,
     /// Counts up from 1 within an incarnation.
     pub sequence: u64,
@@ -33,7 +33,7 @@ pub struct LicenceId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AuditId(pub u64);
 
-/// A client that numbers its operations: 128 random bits that it drew.
+/// The id of a client that numbers its operations: 128 random bits that it generates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ClientId(pub [u8; 16]);
 
@@ -56,7 +56,7 @@ impl fmt::Display for ClientId {
     }
 }
 
-/// A session: 128 random bits. Who knows them can use it.
+/// A session id: 128 random bits. It is a secret, as it authorises use of the session.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub [u8; 16]);
 

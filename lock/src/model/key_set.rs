@@ -91,8 +91,8 @@ impl Resource {
     }
 }
 
-/// 2 to [`KEYS_PER_REQUEST_MAX`] different keys with at most [`KEY_SET_BYTES_MAX`] bytes in all, in byte order. Clones
-/// share them.
+/// 2 to [`KEYS_PER_REQUEST_MAX`] different keys with at most [`KEY_SET_BYTES_MAX`] bytes in all, in
+/// byte order. Clones share them.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Key>", into = "Vec<Key>")]
 pub struct KeySet(Arc<[Key]>);
@@ -122,28 +122,28 @@ impl From<KeySet> for Vec<Key> {
 }
 
 impl KeySet {
-    /// The keys, in byte order.
+    /// Returns the keys, in byte order.
     pub fn iter(&self) -> impl Iterator<Item = &Key> {
         self.0.iter()
     }
 
-    /// Whether this key is one of them.
+    /// Returns `true` if this key is one of them.
     pub(crate) fn contains(&self, key: &Key) -> bool {
         self.0.binary_search(key).is_ok()
     }
 
-    /// The first in byte order. A claim on several keys is kept under it.
+    /// Returns the first in byte order. A claim on several keys is kept under it.
     pub fn first(&self) -> &Key {
         &self.0[0]
     }
 
-    /// Whether this lock is the lead.
+    /// Returns `true` if this is the first lock of the set.
     #[inline]
     pub(crate) fn is_led_by(&self, resource: &Resource) -> bool {
         *self.first() == resource.key
     }
 
-    /// How many.
+    /// Returns the number of keys.
     pub fn count(&self) -> u32 {
         u32::try_from(self.0.len()).expect("at most KEYS_PER_REQUEST_MAX")
     }

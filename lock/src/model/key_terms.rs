@@ -1,18 +1,18 @@
-//! What an API key may do, if that is less than its licence allows.
+//! Restrictions of an API key.
 
 use serde::{Deserialize, Serialize};
 
 use crate::names::{Key, KeyName};
 use crate::outcome::{Missing, Refusal};
 
-/// What a client does with a lock.
+/// An operation that an API key may be allowed to perform on locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Permission {
-    /// Acquires, extends and releases it.
+    /// Acquire, extend and release locks.
     Acquire,
-    /// Looks at it.
+    /// Read locks.
     Read,
-    /// Ends the grants and waits of others. Only keys that say so have it.
+    /// Force-release grants, evict waiters and set limits. Must be granted explicitly.
     Force,
 }
 
@@ -21,16 +21,16 @@ pub enum Permission {
 pub struct Permissions(u8);
 
 impl Permissions {
-    /// Those of a key without terms: all but [`Permission::Force`].
+    /// The permissions of an unrestricted key: all except [`Permission::Force`].
     pub const DEFAULT: Self = Self(0b11);
 
-    /// Only these.
+    /// Creates a set of exactly these permissions.
     pub fn of(permissions: impl IntoIterator<Item = Permission>) -> Self {
         let bits = permissions.into_iter().map(Self::bit);
         Self(bits.fold(0, |all, bit| all | bit))
     }
 
-    /// Whether the set has this one.
+    /// Returns `true` if the set contains the permission.
     pub fn allow(self, permission: Permission) -> bool {
         self.0 & Self::bit(permission) != 0
     }
@@ -44,22 +44,22 @@ impl Permissions {
     }
 }
 
-/// The terms of an API key. They never change. A key without terms may acquire every lock of its identity and
-/// look at it, until it is deleted.
+/// The immutable restrictions of an API key. A key without them may acquire and read every lock of
+/// its identity until it is deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyTerms {
-    /// For people.
+    /// A display name.
     pub name: Option<KeyName>,
-    /// From then on it is refused, in wall-clock ms since 1970.
+    /// The expiry, in ms since 1970.
     pub expires_ms: Option<u64>,
-    /// It opens only locks whose keys begin with this.
+    /// The prefix that every accessible lock key must have.
     pub prefix: Option<Key>,
-    /// What it may do with them.
+    /// The allowed operations.
     pub permissions: Permissions,
 }
 
 impl KeyTerms {
-    /// Whether a key without terms may do the same.
+    /// Returns `true` if this is equivalent to a key without restrictions.
     pub fn is_unlimited(&self) -> bool {
         let Self {
             name,
@@ -73,7 +73,7 @@ impl KeyTerms {
             && *permissions == Permissions::DEFAULT
     }
 
-    /// Whether the key is refused.
+    /// Returns `true` if the key has expired at `wall_ms` (ms since 1970).
     pub fn has_expired(&self, wall_ms: u64) -> bool {
         self.expires_ms
             .is_some_and(|expires_ms| expires_ms <= wall_ms)
@@ -82,7 +82,7 @@ impl KeyTerms {
     /// Checks an access to a lock.
     ///
     /// # Errors
-    /// The refusal, which names what is missing.
+    /// [`Refusal::Forbidden`], with the missing permission or the prefix violation.
     pub fn check(&self, permission: Permission, key: Option<&str>) -> Result<(), Refusal> {
         if !self.permissions.allow(permission) {
             return Err(Refusal::Forbidden(match permission {

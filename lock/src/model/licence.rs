@@ -11,7 +11,7 @@ use crate::key_terms::KeyTerms;
 use crate::limits::{API_KEYS_PER_LICENCE_MAX, DELETED_KEYS_REMEMBERED, PAST_PERIODS_MAX};
 use crate::names::{IdentityId, LicenceName};
 
-/// How often an quota is renewed.
+/// The interval at which the quota resets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Period {
     /// Never.
@@ -21,7 +21,7 @@ pub enum Period {
     Month,
 }
 
-/// Whether the API keys of a licence are accepted.
+/// The status of a licence. Only the API keys of an active licence are accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LicenceStatus {
     /// The API keys are accepted.
@@ -34,7 +34,7 @@ pub enum LicenceStatus {
 }
 
 impl LicenceStatus {
-    /// Whether the API keys are accepted.
+    /// Returns `true` if the API keys are accepted.
     pub fn is_active(self) -> bool {
         self == LicenceStatus::Active
     }
@@ -43,18 +43,18 @@ impl LicenceStatus {
 /// A period that has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastPeriod {
-    /// When it began, in wall-clock ms since 1970.
+    /// The start of the period, in ms since 1970.
     pub start_ms: u64,
-    /// Attempts charged in it.
+    /// The attempts charged in the period.
     pub used: u64,
 }
 
 /// Attempts charged to a licence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// When the current period began, in wall-clock ms since 1970.
+    /// The start of the current period, in ms since 1970.
     pub start_ms: u64,
-    /// When it ends; `None` for a period without an end.
+    /// The end of the current period, in ms since 1970; `None` if it is unlimited.
     pub end_ms: Option<u64>,
     /// Attempts charged since `start_ms`.
     pub used: u64,
@@ -77,7 +77,7 @@ impl Usage {
         }
     }
 
-    /// Whether `wall_ms` is in a later period.
+    /// Returns `true` if `wall_ms` is in a later period.
     pub(crate) fn is_over(&self, wall_ms: u64) -> bool {
         self.end_ms.is_some_and(|end_ms| end_ms <= wall_ms)
     }
@@ -115,7 +115,7 @@ impl Usage {
     }
 }
 
-/// The calendar month of a time, in UTC: its first ms, and that of the next month. Times past the
+/// The calendar month of a time, in UTC: its first ms, and the next month's. Times past the
 /// year 9999 have no next month.
 fn month(wall_ms: u64) -> (u64, Option<u64>) {
     let start = || -> Option<Date> {
@@ -133,7 +133,7 @@ fn month(wall_ms: u64) -> (u64, Option<u64>) {
     (ms(first).unwrap_or(wall_ms), next)
 }
 
-/// A deleted API key. Remembered for a while, so that deleting it twice is no failure.
+/// A deleted API key, retained for a while so that deletion is idempotent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DeletedKey {
     pub(crate) id: KeyId,
@@ -146,7 +146,7 @@ pub struct Licence {
     pub(crate) name: LicenceName,
     /// The owner of the locks that its API keys open. Several licences may share one.
     pub(crate) identity: IdentityId,
-    /// `None` for a built-in licence, whose API keys are those of the operator's configuration.
+    /// `None` for a built-in licence, whose API keys come from the configuration.
     pub(crate) key: Option<KeyHash>,
     /// Attempts in one period; `None` is unlimited.
     pub(crate) limit: Option<u64>,
@@ -171,7 +171,7 @@ impl Licence {
         }
     }
 
-    /// Whether an acquire may begin that costs at least this many attempts.
+    /// Returns `true` if an acquire may begin that costs at least this many attempts.
     pub(crate) fn has_quota_left(&self, attempts: u32, wall_ms: u64) -> bool {
         let attempts = u64::from(attempts);
         self.limit.is_none_or(|limit| {
@@ -186,7 +186,7 @@ impl Licence {
 
     /// Remembers a deleted key. Returns the one that is dropped for it, if there were too many.
     pub(crate) fn remember_deleted(&mut self, id: KeyId, hash: KeyHash) -> Option<KeyHash> {
-        // The operator's configuration may list its own for long.
+        // Deleted keys may remain in the configuration for a long time.
         let max = match self.key {
             None => API_KEYS_PER_LICENCE_MAX,
             Some(_) => DELETED_KEYS_REMEMBERED,
@@ -205,7 +205,7 @@ pub struct ApiKey {
     pub(crate) licence: LicenceId,
     /// In wall-clock ms.
     pub(crate) created_ms: u64,
-    /// When it was last used, in wall-clock ms, to within
+    /// The last use, in wall-clock ms, to within
     /// [`crate::limits::LAST_USE_EVERY_MS`].
     pub(crate) used_ms: Option<u64>,
 }
@@ -213,27 +213,27 @@ pub struct ApiKey {
 /// A licence, as the operator sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LicenceView {
-    /// Its public number.
+    /// The public id.
     pub id: LicenceId,
-    /// The operator's name for it.
+    /// The licence's display name. Need not be unique.
     pub name: LicenceName,
     /// The owner of the locks that its API keys open.
     pub identity: IdentityId,
     /// Attempts in one period; `None` is unlimited.
     pub limit: Option<u64>,
-    /// How often the quota is renewed.
+    /// The interval at which the quota resets.
     pub period: Period,
-    /// When it expires, in wall-clock ms since 1970.
+    /// The expiry, in ms since 1970; `None` if there is none.
     pub expires_ms: Option<u64>,
-    /// When it was created, in wall-clock ms since 1970.
+    /// The creation time, in ms since 1970.
     pub created_ms: u64,
-    /// When it was revoked, in wall-clock ms since 1970.
+    /// The revocation time, in ms since 1970.
     pub revoked_ms: Option<u64>,
-    /// At `wall_ms`.
+    /// The status at `wall_ms`.
     pub status: LicenceStatus,
-    /// Whether its API keys are those of the operator's configuration.
+    /// True if the API keys come from the node configuration.
     pub is_built_in: bool,
-    /// At `wall_ms`.
+    /// The usage at `wall_ms`.
     pub usage: Usage,
     /// The time of this view, in wall-clock ms since 1970.
     pub wall_ms: u64,
@@ -244,20 +244,20 @@ pub struct LicenceView {
 /// An API key, as the operator sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiKeyView {
-    /// Its public number.
+    /// The public id.
     pub id: KeyId,
-    /// When it was created, in wall-clock ms since 1970.
+    /// The creation time, in ms since 1970.
     pub created_ms: u64,
-    /// When it was last used, in wall-clock ms since 1970, to within a minute; `None` if never.
+    /// The last use in ms since 1970, accurate to a minute; `None` if unused.
     pub used_ms: Option<u64>,
-    /// `None` if it may do all that its licence allows.
+    /// The key's restrictions, if it has any.
     pub terms: Option<KeyTerms>,
 }
 
 /// The API key that was found by its hash.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundKey {
-    /// Its public number.
+    /// The public id.
     pub id: KeyId,
     /// Its licence.
     pub licence: LicenceId,
@@ -265,16 +265,16 @@ pub struct FoundKey {
     pub identity: IdentityId,
     /// The status of its licence.
     pub status: LicenceStatus,
-    /// `None` if it may do all that its licence allows.
+    /// The key's restrictions, if it has any.
     pub terms: Option<KeyTerms>,
 }
 
 /// The licence that was found by the hash of its licence key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FoundLicence {
-    /// Its public number.
+    /// The public id.
     pub id: LicenceId,
-    /// Whether its API keys are accepted.
+    /// The status of the licence.
     pub status: LicenceStatus,
 }
 

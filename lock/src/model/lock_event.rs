@@ -1,4 +1,4 @@
-//! What happens to locks, for those who watch them and for statistics.
+//! Lock events, for watchers and statistics.
 
 use crate::claim::LockMode;
 use crate::description::Description;
@@ -8,62 +8,64 @@ use crate::outcome::{HeldReason, RevokeReason};
 /// One change of a lock or of its queue. Every node has the same ones, in the same order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockEvent {
-    /// The lock. With [`LockChange::SessionEnded`]: [`Resource::of_identity`].
+    /// The lock. For [`LockChange::SessionEnded`] it is [`Resource::of_identity`].
     pub resource: Resource,
-    /// What happened.
+    /// The kind of change.
     pub change: LockChange,
-    /// When, in cluster ms.
+    /// The cluster time of the change, in ms.
     pub at_ms: u64,
-    /// What the client says about itself, and how it shares the resource. Boxed, as most events have none.
+    /// The client's description and lock mode. Boxed, as most events have neither.
     pub details: Option<Box<(Description, LockMode)>>,
-    /// The settings of the request. All 0 where the change is not that of a request to acquire.
+    /// The acquire's parameters. All zero if the event does not concern an acquire request.
     pub asked: AcquireParams,
 }
 
-/// The settings of an acquire, as its wait has them.
+/// The parameters of an acquire, for statistics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AcquireParams {
-    /// When it began to wait, or was granted the lock at once, in cluster ms.
+    /// The start of the wait, or the time of an immediate grant, in cluster ms.
     pub since_ms: u64,
-    /// 0 if the lock lasts as long as its session.
+    /// The lease in ms; 0 for a session lock.
     pub lease_ms: u32,
-    /// Of all its requests together.
+    /// The wait window in ms, across all requests of the waiter.
     pub window_ms: u32,
-    /// How often it would have tried again in the window.
+    /// The retries that polling would make in the window.
     pub retry_attempts: u32,
-    /// Whether nobody may pass it.
+    /// True if the request requires strict FIFO order.
     pub fifo: bool,
-    /// Whether others can hold the lock at the same time.
+    /// True if others can hold the lock at the same time.
     pub is_shared: bool,
-    /// Whether it is for several keys at once.
+    /// True for a multi-key request.
     pub is_several: bool,
-    /// A digest of its owner, or else of its uuid. A retry after a refusal has the same. Not comparable between nodes.
+    /// A hash of the owner label, or else of the uuid, which identifies retries. Not comparable
+    /// between nodes.
     pub caller: u32,
 }
 
 impl LockEvent {
-    /// What the client says about itself.
+    /// Returns the client's owner label and metadata.
     pub fn description(&self) -> Option<&Description> {
         self.details.as_ref().map(|details| &details.0)
     }
 
-    /// How the client shares the resource.
+    /// Returns the client's lock mode.
     pub fn mode(&self) -> LockMode {
         let details = self.details.as_ref();
         details.map_or(LockMode::Exclusive, |details| details.1)
     }
 }
 
-/// See [`LockEvent`].
+/// The kind of a [`LockEvent`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LockChange {
-    /// A client holds the lock, with this fencing token. If it waited, with this ticket.
+    /// The lock was granted. Has the fencing token, and the ticket if the request waited.
     Granted(u64, Option<u64>),
-    /// The grant with this fencing token was released by its client, or because the client disconnected before it got the response.
+    /// The grant with this fencing token was released by its client, or because the client
+    /// disconnected before it got the response.
     Released(u64),
-    /// Its lease has ended.
+    /// The grant with this fencing token expired.
     Expired(u64),
-    /// Someone else released it.
+    /// The grant with this fencing token was force-released.
     ForceReleased(u64),
     /// A client waits for the lock, with this ticket.
     Queued(u64),
@@ -71,33 +73,33 @@ pub enum LockChange {
     WaitEnded(u64, WaitEnd),
     /// The lease of the grant with this fencing token was extended.
     Extended(u64),
-    /// A session is over, and all its grants and waits have had their events.
+    /// A session expired or was closed. Follows the events of all its grants and waits.
     SessionEnded {
-        /// Whether its client closed it. Otherwise it has expired.
+        /// True if its client closed it. Otherwise it has expired.
         is_closed: bool,
     },
     /// Neither the holder nor the queue has changed. Only for statistics.
     Used(LockUse),
 }
 
-/// What a client did with a lock that changed neither its holder nor its queue.
+/// A request that changed neither the holders nor the queue of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LockUse {
-    /// It asked for the lock while it was held, and did not wait.
+    /// An acquire found the lock held, and did not wait.
     RefusedAtOnce,
-    /// It wanted to extend or release a grant that had ended.
+    /// An extend or a release named a grant that no longer exists.
     CameTooLate,
 }
 
-/// Why a wait ended without the lock.
+/// The reason why an acquire finished without a grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WaitEnd {
-    /// The refusal that its client gets.
+    /// The request was refused for this reason.
     Refused(HeldReason),
-    /// Its API key is no longer valid.
+    /// The API key became invalid.
     KeyRevoked(RevokeReason),
-    /// Its session is over.
+    /// The session expired or was closed.
     SessionEnded,
-    /// It was for more permits than the semaphore has since then.
+    /// The semaphore's limit was lowered below the requested permits.
     LimitLowered,
 }

@@ -4,83 +4,83 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
 
-/// What a node says about itself. It may change with every start.
+/// The addresses and version that a node reports. They may change at every start.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeInfo {
     /// The base URL for clients: `http://host:port`.
     pub http: String,
     /// The address for other nodes: `host:port`.
     pub peer: String,
-    /// The operator's label for its place; may be empty.
+    /// The operator's region label; may be empty.
     pub region: String,
-    /// The version of its program, for people.
+    /// The release version of the binary.
     pub version: String,
-    /// The highest level that its program knows: see [`crate::level`].
+    /// The highest cluster version that the binary supports.
     pub level: u8,
 }
 
-/// What the operator wants a member to be. The leader changes the voters until they agree with it.
+/// The desired role of a member. The leader changes the Raft membership to match it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Role {
-    /// It votes, once it has caught up.
+    /// Votes, once it has caught up.
     #[default]
     Voter,
-    /// It gets the log and serves clients, and does not vote.
+    /// Replicates the log and serves clients, but does not vote.
     Learner,
-    /// It leaves the cluster.
+    /// Is being removed from the cluster.
     Leaving,
 }
 
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Member {
-    /// Its id.
+    /// The node id.
     pub node: NodeId,
-    /// The random number of its data directory: `None` until it was met. Never changes after that.
+    /// The random id of the data directory; `None` until first contact, and immutable afterwards.
     pub disk: Option<u128>,
-    /// What it said about itself last.
+    /// The addresses and version that the node reported.
     pub info: NodeInfo,
-    /// What it is to be.
+    /// The desired role.
     pub role: Role,
-    /// The member whose place it takes. Both change in one step.
+    /// The member that this node replaces, and which leaves in the same membership change.
     pub replaces: Option<NodeId>,
-    /// The number of the join token that it came with.
+    /// The id of the join token.
     pub token: Option<u64>,
 }
 
-/// A member was met: see [`crate::command::Action::RecordMember`].
+/// A member's report about itself, for [`crate::command::Action::RecordMember`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberReport {
-    /// Its id.
+    /// The node id.
     pub node: NodeId,
-    /// The random number of its data directory.
+    /// The random id of the data directory.
     pub disk: u128,
-    /// What it says about itself.
+    /// The addresses and version that the node reported.
     pub info: NodeInfo,
 }
 
-/// A node joins: see [`crate::command::Action::AddMember`].
+/// A request to add a node to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddMember {
-    /// The random number of its data directory.
+    /// The random id of the data directory.
     pub disk: u128,
-    /// What it says about itself.
+    /// The addresses and version that the node reported.
     pub info: NodeInfo,
-    /// What it is to be.
+    /// The desired role.
     pub role: Role,
-    /// The number of its join token.
+    /// The id of the join token.
     pub token: u64,
-    /// How many nodes may join with that token.
+    /// The maximum number of nodes that may join with the token.
     pub uses: u32,
 }
 
-/// See [`crate::command::Action::ChangeMember`].
+/// A request to change a member's role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeMember {
     /// The member to change.
     pub node: NodeId,
-    /// What it is to be from now on.
+    /// The desired role.
     pub role: Role,
-    /// The member whose place it takes. That one leaves.
+    /// The member that this node replaces, and which leaves in the same membership change.
     pub replaces: Option<NodeId>,
 }

@@ -1,4 +1,4 @@
-//! What an acquire is charged: see `docs/metering.md`.
+//! Usage metering of acquires: see `docs/metering.md`.
 
 use crate::ids::LicenceId;
 use crate::limits::RETRY_STEP_MS_MAX;
@@ -24,8 +24,8 @@ impl Bill {
     }
 }
 
-/// The retries that polling would have needed until a wait of `waited_ms` ended, in a window of `window_ms` with
-/// `retry_attempts`. A retry counts from the start of its interval.
+/// Returns the retries that polling would have needed until a wait of `waited_ms` ended, in a
+/// window of `window_ms` with `retry_attempts`. A retry counts from the start of its interval.
 pub fn retries(waited_ms: u64, retry_attempts: u32, window_ms: u64) -> u32 {
     let all = u64::from(retry_attempts);
     let waited_ms = waited_ms.min(window_ms);
@@ -33,7 +33,7 @@ pub fn retries(waited_ms: u64, retry_attempts: u32, window_ms: u64) -> u32 {
     u32::try_from(retries).expect("at most retry_attempts")
 }
 
-/// The fewest retries that fill a window.
+/// Returns the fewest retries that fill a window.
 pub fn fewest_retries(window_ms: u64) -> u32 {
     let retries = window_ms.div_ceil(RETRY_STEP_MS_MAX);
     u32::try_from(retries).expect("a window has at most RETRY_ATTEMPTS_MAX retries")

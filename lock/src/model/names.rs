@@ -49,12 +49,12 @@ macro_rules! name {
             /// Returns the name if the text is valid.
             ///
             /// # Errors
-            /// Says what is allowed.
+            /// [`NameError`] if the text is invalid.
             pub fn new(text: &str) -> Result<Self, NameError> {
                 Self::try_from(ArcStr::from(text))
             }
 
-            /// The name as text.
+            /// Returns the name as text.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -116,20 +116,20 @@ name!(
     |text| (1..=KEY_NAME_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
 name!(
-    /// A text of the audit log: up to 160 bytes of UTF-8, no control characters.
+    /// A text of the audit log: up to 512 bytes of UTF-8, no control characters.
     AuditText,
     AuditText,
     |text| text.len() <= AUDIT_TEXT_BYTES_MAX && !text.chars().any(char::is_control)
 );
 
 name!(
-    /// Who holds a lock or waits for it, for people: 1 to 128 bytes of UTF-8, no control characters.
+    /// An owner label shown to other clients: 1 to 128 bytes of UTF-8, no control characters.
     Owner,
     Owner,
     |text| (1..=OWNER_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
 name!(
-    /// What else a client shows of itself: a JSON object without spaces, up to 1024 bytes. Only the edge parses JSON.
+    /// A client's metadata: a compact JSON object of up to 1024 bytes. Only the API parses it.
     Metadata,
     Metadata,
     |text| (2..=METADATA_BYTES_MAX).contains(&text.len())
@@ -138,7 +138,7 @@ name!(
         && !text.chars().any(char::is_control)
 );
 name!(
-    /// Why a lock was released by force: 1 to 256 bytes of UTF-8, no control characters.
+    /// The reason for a forced release: 1 to 256 bytes of UTF-8, no control characters.
     Reason,
     Reason,
     |text| (1..=REASON_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
@@ -149,14 +149,15 @@ name!(
 /// range.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Resource {
-    /// The owner.
+    /// The identity that owns the lock.
     pub identity: IdentityId,
-    /// The name within the owner's.
+    /// The lock's key within the identity.
     pub key: Key,
 }
 
 impl Resource {
-    /// The subject of an event that concerns no single lock. Its key is empty, so no lock has this name.
+    /// Returns the subject of an event that concerns no single lock. Its key is empty, so no lock
+    /// has this name.
     pub fn of_identity(identity: IdentityId) -> Self {
         Self {
             identity,

@@ -8,7 +8,7 @@ use crate::names::{Holder, Owner, Reason, Resource};
 /// The outcome of a command, and the entry that decided it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decision {
-    /// The log index of the entry. For a repeated operation: of the first one.
+    /// The index of the deciding log entry. For a duplicate, the index of the original entry.
     pub log_index: u64,
     /// The outcome.
     pub outcome: Outcome,
@@ -25,7 +25,7 @@ pub enum Outcome {
     Extended {
         /// The fencing token of the grant. It stays the same.
         fencing_token: u64,
-        /// What is left of the lease, in cluster ms from this entry.
+        /// The remaining lease, in cluster ms from this entry.
         expires_in_ms: u64,
     },
     /// The lock was released, or the wait ended.
@@ -43,42 +43,41 @@ pub enum Outcome {
     ApiKeyCreated(KeyId),
     /// The node is a member under this id.
     MemberAdded(NodeId),
-    /// The audit log has the event.
+    /// The audit event was recorded under this id.
     Audited(AuditId),
-    /// The lock was released by force. It was held by this owner.
+    /// The lock was force-released. Has the former holder's owner label.
     ForceReleased(Option<Owner>),
     /// The node that joins with the token will have this id.
     NodeReserved(NodeId),
     /// The session is open.
     SessionOpen {
-        /// How long it lasts without another sign of life, in cluster ms from this entry.
+        /// The time until the session expires without another keep-alive, in ms from this entry.
         expires_in_ms: u64,
     },
-    /// The semaphore has the limit.
+    /// The semaphore's limit was set.
     LimitSet {
         /// The permits in use when the limit changed. They can exceed a lowered limit.
         permits: u64,
     },
-    /// For each keep-alive, in order: how long its session lasts, as in [`Outcome::SessionOpen`].
+    /// The result of each keep-alive, in order: the ms until its session expires, or a refusal.
     SessionsKept(Vec<Result<u64, Refusal>>),
-    /// The same request has opened a session before, and that is still open.
+    /// The request is a retry, and the session that it opened is still open.
     SessionOpenedBefore {
-        /// The session, in place of the one that the command names.
+        /// The id of the original session.
         id: SessionId,
-        /// As in [`Outcome::SessionOpen`].
+        /// The time until the session expires without another keep-alive, in ms from this entry.
         expires_in_ms: u64,
     },
 }
 
-/// See [`Outcome::Granted`].
+/// A successful acquire.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Granted {
-    /// The holder. Differs from the request's only if that left out its uuid and repeats an earlier
-    /// one.
+    /// The holder's uuid. A retry without a uuid gets the uuid of the original request.
     pub holder: Holder,
-    /// Higher than that of every earlier grant.
+    /// The fencing token, higher than all earlier tokens.
     pub fencing_token: u64,
-    /// What is left of the lease, in cluster ms from this entry.
+    /// The remaining lease, in cluster ms from this entry.
     pub expires_in_ms: u64,
     /// Cluster ms from this request's own first entry to the grant; 0 if the holder had the lock
     /// already.
@@ -87,12 +86,12 @@ pub struct Granted {
     pub attempts: u32,
 }
 
-/// Why a command was refused.
+/// The reason why a command was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
     /// Another holder has the lock.
     LockHeld {
-        /// Why the request does not wait (any longer).
+        /// The reason why the request is not waiting.
         reason: HeldReason,
         /// The attempts that polling would have taken.
         attempts: u32,
@@ -105,7 +104,7 @@ pub enum Refusal {
     LockNotFound,
     /// More than [`crate::limits::LEASE_MS_MAX`] would be left after the extension.
     ExtendPastLimit {
-        /// What is left now, in ms.
+        /// The remaining lease, in ms.
         left_ms: u64,
     },
     /// The API key is unknown or deleted.
@@ -114,14 +113,14 @@ pub enum Refusal {
     LimitReached(Limit),
     /// The idempotency key, or the number of the operation, was used with another request.
     IdempotencyMismatch,
-    /// The client is unknown or forgotten. This request was not applied; an earlier try may have
-    /// been.
+    /// The client is unknown or has expired. This request was not applied, but an earlier attempt
+    /// may have been.
     ClientExpired,
     /// The client has settled this operation, or has closed. It was not applied.
     OperationStale,
-    /// The grant of the repeated operation has ended.
+    /// The request is a retry, and its grant has expired or was released.
     GrantEnded {
-        /// What the first request cost; 0 for an extend.
+        /// The attempts charged to the original request; 0 for an extend.
         attempts: u32,
     },
     /// The licence has expired or was revoked.
@@ -136,69 +135,71 @@ pub enum Refusal {
     QuotaExceeded {
         /// Attempts in one period.
         limit: u64,
-        /// When the next period begins, in wall-clock ms since 1970; `None` if there is none.
+        /// The start of the next period, in ms since 1970; `None` if there is none.
         next_period_ms: Option<u64>,
     },
     /// The wait ended because its API key is no longer valid.
     KeyRevoked {
-        /// Why it is not.
+        /// The reason why the API key is invalid.
         reason: RevokeReason,
         /// The attempts that polling would have taken until then.
         attempts: u32,
     },
-    /// The members of the cluster do not allow it.
+    /// The membership or version change was refused.
     Member(MemberRefusal),
-    /// The cluster was restored from a backup, and grants nothing yet: clients may still use locks that the
-    /// backup does not know.
+    /// The cluster was restored from a backup and grants nothing yet: clients may still hold locks
+    /// that the backup lacks.
     Restoring {
-        /// Until the first grant, in cluster ms.
+        /// The time until locks are granted again, in ms.
         left_ms: u64,
     },
     /// The API key has expired.
     KeyExpired,
-    /// The terms of the API key do not allow it.
+    /// The restrictions of the API key forbid the operation.
     Forbidden(Missing),
     /// Someone else has released the lock by force, for this reason.
     ForceReleased(Reason),
-    /// The grant to end by force has ended, and the lock was granted again with this fencing token.
+    /// The grant to force-release no longer exists. The lock's current grant has this fencing
+    /// token.
     TokenMismatch(u64),
     /// No waiter has this ticket.
     WaiterNotFound,
     /// The resource is in use as a lock and not as a semaphore, or the other way round.
     KindMismatch,
-    /// The semaphore has another number of permits, or fewer than the request asks for.
+    /// The request's limit differs from the semaphore's, or its permits exceed the limit.
     LimitMismatch {
-        /// How many it has.
+        /// The semaphore's limit.
         limit: u32,
         /// The attempts that polling would have taken, if the limit was lowered during a wait.
         attempts: u32,
     },
-    /// The uuid holds the resource or waits for it on other terms.
+    /// The uuid already holds or waits for the lock with a different mode, session or key set.
     UuidInUse,
-    /// The uuid has a shared lock and asks for an exclusive one. Two that do so would wait for each other.
+    /// The uuid holds a shared lock and requests an exclusive one. Two such upgrades would
+    /// deadlock.
     WouldDeadlock,
-    /// There is no such session, or it is over.
+    /// The session does not exist, has expired or was closed.
     SessionNotFound {
         /// The attempts that polling would have taken, if the session ended during a wait.
         attempts: u32,
     },
     /// The lock lasts as long as its session: it has no lease to extend.
     SessionLock,
-    /// The holder has had the resource for as long as it may.
+    /// The extension would exceed the maximum hold time.
     MaxHold {
-        /// What is left of the lease, in ms.
+        /// The remaining lease, in ms.
         left_ms: u64,
-        /// The longest that it could be extended by, in ms.
+        /// The largest allowed extension, in ms.
         extendable_ms: u64,
     },
 }
 
-/// What the terms of an API key lack: see [`crate::key_terms::KeyTerms`].
+/// The access right that an API key lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Missing {
     /// The permission to acquire, extend and release.
     Acquire,
-    /// The permission to look.
+    /// The permission to read locks.
     Read,
     /// The lock is outside of the key's prefix.
     Prefix,
@@ -206,27 +207,27 @@ pub enum Missing {
     Force,
 }
 
-/// Why the members of the cluster stay as they are.
+/// The reason why a membership or version change was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberRefusal {
     /// No member has this id, or it is not leaving.
     Unknown(NodeId),
     /// No member would vote.
     LastVoter,
-    /// As many nodes have joined with the token as may.
+    /// The join token has no uses left.
     TokenUsed,
     /// Requests of the node's clients still wait.
     HasWaits,
-    /// The program of a member does not know the level.
+    /// A member's binary does not support the cluster version.
     TooOld {
         /// The first such member.
         node: NodeId,
-        /// The highest level that it knows.
+        /// The highest cluster version that the member supports.
         level: u8,
     },
 }
 
-/// Why an API key is no longer valid.
+/// The reason why the API key is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RevokeReason {
     /// The API key was deleted.
@@ -237,7 +238,7 @@ pub enum RevokeReason {
     KeyExpired,
 }
 
-/// Why an acquire ended without the lock.
+/// The reason why an acquire finished without a grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HeldReason {
     /// The request does not wait.
@@ -248,7 +249,7 @@ pub enum HeldReason {
     ReleasedWhileWaiting,
     /// No client was connected for longer than [`crate::limits::DETACHED_MS`].
     Detached,
-    /// Someone else has ended the wait.
+    /// The waiter was evicted.
     Evicted,
 }
 
@@ -258,9 +259,9 @@ pub enum HeldReason {
 pub struct CurrentGrant {
     /// The fencing token of the grant.
     pub fencing_token: u64,
-    /// What is left of the lease, in cluster ms.
+    /// The remaining lease, in cluster ms.
     pub expires_in_ms: u64,
-    /// How many wait in the queue.
+    /// The number of waiters.
     pub waiting: u64,
 }
 
@@ -295,7 +296,8 @@ pub enum Limit {
     Clients,
     /// [`crate::limits::CLIENT_OPERATIONS_MAX`]
     ClientOperations,
-    /// [`crate::limits::DESCRIPTION_BYTES_MAX`] and [`crate::limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX`]
+    /// [`crate::limits::DESCRIPTION_BYTES_MAX`] and
+    /// [`crate::limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX`]
     Descriptions,
     /// [`crate::limits::SESSIONS_MAX`] and [`crate::limits::SESSIONS_PER_IDENTITY_MAX`]
     Sessions,
@@ -310,16 +312,16 @@ pub enum Limit {
 pub enum Event {
     /// The wait of a request ended.
     WaitEnded {
-        /// The acquire.
+        /// The id of the acquire.
         operation: OpId,
-        /// The lock that it waited for.
+        /// The requested lock.
         resource: Resource,
         /// Granted or refused.
         outcome: Outcome,
     },
     /// A request was detached because its node was considered dead. The wait continues.
     Detached {
-        /// The acquire.
+        /// The id of the acquire.
         operation: OpId,
     },
 }

@@ -1,5 +1,4 @@
-//! How a repeated request is recognised: by an `Idempotency-Key`, or by the number that its client
-//! gave it.
+//! Identification of retries, by an `Idempotency-Key` or by a client's sequence number.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -9,21 +8,21 @@ use crate::collections::{HashKey, ShardKey};
 use crate::ids::ClientId;
 use crate::names::{IdempotencyKey, IdentityId};
 
-/// What makes an operation take effect once, however often its request comes.
+/// The data that makes a request take effect once, even if it is retried.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Idempotency {
-    /// How the client names the operation.
+    /// The client's id for an operation.
     pub name: RequestName,
-    /// A digest of the request as the client wrote it. The same name with another digest is refused.
+    /// A digest of the request. Reusing the id with another digest is refused.
     pub fingerprint: [u8; 16],
 }
 
-/// How a client names an operation.
+/// The client's id for an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RequestName {
-    /// By the text of an `Idempotency-Key`.
+    /// An `Idempotency-Key`.
     Key(IdempotencyKey),
-    /// By a number.
+    /// A client id and a sequence number.
     Client(ClientOperation),
 }
 
@@ -33,16 +32,16 @@ impl From<IdempotencyKey> for RequestName {
     }
 }
 
-/// The first 128 bits of the SHA-256 of an `Idempotency-Key`. From level 2 on it stands for the text
-/// in the table, so that a record has a fixed size and needs no allocation.
+/// The first 128 bits of the SHA-256 of an `Idempotency-Key`. From cluster version 2 the table
+/// stores it instead of the text, so that a record has a fixed size.
 ///
-/// A secret key would buy nothing. A record is scoped by its identity, so only that identity can
-/// make a collision, and it only gets what it gets by sending one text twice.
+/// The hash needs no secret. Records are scoped by identity, so a collision affects only the
+/// identity that caused it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyDigest(pub [u8; 16]);
 
 impl KeyDigest {
-    /// The digest of a key.
+    /// Returns the digest of a key.
     pub fn of(key: &IdempotencyKey) -> Self {
         let mut digest = [0; 16];
         digest.copy_from_slice(&Sha256::digest(key.as_str())[..16]);
@@ -55,7 +54,7 @@ impl KeyDigest {
 pub(crate) enum RequestId {
     Key(IdempotencyKey),
     Client(ClientId, u64),
-    /// From level 2 on.
+    /// Since cluster version 2.
     Digest(KeyDigest),
 }
 
@@ -68,11 +67,11 @@ pub enum OperationKind {
     Extend,
     /// `POST /lock/release`
     Release,
-    /// `POST /v1/sessions`. From level 2 on.
+    /// `POST /v1/sessions`. Since cluster version 2.
     OpenSession,
 }
 
-/// A key in its scope: another identity or another operation may use the same text.
+/// An idempotency key, scoped by identity and operation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IdempotencyId {
     /// The identity of the API key.
@@ -83,7 +82,7 @@ pub struct IdempotencyId {
     pub key: IdempotencyKey,
 }
 
-/// The same by the digest of the key. From level 2 on.
+/// The digest of an idempotency key, scoped by identity and operation. Since cluster version 2.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DigestId {
     /// The digest. First, because it tells two ids apart at once.
@@ -97,7 +96,7 @@ pub struct DigestId {
 /// The name of an idempotency record.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DedupId {
-    /// Its first request was applied at level 1.
+    /// Its first request was applied at cluster version 1.
     Text(IdempotencyId),
     Digest(DigestId),
 }
@@ -138,7 +137,7 @@ impl ShardKey for DedupId {
     }
 }
 
-/// A client in its scope: another identity may draw the same number.
+/// A client id, scoped by identity.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ClientKey {
     /// The client. First, because it tells two keys apart at once.
@@ -169,7 +168,7 @@ mod tests {
     #[test]
     fn a_digest_is_kept_in_place() {
         assert_eq!(size_of::<DedupId>(), 32);
-        // Each held lock has room for one. A numbered operation needs as much.
+        // Each held lock has capacity for one. A numbered operation needs as much.
         assert_eq!(size_of::<RequestId>(), 32);
     }
 }

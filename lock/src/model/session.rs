@@ -8,32 +8,32 @@ use crate::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
 use crate::names::IdentityId;
 use crate::request::Idempotency;
 
-/// What a client does with its session.
+/// A request to open, keep alive or close a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionCommand {
-    /// The API key. Its identity must be that of the session.
+    /// The API key. It must belong to the session's identity.
     pub caller: KeyId,
     /// The session.
     pub id: SessionId,
-    /// What to do.
+    /// The requested change.
     pub step: SessionStep,
 }
 
-/// See [`SessionCommand`].
+/// The operation of a [`SessionCommand`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionStep {
-    /// Opens it.
+    /// Opens the session.
     Open {
-        /// How long it lasts without a sign of life: [`SESSION_MS_MIN`] to [`LEASE_MS_MAX`].
+        /// The time to live without a keep-alive, in ms: [`SESSION_MS_MIN`] to [`LEASE_MS_MAX`].
         ttl_ms: u64,
-        /// What others see of its locks and waits, if their acquires say nothing.
+        /// The default owner label and metadata of the session's locks and waits.
         description: Description,
         /// Identifies retries of this request, which get the session of the first attempt.
         idempotency: Option<Idempotency>,
     },
-    /// A sign of life: it lasts for its whole time again.
+    /// Resets the session's time to live.
     KeepAlive,
-    /// Ends it, with its locks and waits.
+    /// Closes the session, releasing its locks and cancelling its waits.
     Close,
 }
 
@@ -42,12 +42,12 @@ pub enum SessionStep {
 pub struct Session {
     pub(crate) identity: IdentityId,
     pub(crate) ttl_ms: u64,
-    /// It is over once cluster time is past this.
+    /// The session expires once cluster time exceeds this.
     pub(crate) ends_ms: u64,
     /// Cluster time at which its client closed it.
     pub(crate) closed_ms: Option<u64>,
     pub(crate) description: Description,
-    /// Nobody can keep it alive any more: see [`Session::restored`].
+    /// True if keep-alives are refused: see [`Session::restored`].
     pub(crate) runs_out: bool,
 }
 
@@ -69,9 +69,9 @@ impl Session {
         }
     }
 
-    /// The session after a restore; `None` if it was over. Its client may have kept it alive since the backup, so it
-    /// lasts for its whole time. It cannot be kept longer: its client may also have acquired locks that the backup does
-    /// not know, and must learn that those are lost.
+    /// Returns the session after a restore, or `None` if it had ended. It gets a full TTL, as it
+    /// may have been kept alive since the backup. It cannot be renewed: its client must learn that
+    /// locks acquired after the backup are lost.
     pub(crate) fn restored(self, now_ms: u64) -> Option<Self> {
         let ends_ms = now_ms.saturating_add(self.ttl_ms);
         (self.over_ms() > now_ms).then_some(Self {
@@ -81,7 +81,7 @@ impl Session {
         })
     }
 
-    /// The first ms of cluster time in which it is over.
+    /// The first ms of cluster time in which it has ended.
     pub(crate) fn over_ms(&self) -> u64 {
         self.closed_ms.unwrap_or(self.ends_ms.saturating_add(1))
     }

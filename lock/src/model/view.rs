@@ -5,13 +5,13 @@ use crate::description::Description;
 use crate::key_set::KeySet;
 use crate::names::Key;
 
-/// How many of the holders of one resource a view has.
+/// Maximum holders of one lock in a view.
 pub const GRANTS_SHOWN_MAX: usize = 100;
 
 /// A page ends with the item that brings it to about 1 MiB.
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
 
-/// About how many bytes of a response a holder or a waiter takes.
+/// Estimates the response bytes of a holder or a waiter.
 pub(crate) fn shown_bytes(description: &Description, keys: Option<&KeySet>) -> usize {
     let keys = keys.into_iter().flat_map(KeySet::iter);
     100 + description.text_bytes() + keys.map(|key| key.as_str().len()).sum::<usize>()
@@ -20,12 +20,12 @@ pub(crate) fn shown_bytes(description: &Description, keys: Option<&KeySet>) -> u
 /// The bounds of a [`LocksPage`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PageSize {
-    /// The most locks.
+    /// Maximum locks in a page.
     pub locks: usize,
-    /// The most holders that are shown of each.
+    /// Maximum holders shown for each lock.
     pub(crate) grants: usize,
     pub(crate) bytes: usize,
-    /// Whether a holder of several keys is shown with all of them.
+    /// True if a holder of several keys is shown with all of them.
     pub(crate) shows_keys: bool,
 }
 
@@ -51,34 +51,35 @@ impl PageSize {
     }
 }
 
-/// See [`crate::table::LockTable::grant_status`].
+/// The status of a grant, for responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GrantStatus {
     /// The grant is exclusive, or has ended.
     Plain,
     /// Its lease has expired, and its lock delay keeps the lock closed.
     Delayed,
-    /// It is of a shared lock or a semaphore.
+    /// The grant is of a shared lock or a semaphore.
     Sharing {
-        /// How many wait in the queue.
+        /// The number of waiters.
         waiting: u64,
     },
 }
 
-/// A held lock. One whose lease has expired looks held until its [`crate::claim::Claim::lock_delay_ms`] have passed.
+/// A held lock. One whose lease has expired looks held until its
+/// [`crate::claim::Claim::lock_delay_ms`] have passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockView {
     /// The locked key.
     pub key: Key,
     /// The live grants, oldest first: at least one. See [`PageSize`].
     pub grants: Vec<GrantView>,
-    /// How many holders there are; 0 during a lock delay.
+    /// The number of holders; 0 during a lock delay.
     pub holders: u64,
     /// The permits of a semaphore that are held; 0 for a lock.
     pub permits: u64,
-    /// Of a shared lock: see [`crate::table::LockTable::fence_from`].
+    /// The lowest valid fencing token of a shared lock; `None` for other modes.
     pub fence_from: Option<u64>,
-    /// How many wait in the queue. Those whose clients have all disconnected are not counted.
+    /// The number of waiters with a connected client.
     pub waiting: u64,
 }
 
@@ -87,48 +88,48 @@ pub struct LockView {
 pub struct GrantView {
     /// The fencing token of the grant.
     pub fencing_token: u64,
-    /// What is left of the lease, in cluster ms from the newest applied entry.
+    /// The remaining lease, in cluster ms from the newest applied entry.
     pub expires_in_ms: u64,
-    /// Whether the holder asked for first come, first served.
+    /// True if the request required strict FIFO order.
     pub fifo: bool,
-    /// What the holder says about itself.
+    /// The owner label and metadata.
     pub description: Description,
-    /// What it takes of the resource.
+    /// The lock mode.
     pub mode: LockMode,
-    /// Every key that it has locked together; `None` if it is only this one.
+    /// All keys of a multi-key claim; `None` for a single key.
     pub keys: Option<KeySet>,
 }
 
 /// One client that waits for a lock. Without its uuid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WaiterView {
-    /// Unique in the cluster, and rising in the order of the queue.
+    /// The queue ticket: unique in the cluster, and increasing in queue order.
     pub ticket: u64,
-    /// What the client says about itself.
+    /// The owner label and metadata.
     pub description: Description,
-    /// Since it joined the queue, in cluster ms.
+    /// The time since joining the queue, in ms.
     pub waited_ms: u64,
-    /// Whether it asked for first come, first served.
+    /// True if the request required strict FIFO order.
     pub fifo: bool,
-    /// What it asks for.
+    /// The lock mode.
     pub mode: LockMode,
-    /// Every key that it waits for together; `None` if it is only this one.
+    /// All keys of a multi-key claim; `None` for a single key.
     pub keys: Option<KeySet>,
-    /// Whether any of its requests is connected. If none is, others are granted the lock before it, and it soon leaves.
+    /// True if a request is connected. A disconnected waiter is skipped, and soon removed.
     pub connected: bool,
 }
 
 /// Some of the waiters for a lock, in the order of the queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WaitersPage {
-    /// At most as many as were asked for.
+    /// The items, up to the requested page size.
     pub waiters: Vec<WaiterView>,
     /// The ticket after which the next page starts; `None` at the end.
     pub next_after: Option<u64>,
 }
 
 impl LockView {
-    /// The oldest grant, for a caller that has room for one.
+    /// Returns the oldest grant.
     ///
     /// # Panics
     /// If there is none. A lock without a live grant is free, and has no view.
@@ -140,7 +141,7 @@ impl LockView {
 /// Some of an identity's locks, in the byte order of their keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocksPage {
-    /// At most as many as were asked for.
+    /// The items, up to the requested page size.
     pub locks: Vec<LockView>,
     /// The key after which the next page starts; `None` at the end.
     pub next_after: Option<Key>,

@@ -26,7 +26,7 @@ use index::Index;
 pub(crate) struct Accounts {
     licences: CowMap<LicenceId, Licence>,
     api_keys: CowMap<KeyHash, ApiKey>,
-    /// Of the keys that have some.
+    /// The restrictions of restricted keys.
     key_terms: CowMap<KeyId, KeyTerms>,
     next_licence: u64,
     next_key: u64,
@@ -86,7 +86,7 @@ impl Accounts {
         (self.next_licence, self.next_key)
     }
 
-    /// The client that sent a command, for this lock if it is about one. Notes that its API key was used.
+    /// Authenticates an API key, checks its access to `lock`, and records its use.
     pub(crate) fn caller(
         &mut self,
         key: KeyId,
@@ -189,7 +189,7 @@ impl Accounts {
         })
     }
 
-    /// Whether operations with this API key are accepted.
+    /// Checks that operations with this API key are accepted.
     pub(crate) fn check_key(&self, id: KeyId, wall_ms: u64) -> Result<(), Refusal> {
         let known = self.index.keys.get(&id).ok_or(Refusal::Unauthorized)?;
         let licence = self.licences.get(&known.licence);
@@ -211,8 +211,8 @@ impl Accounts {
         Some(FoundLicence { id, status })
     }
 
-    /// Whether a configured key of this identity would be refused: it was deleted, or the built-in
-    /// licence was revoked.
+    /// Returns `true` if a configured key of this identity would be refused: it was deleted, or the
+    /// built-in licence was revoked.
     pub(crate) fn is_refused(&self, hash: &KeyHash, identity: &IdentityId, wall_ms: u64) -> bool {
         if self.index.deleted.contains(hash) {
             return true;
@@ -257,7 +257,7 @@ impl Accounts {
         .collect()
     }
 
-    /// Whether the index is what follows from the records.
+    /// Returns `true` if the index matches the records.
     pub(crate) fn is_index_true(&self, wall_ms: u64) -> bool {
         Index::of(&self.licences, &self.api_keys, &self.key_terms, wall_ms) == self.index
     }

@@ -63,7 +63,8 @@ impl AuditLog {
         }
     }
 
-    /// The number of the oldest event, and up to `limit` events after `after`; without it the newest ones.
+    /// The number of the oldest event, and up to `limit` events after `after`; without it the
+    /// newest ones.
     pub(crate) fn after(
         &self,
         after: Option<u64>,

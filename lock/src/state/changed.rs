@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// Whether the copy can have the record.
+/// True if the copy can have the record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum InCopy {
     Maybe,

@@ -1,4 +1,4 @@
-//! What every node must agree on about the cluster itself.
+//! The replicated cluster configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,10 +14,9 @@ use crate::outcome::{Limit, MemberRefusal, Refusal};
 /// The settings of the whole cluster. Part of [`crate::record::Meta`].
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Settings {
-    /// See [`crate::level`].
     pub(crate) level: u8,
-    /// The id of the next node that joins; 0 before the bootstrap. An id below it that is no member was
-    /// removed, and never returns.
+    /// The id of the next node that joins; 0 before the bootstrap. An id below it that is no member
+    /// was removed, and never returns.
     pub(crate) next_node: NodeId,
     /// `None` before the bootstrap.
     pub(crate) global_prefix: Option<String>,
@@ -42,7 +41,7 @@ pub(crate) struct Cluster {
     settings: Settings,
     pub(crate) changed: Changed<NodeId>,
     pub(crate) changed_reserved: Changed<NodeId>,
-    /// How often the members have changed since the table was made.
+    /// The number of membership changes since the table was created.
     changes: u64,
 }
 
@@ -78,13 +77,13 @@ impl Cluster {
         self.changes
     }
 
-    /// Whether a node was a member and is none any more. Its id is never given out again.
+    /// Returns `true` if a node was a member and is none any more. Its id is never given out again.
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
         let is_used = node < self.settings.next_node && !self.reserved.contains_key(&node);
         is_used && !self.members.contains_key(&node)
     }
 
-    /// Keeps the settings and founders of the first bootstrap.
+    /// Stores the settings and initial members. Later bootstraps are ignored.
     pub(crate) fn bootstrap(&mut self, global_prefix: String, founders: BTreeSet<NodeId>) {
         if self.settings.global_prefix.is_some() {
             return;
@@ -118,7 +117,7 @@ impl Cluster {
         member.ok_or(Refusal::Member(MemberRefusal::Unknown(node)))
     }
 
-    /// Records what a member says about itself. Its disk is settled at first contact.
+    /// Records a member's report. Its disk id is fixed on first contact.
     pub(crate) fn record(&mut self, report: MemberReport) -> Result<(), Refusal> {
         let MemberReport { node, disk, info } = report;
         let known = match self.members.get(&node) {
@@ -145,11 +144,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Keeps the next id for the node that joins with this token. If there are too many, the oldest is given up: it is
-    /// never used.
+    /// Keeps the next id for the node that joins with this token. If there are too many, the oldest
+    /// is given up: it is never used.
     pub(crate) fn reserve(&mut self, token: u64) -> Result<NodeId, Refusal> {
         if self.settings.global_prefix.is_none() {
-            // The founders have their ids from their configuration.
+            // Initial members take their ids from the configuration.
             return Err(Refusal::Member(MemberRefusal::Unknown(0)));
         }
         let mut known = self.reserved.iter();
@@ -210,7 +209,7 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Changes what a member is to be.
+    /// Sets a member's desired role.
     pub(crate) fn change(&mut self, change: ChangeMember) -> Result<(), Refusal> {
         let ChangeMember {
             node,
@@ -246,7 +245,7 @@ impl Cluster {
         }
         let members = Arc::make_mut(&mut self.members);
         members.remove(&node);
-        // Its place was taken.
+        // Any replacement of the node is complete.
         let mut successors = Vec::new();
         for member in members.values_mut() {
             if member.replaces == Some(node) {
@@ -262,7 +261,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Raises the level, if every member knows it.
+    /// Raises the cluster version, if every member supports it.
     pub(crate) fn raise_level(&mut self, level: u8) -> Result<(), Refusal> {
         let mut members = self.members.values();
         if let Some(old) = members.find(|member| member.info.level < level) {

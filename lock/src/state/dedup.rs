@@ -1,4 +1,4 @@
-//! Every request that is recognised when it is repeated, however it is named.
+//! Deduplication of retried requests, by idempotency key or by sequence number.
 
 use self::clients::Clients;
 use self::idempotency::IdempotencyRecords;
@@ -31,7 +31,7 @@ impl Requests {
         }
     }
 
-    /// What is known of a request, in a cluster of this level.
+    /// Looks up a request. `level` is the cluster version.
     pub(crate) fn look_up(
         &mut self,
         identity: &IdentityId,
@@ -57,7 +57,7 @@ impl Requests {
         }
     }
 
-    /// Keeps the outcome of an acquire.
+    /// Stores the outcome of an acquire.
     pub(crate) fn keep_acquire(
         &mut self,
         slot: RequestSlot,
@@ -81,7 +81,7 @@ impl Requests {
         self.keep(slot, answer, now_ms);
     }
 
-    /// Keeps an answer, unless it is a refusal that tried nothing: a retry may succeed.
+    /// Stores an answer, unless it is a refusal that tried nothing: a retry may succeed.
     pub(crate) fn keep(&mut self, slot: RequestSlot, answer: Answer, now_ms: u64) {
         if answer.is_final() {
             self.insert(slot, RequestState::Done(answer), now_ms);
@@ -122,7 +122,7 @@ impl Requests {
         }
     }
 
-    /// Drops what is known of an acquire of `resource`, so that it can come again.
+    /// Deletes the record of an acquire, so that a retry runs again.
     pub(crate) fn remove(&mut self, resource: &Resource, id: &RequestId, now_ms: u64) {
         match At::of(resource, id) {
             At::Key(id) => self.keys.remove(&id),
@@ -200,7 +200,7 @@ impl Requests {
     }
 }
 
-/// Where an acquire is kept.
+/// The location of an acquire's record.
 enum At {
     Key(DedupId),
     Client(ClientKey, u64),

@@ -38,7 +38,7 @@ use index::{Index, Indexed};
 /// The store of all locks.
 #[derive(Debug)]
 pub(crate) struct Locks {
-    /// Behind pointers, so that a shard that changes during a snapshot is copied without its locks.
+    /// In `Arc`s, so that copying a shard during a snapshot does not copy its locks.
     records: CowMap<Resource, Arc<Lock>>,
     next_token: u64,
     next_ticket: u64,
@@ -51,7 +51,6 @@ impl Locks {
         Self::restore(CowMap::new(hash_key), 1, 1)
     }
 
-    /// The store of these records.
     pub(crate) fn restore(
         records: CowMap<Resource, Arc<Lock>>,
         next_token: u64,
@@ -97,8 +96,8 @@ impl Locks {
     /// The bound that leases on `key_count` more keys would exceed.
     pub(crate) fn lease_limit(&self, resource: &Resource, key_count: u32) -> Option<Limit> {
         // Leases that are about to be granted count already, and expired ones until they are
-        // removed. Those that wait for a shared lock, a semaphore or several keys can be granted together, so they
-        // count too.
+        // removed. Those that wait for a shared lock, a semaphore or several keys can be granted
+        // together, so they count too.
         let to_come = self.index.grantable.len() + key_count as usize - 1;
         let (total, own) = (&self.index.total, self.index.counts(&resource.identity));
         if total.leases + total.sharing + to_come >= LOCKS_MAX {
@@ -143,8 +142,8 @@ impl Locks {
         token
     }
 
-    /// Adds the grant for a waiter's claim on all its keys. Returns `true` if the next waiter can be
-    /// granted as well.
+    /// Adds the grant for a waiter's claim on all its keys. Returns `true` if the next waiter can
+    /// be granted as well.
     pub(crate) fn grant(
         &mut self,
         resource: &Resource,
@@ -202,8 +201,9 @@ impl Locks {
         has_ended
     }
 
-    /// Removes a grant from all its `keys`, of which `resource` is the first. Returns its holder and
-    /// mode, or `None` if no grant has this token. For `expired_ms`, see [`grants::Grants::remove`].
+    /// Removes a grant from all its `keys`, of which `resource` is the first. Returns its holder
+    /// and mode, or `None` if no grant has this token. For `expired_ms`, see
+    /// [`grants::Grants::remove`].
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,
@@ -335,7 +335,8 @@ impl Locks {
         Some(changed)
     }
 
-    /// Gives a semaphore another limit. Holders stay, and waits for more permits than that are over.
+    /// Gives a semaphore another limit. Holders stay, and waits for more permits than that have
+    /// ended.
     pub(crate) fn set_limit(&mut self, resource: &Resource, limit: u32, now_ms: u64) {
         let ended = self.change(resource, |lock| {
             for options in lock.grants.options_mut() {

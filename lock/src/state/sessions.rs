@@ -1,4 +1,4 @@
-//! Every session, with what its client holds and waits for.
+//! The sessions, with their grants and waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,15 +27,14 @@ pub(crate) enum SessionClaim {
     Wait(Resource, u64),
 }
 
-/// The sessions. One that is over stays until the last of its claims has ended: a session can have far more of them than
-/// one entry can end.
+/// The sessions. One that has ended stays until the last of its claims has ended: a session can
+/// have far more of them than one entry can end.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     records: CowMap<SessionId, Session>,
     pub(crate) changed: Changed<SessionId>,
-    /// Derived: by the first ms in which each is over.
+    /// Derived: by the first ms in which each has ended.
     ends: BTreeSet<(u64, SessionId)>,
-    /// Derived.
     shares: Shares,
     /// Derived: of all descriptions.
     text_bytes: usize,
@@ -73,12 +72,13 @@ impl Sessions {
         &self.records
     }
 
-    /// Whether there are none, as in most clusters. Then nothing else here needs to be asked.
+    /// Returns `true` if there are none, as in most clusters. Then nothing else here needs to be
+    /// asked.
     pub(crate) fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
 
-    /// A session of this identity that is not over.
+    /// A session of this identity that has not ended.
     pub(crate) fn live(
         &self,
         id: SessionId,
@@ -101,7 +101,7 @@ impl Sessions {
         session.ok_or(Refusal::SessionNotFound { attempts: 0 })
     }
 
-    /// The first ms in which a session is over.
+    /// The first ms in which a session has ended.
     pub(crate) fn over_ms(&self, id: SessionId) -> u64 {
         over_ms(&self.records, id)
     }
@@ -146,12 +146,12 @@ impl Sessions {
         Some(session)
     }
 
-    /// The first ms in which any session is over.
+    /// The first ms in which any session has ended.
     pub(crate) fn first_over_ms(&self) -> Option<u64> {
         Some(self.ends.first()?.0)
     }
 
-    /// The first session that is over.
+    /// The first session that has ended.
     pub(crate) fn first_over(&self, now_ms: u64) -> Option<SessionId> {
         let (over_ms, id) = *self.ends.first()?;
         (over_ms <= now_ms).then_some(id)
@@ -162,14 +162,14 @@ impl Sessions {
         over.map(|(_, id)| *id)
     }
 
-    /// The fencing token of a grant on this resource whose session is over.
+    /// The fencing token of a grant on this resource whose session has ended.
     pub(crate) fn over_grant(
         &self,
         resource: &Resource,
         grants: &Grants,
         now_ms: u64,
     ) -> Option<u64> {
-        // A lock can have many holders while few sessions are over, and the other way round.
+        // A lock can have many holders while few sessions have ended, and the other way round.
         if grants.count() == 1 || self.over(now_ms).nth(grants.count()).is_some() {
             let mut grants_over = grants
                 .iter()
@@ -184,13 +184,13 @@ impl Sessions {
             })
     }
 
-    /// The first session that is over, and the next thing that must end with it.
+    /// The first session that has ended, and the next thing that must end with it.
     pub(crate) fn next_over(&self, now_ms: u64) -> Option<(SessionId, Option<SessionClaim>)> {
         let id = self.first_over(now_ms)?;
         Some((id, self.claims.get(&id).and_then(BTreeSet::first).cloned()))
     }
 
-    /// Whether a session can have one more claim.
+    /// Returns `true` if a session can have one more claim.
     pub(crate) fn has_room(&self, id: SessionId) -> bool {
         let claims = self.claims.get(&id);
         claims.is_none_or(|claims| claims.len() < CLAIMS_PER_SESSION_MAX)
@@ -209,7 +209,7 @@ impl Sessions {
         }
     }
 
-    /// Whether everything derived is what follows from the records.
+    /// Returns `true` if the derived data matches the records.
     pub(crate) fn is_index_true(&self, locks: &CowMap<Resource, Arc<Lock>>) -> bool {
         let restored = Self::restore(self.records.clone(), locks);
         restored.ends == self.ends
@@ -234,7 +234,7 @@ fn over_ms(sessions: &CowMap<SessionId, Session>, id: SessionId) -> u64 {
     sessions.get(&id).map_or(0, Session::over_ms)
 }
 
-/// The last ms of cluster time in which a grant is held: that of its lease or of its session, whichever ends first.
+/// Returns the last ms of a grant: the earlier of the end of its lease and of its session.
 pub(crate) fn end_ms(sessions: &CowMap<SessionId, Session>, grants: &Grants, grant: &Grant) -> u64 {
     let Some(session) = grants.options_of(grant.fencing_token).session else {
         return grant.expires_at_ms;

@@ -1,4 +1,4 @@
-//! How much of a bounded resource each identity has.
+//! Per-identity usage of a limited resource.
 
 use std::collections::BTreeMap;
 
@@ -38,9 +38,9 @@ impl Shares {
         self.of_identity.get(identity).copied().unwrap_or(0)
     }
 
-    /// Whether an identity may have no more. It may have as much as is free: one that takes all it
-    /// can leaves half, two leave a third, and none can shut out the others (Choudhury and Hahne
-    /// 1998, "Dynamic queue length thresholds for shared-memory packet switches").
+    /// Returns `true` if an identity may have no more. It may have as much as is free: one that
+    /// takes all it can leaves half, two leave a third, and none can shut out the others (Choudhury
+    /// and Hahne 1998, "Dynamic queue length thresholds for shared-memory packet switches").
     pub(super) fn is_used_up(&self, identity: &IdentityId, most: usize) -> bool {
         self.all >= most / 2 && self.own(identity) >= most.saturating_sub(self.all)
     }

@@ -1,4 +1,4 @@
-//! What has changed since the last checkpoint.
+//! Change tracking for checkpoints.
 
 use std::mem::take;
 
@@ -6,8 +6,8 @@ use super::LockTable;
 use crate::changes::Changes;
 
 impl LockTable {
-    /// The records that changed since this was last called, or since the table was created or
-    /// restored. Costs the same however many there are.
+    /// Takes the keys of the records that changed since the last call, or since the table was
+    /// created or restored. Runs in constant time.
     pub fn take_changes(&mut self) -> Changes {
         let state = &mut self.state;
         Changes {
@@ -29,7 +29,7 @@ impl LockTable {
         }
     }
 
-    /// About how many records [`Self::take_changes`] would return: it counts the kinds of which there can be many.
+    /// Estimates the number of records that [`Self::take_changes`] would return.
     pub fn changed_records(&self) -> usize {
         let state = &self.state;
         state.locks.changed.len()

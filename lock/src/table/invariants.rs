@@ -1,4 +1,4 @@
-//! What must hold after every entry.
+//! The invariants that hold after every entry.
 
 use super::LockTable;
 use crate::claim::LockMode;
@@ -41,7 +41,7 @@ impl LockTable {
         }
     }
 
-    /// Whether everything derived is what follows from the records.
+    /// Returns `true` if the derived data matches the records.
     fn check_index(&self) -> Result<(), String> {
         let state = &self.state;
         let attachments = Attachments::of(state.locks.records(), state.node_records.records());

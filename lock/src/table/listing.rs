@@ -13,7 +13,7 @@ use crate::state::locks::lock::Lock;
 use crate::state::sessions::end_ms;
 use crate::view::{GrantView, LockView, LocksPage, PageSize, shown_bytes};
 
-/// A held lock; `None` if every grant is over. `end_ms`: the last ms of a grant.
+/// A held lock; `None` if every grant has ended. `end_ms`: the last ms of a grant.
 pub(super) fn view(
     key: &Key,
     lock: &Lock,
@@ -60,7 +60,6 @@ pub(super) fn view(
 }
 
 impl Frozen {
-    /// The last ms of a grant.
     pub(super) fn end_ms(&self, lock: &Lock, grant: &Grant) -> u64 {
         end_ms(&self.sessions, &lock.grants, grant)
     }
@@ -73,9 +72,9 @@ impl Frozen {
         self.descriptions.get(&id).cloned()
     }
 
-    /// A page of the held locks of an identity (at least 1) whose keys start with `prefix` and
-    /// come after `after`. Costs the number of shards that have a lock, and what is returned. That
-    /// is milliseconds in a large table, so only a view can be listed.
+    /// Returns a page (at least 1 item) of an identity's held locks whose keys start with `prefix`
+    /// and sort after `after`. Takes milliseconds in a large table, so only a frozen view offers
+    /// it.
     pub fn locks(
         &self,
         identity: &IdentityId,

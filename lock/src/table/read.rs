@@ -1,4 +1,4 @@
-//! Reads. None changes anything.
+//! Read-only queries.
 
 use super::LockTable;
 use super::listing::view;
@@ -19,7 +19,7 @@ use crate::view::{
 /// The state of one acquire, for a node that installed a snapshot and so missed events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AttachmentState {
-    /// It waits. An event will follow.
+    /// The request is waiting. An event will follow.
     Waiting,
     /// Its wait continues without it, because its node was considered dead.
     /// [`crate::command::Action::Reattach`] brings it back.
@@ -36,14 +36,14 @@ impl LockTable {
         self.state.now_ms
     }
 
-    /// The newest wall clock of any entry, in ms since 1970; 0 before the first.
+    /// Returns the newest wall clock of any entry, in ms since 1970; 0 before the first.
     pub fn wall_ms(&self) -> u64 {
         self.state.wall_ms
     }
 
-    /// The first cluster time at which a lease, a wait, a ticket or an idempotency record has
-    /// ended. Not later than [`LockTable::now_ms`] if the next [`crate::command::Action::Expire`]
-    /// has work to do.
+    /// Returns the first cluster time at which a lease, a wait, a ticket or an idempotency record
+    /// has ended. Not later than [`LockTable::now_ms`] if the next
+    /// [`crate::command::Action::Expire`] has work to do.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         if self.state.is_behind() {
             return Some(self.now_ms());
@@ -52,48 +52,49 @@ impl LockTable {
         Some(first_ms.saturating_add(1))
     }
 
-    /// The number of leases.
+    /// Returns the number of leases.
     pub fn live_leases(&self) -> usize {
         self.state.locks.leases()
     }
 
-    /// The number of waiters, including those whose clients have all disconnected.
+    /// Returns the number of waiters, including those whose clients have all disconnected.
     pub fn waiting(&self) -> usize {
         self.state.locks.waiters()
     }
 
-    /// The number of idempotency records.
+    /// Returns the number of idempotency records.
     pub fn idempotency_keys(&self) -> usize {
         self.state.requests.keys.records().len()
     }
 
-    /// The number of clients that number their operations, including closed and silent ones.
+    /// Returns the number of clients that number their operations, including closed and silent
+    /// ones.
     pub fn clients(&self) -> usize {
         self.state.requests.clients.records().len()
     }
 
-    /// The number of sessions.
+    /// Returns the number of sessions.
     pub fn sessions(&self) -> usize {
         self.state.sessions.records().len()
     }
 
-    /// The fencing token of the next grant.
+    /// Returns the fencing token of the next grant.
     pub fn next_fencing_token(&self) -> u64 {
         self.state.locks.next_token()
     }
 
-    /// How long nothing new is granted after a restore, in cluster ms; 0 if locks are granted.
+    /// Returns the remaining hold-off after a restore, in ms; 0 if locks are being granted.
     pub fn hold_off_ms(&self) -> u64 {
         self.state.hold_off.left_ms(self.now_ms())
     }
 
-    /// The API key with this hash; `None` if it is unknown or deleted.
+    /// Returns the API key with this hash; `None` if it is unknown or deleted.
     pub fn api_key(&self, hash: &KeyHash) -> Option<FoundKey> {
         self.state.accounts.find_key(hash, self.wall_ms())
     }
 
-    /// The number of the oldest event in the audit log, and up to `limit` events after the number `after`; without it
-    /// the newest ones.
+    /// Returns the number of the oldest event in the audit log, and up to `limit` events after the
+    /// number `after`; without it the newest ones.
     pub fn audit_events(
         &self,
         after: Option<u64>,
@@ -102,7 +103,7 @@ impl LockTable {
         self.state.audit_log.after(after, limit)
     }
 
-    /// Whether operations with this API key are accepted.
+    /// Checks that operations with this API key are accepted.
     ///
     /// # Errors
     /// The refusal that they would get.
@@ -110,25 +111,26 @@ impl LockTable {
         self.state.accounts.check_key(id, self.wall_ms())
     }
 
-    /// The licence with this licence key.
+    /// Returns the licence with this licence key.
     pub fn licence_key(&self, hash: &KeyHash) -> Option<FoundLicence> {
         self.state.accounts.find_licence(hash, self.wall_ms())
     }
 
-    /// Whether [`crate::command::Action::AddApiKey`] would be refused: the key was deleted, or the
-    /// built-in licence of the identity was revoked.
+    /// Returns `true` if [`crate::command::Action::AddApiKey`] would be refused: the key was
+    /// deleted, or the built-in licence of the identity was revoked.
     pub fn is_refused(&self, hash: &KeyHash, identity: &IdentityId) -> bool {
         let accounts = &self.state.accounts;
         accounts.is_refused(hash, identity, self.wall_ms())
     }
 
-    /// A licence as it is at `wall_ms`, or at the newest entry's wall clock if that is later.
+    /// Returns a licence as it is at `wall_ms`, or at the newest entry's wall clock if that is
+    /// later.
     pub fn licence(&self, id: LicenceId, wall_ms: u64) -> Option<LicenceView> {
         self.state.accounts.view(id, wall_ms.max(self.wall_ms()))
     }
 
-    /// At most `limit` licences after `after`, in the order in which they were created. Time as for
-    /// [`LockTable::licence`].
+    /// Returns at most `limit` licences after `after`, in the order in which they were created.
+    /// Time as for [`LockTable::licence`].
     pub fn licences(
         &self,
         after: Option<LicenceId>,
@@ -143,18 +145,18 @@ impl LockTable {
         all.take(limit).collect()
     }
 
-    /// The API keys of a licence, in the order in which they were created: at most
+    /// Returns the API keys of a licence, in the order in which they were created: at most
     /// [`crate::limits::API_KEYS_PER_LICENCE_MAX`].
     pub fn api_keys_of(&self, id: LicenceId) -> Vec<ApiKeyView> {
         self.state.accounts.key_views(id)
     }
 
-    /// The number of API keys.
+    /// Returns the number of API keys.
     pub fn api_keys(&self) -> usize {
         self.state.accounts.api_keys().len()
     }
 
-    /// A held lock; `None` if the resource is free.
+    /// Returns a held lock; `None` if the resource is free.
     pub fn lock(&self, resource: &Resource) -> Option<LockView> {
         let lock = self.state.locks.get(resource)?;
         let describe = |holder: &Holder| self.state.descriptions.get(resource, holder).cloned();
@@ -169,7 +171,7 @@ impl LockTable {
         )
     }
 
-    /// What the holder of this grant says about itself; `None` if it says nothing, or the grant has ended.
+    /// Returns the owner label and metadata of a grant; `None` if it has none or no longer exists.
     pub fn description(&self, resource: &Resource, fencing_token: u64) -> Option<Description> {
         let descriptions = &self.state.descriptions;
         if descriptions.records().len() == 0 {
@@ -184,15 +186,15 @@ impl LockTable {
         descriptions.get(resource, &grant.holder).cloned()
     }
 
-    /// The fencing token that a store must compare with for this grant: that of the first in an unbroken row of shared
-    /// holders. `None` if the grant has ended.
+    /// Returns the lowest valid fencing token for a grant: the first token of an unbroken series of
+    /// shared holders. `None` if the grant no longer exists.
     pub fn fence_from(&self, resource: &Resource, fencing_token: u64) -> Option<u64> {
         let lock = self.state.locks.get(resource)?;
         lock.grants.with_token(fencing_token)?;
         lock.grants.fence_from()
     }
 
-    /// What responses say about a grant beyond its token and its lease.
+    /// Returns the status of a grant, for responses.
     pub fn grant_status(&self, resource: &Resource, fencing_token: u64) -> GrantStatus {
         match self.state.locks.get(resource) {
             Some(lock)
@@ -212,12 +214,13 @@ impl LockTable {
         }
     }
 
-    /// The limit that a semaphore has, whatever requests say; `None` if nobody has set one.
+    /// Returns the pinned limit of a semaphore, which overrides the limits in requests.
     pub fn pinned_limit(&self, resource: &Resource) -> Option<u32> {
         self.state.pinned_limit(resource)
     }
 
-    /// At most `limit` waiters for a lock (at least 1) with tickets above `after`, in the order of the queue.
+    /// Returns at most `limit` waiters for a lock (at least 1) with tickets above `after`, in the
+    /// order of the queue.
     pub fn waiters(&self, resource: &Resource, after: u64, limit: usize) -> WaitersPage {
         let now_ms = self.now_ms();
         let lock = self.state.locks.get(resource);
@@ -255,59 +258,61 @@ impl LockTable {
         }
     }
 
-    /// A member.
+    /// Returns a member by its id.
     pub fn member(&self, node: NodeId) -> Option<&Member> {
         self.state.cluster.members().get(&node)
     }
 
-    /// The members, by id.
+    /// Returns the members, by id.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.state.cluster.members().values()
     }
 
-    /// The prefix shown before each resource, once the cluster is bootstrapped.
+    /// Returns the prefix shown before each resource, once the cluster is bootstrapped.
     pub fn global_prefix(&self) -> Option<&str> {
         self.state.cluster.settings().global_prefix.as_deref()
     }
 
-    /// The level of the cluster: see [`crate::level`].
+    /// Returns the cluster version: see [`crate::level`].
     pub fn level(&self) -> u8 {
         self.state.cluster.settings().level
     }
 
-    /// Whether a node was a member and is none any more. Its id is never given out again.
+    /// Returns `true` if a node was a member and is none any more. Its id is never given out again.
     pub fn is_removed(&self, node: NodeId) -> bool {
         self.state.cluster.is_removed(node)
     }
 
-    /// How often the members have changed since this table was made. For those who keep a copy.
+    /// Returns the number of membership changes since the table was created, for cache
+    /// invalidation.
     pub fn member_changes(&self) -> u64 {
         self.state.cluster.changes()
     }
 
-    /// Whether requests of this node wait, or may return to their wait.
+    /// Returns `true` if requests of this node wait, or may return to their wait.
     pub fn has_requests_of(&self, node: NodeId) -> bool {
         self.state.attachments.has_requests_of(node)
     }
 
-    /// The number of nodes whose operations are remembered.
+    /// Returns the number of nodes whose operations are remembered.
     pub fn node_records(&self) -> usize {
         self.state.node_records.records().len()
     }
 
-    /// The newest incarnation of a node of which an operation was applied.
+    /// Returns the newest incarnation of a node of which an operation was applied.
     pub fn newest_incarnation(&self, node: NodeId) -> Option<u64> {
         let record = self.state.node_records.get(node)?;
         Some(record.incarnation())
     }
 
-    /// Every node with waiting requests, and its newest incarnation that has some. The leader
-    /// proposes [`crate::command::Action::DetachNode`] for those that it no longer hears from.
+    /// Returns every node with waiting requests, and its newest incarnation that has some. The
+    /// leader proposes [`crate::command::Action::DetachNode`] for those that it no longer hears
+    /// from.
     pub fn attached_nodes(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.state.attachments.nodes()
     }
 
-    /// The state of one acquire.
+    /// Returns the state of one acquire.
     pub fn attachment(
         &self,
         operation: OpId,
@@ -328,7 +333,7 @@ impl LockTable {
         });
         let mut live = grants.filter(|(_, end_ms)| *end_ms >= now_ms);
         // If another request alone was answered with the grant, a disconnect of its client gives
-        // the lock back. Then this acquire must ask for it through the log.
+        // the lock back. Then this acquire must request it through the log.
         let grant = live.find(|(grant, _)| match &grant.release_on_disconnect {
             Some(sole) => sole.operation() == operation,
             None => grant.holder == *holder,
@@ -345,7 +350,7 @@ impl LockTable {
         }
     }
 
-    /// The ticket of a waiting holder: unique, and rising in the order of the queue.
+    /// Returns the ticket of a waiting holder: unique, and rising in the order of the queue.
     pub fn ticket(&self, resource: &Resource, holder: &Holder) -> Option<u64> {
         let lock = self.state.locks.get(resource)?;
         lock.queue.of(holder).map(|waiter| waiter.ticket)

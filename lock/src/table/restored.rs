@@ -8,44 +8,44 @@ use crate::state::accounts::revocations::Revocations;
 use crate::state::dedup::clients::LogGap;
 use crate::state::sessions::end_ms;
 
-/// What a restore decides. Chosen outside, as it depends on a clock and on chance.
+/// The parameters of a restore. The caller chooses them, as they depend on clocks and randomness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Restoration {
-    /// No fencing token below this is granted. It must be above every token of the old cluster, also of
-    /// those that were granted after the backup.
+    /// The lowest fencing token to grant. It must exceed every token of the old cluster, including
+    /// tokens granted after the backup.
     pub token_floor: u64,
-    /// How long nothing new is granted, in ms, up to [`crate::limits::LEASE_MS_MAX`].
+    /// The time in which nothing new is granted, in ms, up to [`crate::limits::LEASE_MS_MAX`].
     pub hold_off_ms: u64,
 }
 
 impl Frozen {
-    /// The id of the only member after a restore. No node of the old cluster ever had it.
+    /// Returns the id of the only member after a restore. No node of the old cluster ever had it.
     pub fn restored_node(&self) -> NodeId {
         self.meta.cluster.next_node.max(1)
     }
 
-    /// The longest time that was left on a lease in the last day of cluster time, in ms; 0 if there was
-    /// none.
+    /// Returns the longest time that was left on a lease in the last day of cluster time, in ms; 0
+    /// if there was none.
     pub fn longest_lease_ms(&self) -> u64 {
         self.meta.hold_off.longest_ms(self.meta.now_ms)
     }
 
-    /// The next fencing token.
+    /// Returns the next fencing token.
     pub fn next_fencing_token(&self) -> u64 {
         self.meta.next_token
     }
 
-    /// See [`crate::level`].
+    /// Returns the cluster version: see [`crate::level`].
     pub fn level(&self) -> u8 {
         self.meta.cluster.level
     }
 
-    /// The newest wall clock of any entry, in ms since 1970.
+    /// Returns the newest wall clock of any entry, in ms since 1970.
     pub fn wall_ms(&self) -> u64 {
         self.meta.wall_ms
     }
 
-    /// The number of locks that are held. Reads all of them.
+    /// Returns the number of locks that are held. Reads all of them.
     pub fn held_locks(&self) -> usize {
         let now_ms = self.meta.now_ms;
         let locks = self.locks.iter();
@@ -56,7 +56,7 @@ impl Frozen {
         held.count()
     }
 
-    /// The number of members.
+    /// Returns the number of members.
     pub fn members(&self) -> usize {
         self.members.len()
     }
@@ -64,11 +64,12 @@ impl Frozen {
     /// The records of the restored cluster, in no order.
     ///
     /// - The node [`Frozen::restored_node`] is its only member.
-    /// - Every lease and every session starts again with its full length: its client may have extended it since.
-    /// - Waits are gone, with the connections of their clients, and so are the open operations of the old
-    ///   nodes.
-    /// - Decided operations with an idempotency key are kept. Clients that number their operations are
-    ///   unknown, so that none is applied twice: see `docs/clients.md`.
+    /// - Every lease and every session starts again with its full length: its client may have
+    ///   extended it since.
+    /// - Waits are gone, with the connections of their clients, and so are the open operations of
+    ///   the old nodes.
+    /// - Decided operations with an idempotency key are kept. Clients that number their operations
+    ///   are unknown, so that none is applied twice: see `docs/clients.md`.
     pub fn into_restored(
         self,
         restoration: Restoration,

@@ -32,13 +32,13 @@ use crate::state::locks::forced_releases::ForcedReleases;
 use crate::state::locks::pinned_limits::PinnedLimits;
 use crate::state::sessions::Sessions;
 
-/// Why records make no table.
+/// An error in restoring a table from records.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// Every table has this record.
+    /// The meta record is missing.
     #[error("the record of cluster time and counters is missing")]
     NoMeta,
-    /// A record of another kind, or of another node, than its key says.
+    /// A record's type or node id does not match its key.
     #[error("a record does not fit its key: {0:?}")]
     Misnamed(Box<RecordKey>),
     /// Two records with one key.
@@ -73,13 +73,13 @@ pub struct Frozen {
 }
 
 impl Frozen {
-    /// Every record, in a fixed order.
+    /// Returns every record, in a fixed order.
     pub fn records(&self) -> impl Iterator<Item = (RecordKey, Record)> + use<> {
         self.clone().into_records()
     }
 
-    /// Every record, in a fixed order. The view is dropped shard by shard on the way, so that the
-    /// table copies less meanwhile.
+    /// Returns every record, in a fixed order. The view is dropped shard by shard on the way, so
+    /// that the table copies less meanwhile.
     pub fn into_records(self) -> impl Iterator<Item = (RecordKey, Record)> + use<> {
         use {Record as R, RecordKey as K};
         let members = Arc::unwrap_or_clone(self.members);
@@ -112,7 +112,7 @@ impl Frozen {
             .chain(wrap(pinned, K::PinnedLimit, R::PinnedLimit))
     }
 
-    /// The record with this key, if there is one.
+    /// Returns the record with this key, if there is one.
     pub fn record(&self, key: &RecordKey) -> Option<Record> {
         match key {
             RecordKey::Meta => Some(Record::Meta(self.meta.clone())),
@@ -153,7 +153,7 @@ impl Frozen {
         self.idempotency.get(id).cloned().map(Record::Idempotency)
     }
 
-    /// The number of records.
+    /// Returns the number of records.
     pub fn count(&self) -> usize {
         1 + self.locks.len()
             + self.idempotency.len()
@@ -226,7 +226,7 @@ impl LockTable {
     /// The table with these records, for tests: its hash key is known.
     ///
     /// # Errors
-    /// If the records are not those of a table.
+    /// [`RestoreError`] if the records are incomplete or inconsistent.
     pub fn restore(
         records: impl IntoIterator<Item = (RecordKey, Record)>,
     ) -> Result<LockTable, RestoreError> {
@@ -236,7 +236,7 @@ impl LockTable {
     /// The table with these records.
     ///
     /// # Errors
-    /// If the records are not those of a table.
+    /// [`RestoreError`] if the records are incomplete or inconsistent.
     pub fn restore_with_hash_key(
         hash_key: HashKey,
         records: impl IntoIterator<Item = (RecordKey, Record)>,
@@ -387,7 +387,7 @@ impl Frozen {
     }
 }
 
-/// Keeps the texts of each identity, or set of keys, once and not once for each lock.
+/// An interner, which stores each identity or key set once.
 struct Shared<T>(BTreeSet<T>);
 
 impl<T> Default for Shared<T> {

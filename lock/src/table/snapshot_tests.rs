@@ -90,7 +90,7 @@ fn a_view_is_whole_and_shares_what_does_not_change() {
     assert_eq!(table.take_changes().len(), 53);
 
     // No shard is so large that copying it would delay an entry: with 1,000,000 leases each has
-    // five times as many, about sixty. Random keys fill shards unevenly, but not by much.
+    // five times as many, about 60. Random keys fill shards unevenly, but not by much.
     let largest = table.state.locks.records().shard_len_max() as u64;
     let average = LEASES / SHARDS as u64;
     assert!(largest < 4 * average, "{largest} in one shard of {average}");

@@ -51,7 +51,7 @@ impl Transition<'_> {
         self.expire_due_grants(resource);
     }
 
-    /// The same before a command reads one request of a wait.
+    /// Like [`Self::expire_due_holder`], for the wait of one request.
     pub(crate) fn expire_due_request(&mut self, resource: &Resource, operation: OpId) {
         if !self.state.is_behind() {
             return;
@@ -65,8 +65,9 @@ impl Transition<'_> {
         self.expire_due_grants(resource);
     }
 
-    /// Removes the grants on a resource that are over, and grants it if it is free. Whatever the budget: a command must
-    /// not be refused because of them. Each of them was added by an entry of its own.
+    /// Removes the grants on a resource that have ended, and grants it if it is free. Whatever the
+    /// budget: a command must not be refused because of them. Each of them was added by an entry of
+    /// its own.
     pub(crate) fn expire_due_grants(&mut self, resource: &Resource) {
         while let Some(token) = self.first_over(resource) {
             self.end_over(resource, token);
@@ -74,7 +75,7 @@ impl Transition<'_> {
         self.grant_next(resource, None);
     }
 
-    /// The fencing token of a grant that is over.
+    /// The fencing token of a grant that has ended.
     fn first_over(&self, resource: &Resource) -> Option<u64> {
         let grants = &self.state.locks.get(resource)?.grants;
         let now_ms = self.now_ms();
@@ -88,7 +89,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Ends a grant that is over: its lease has expired, or its session has ended. Only the first of these counts.
+    /// Ends a grant that has ended: its lease has expired, or its session has ended. Only the first
+    /// of these counts.
     fn end_over(&mut self, resource: &Resource, fencing_token: u64) {
         // As in most clusters.
         if self.state.sessions.is_empty() {
@@ -151,7 +153,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Ends one grant or wait of a session that is over.
+    /// Ends one grant or wait of a session that has ended.
     fn end_one_of_session(&mut self) {
         let now_ms = self.now_ms();
         let (id, claim) = self
@@ -198,7 +200,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes every wait of an API key that was refused, whatever the budget.
+    /// Removes every wait of an API key that was refused, regardless of the budget.
     pub(crate) fn end_all_waits_of_key(&mut self, key: KeyId) {
         while self.state.revocations.get(key).is_some() {
             self.end_wait_of_key(key);

@@ -1,4 +1,4 @@
-//! How a grant begins and ends.
+//! The start and the end of a grant.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use crate::state::sessions::SessionClaim;
 pub(crate) struct NewGrant {
     /// The answer to the request that the entry itself carries, if the grant is its.
     pub(crate) answer: Option<Granted>,
-    /// Whether the next waiter can be granted beside it.
+    /// True if the next waiter can be granted as well.
     admits_next: bool,
 }
 
@@ -60,10 +60,9 @@ impl Transition<'_> {
         }
     }
 
-    /// Grants each of these keys to its next waiter, whatever the budget: a request whose window ends before the next
-    /// entry would be refused a free lock.
+    /// Grants each of these keys to its next waiter, regardless of the budget: a request whose
+    /// window ends before the next entry would be refused a free lock.
     fn grant_each(&mut self, lead: &Resource, keys: &KeySet) {
-        // The oldest waiter first, as everywhere.
         let locks = &self.state.locks;
         let next = lead.each(Some(keys)).filter_map(|resource| {
             let ticket = locks.get(&resource)?.grantable()?;
@@ -87,7 +86,8 @@ impl Transition<'_> {
         lock.grants.options_of(fencing_token).session
     }
 
-    /// The last ms of a new grant's lease, and what is left of the grant. One with a session lasts as long as that.
+    /// Returns the last ms of a new grant's lease, and the time that is left of it or of its
+    /// session.
     fn lease_of(&self, waiter: &Waiter) -> (u64, u64) {
         let now_ms = self.now_ms();
         let Some(session) = waiter.session() else {
@@ -136,7 +136,7 @@ impl Transition<'_> {
                 self.free_readers -= 1;
                 self.budget = budget;
             }
-            // 3. Continue only beside a grant that admits the next waiter.
+            // 3. Continue only if the next waiter is compatible with this grant.
             if !grant.admits_next {
                 break;
             }
@@ -160,7 +160,7 @@ impl Transition<'_> {
         let fencing_token = self.state.locks.mint_token();
 
         // 1. Detached requests whose nodes may still return are answered too. The others have lost
-        //    their place: if a client is there after all, its node resumes the wait.
+        //    their position: if a client is there after all, its node resumes the wait.
         let (lost, returning): (Vec<_>, Vec<_>) = (waiter.detached.iter())
             .partition(|request| self.state.node_records.is_lost(request.operation, now_ms));
 
@@ -213,7 +213,7 @@ impl Transition<'_> {
             self.end_wait(resource, request.operation, Outcome::Refused(refusal));
         }
 
-        // 4. Keep the answer for every request of the wait, those of lost requests
+        // 4. Keep the answer for every request of the wait, lost requests
         //    included: after a release they must not be granted the lock a second time.
         let kept = Answer::Granted {
             holder: waiter.holder.clone(),

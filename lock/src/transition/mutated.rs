@@ -1,4 +1,4 @@
-//! What seeded bugs need beside their line in the rules.
+//! Helpers for the seeded bugs.
 
 use super::Transition;
 use crate::lock_event::LockChange;

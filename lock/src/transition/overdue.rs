@@ -1,8 +1,8 @@
 //! Waits that have ended, in whole or in part, and that no entry has removed yet.
 //!
 //! They have ended for every command and every read at once. Removing them takes time, so it is
-//! done when a command depends on it, or in small batches. The outcome is that of the moment at
-//! which the wait ended, even if it is removed later.
+//! done when a command depends on it, or in small batches. The outcome is fixed at the moment when
+//! the wait ended, even if it is removed later.
 
 use super::Transition;
 use crate::ids::{KeyId, OpId};
@@ -15,8 +15,8 @@ use crate::state::accounts::revocations::Revocation;
 use crate::state::locks::waiter::{Waiter, WaitingRequest};
 
 impl State {
-    /// Whether an attached request still waits: its node was not considered dead since, and its API
-    /// key is accepted.
+    /// Returns `true` if an attached request still waits: its node was not considered dead since,
+    /// and its API key is accepted.
     fn is_connected(&self, request: &WaitingRequest) -> bool {
         let record = self.node_records.get(request.operation.node);
         record.is_some_and(|record| record.generation() == request.generation)
@@ -25,7 +25,7 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Whether no part of a wait has expired, so that it can be granted without changes.
+    /// Returns `true` if no part of a wait has expired, so that it can be granted without changes.
     pub(super) fn is_current(&self, resource: &Resource, ticket: u64) -> bool {
         let state = &*self.state;
         let Some(waiter) = state.locks.waiter(resource, ticket) else {
@@ -46,7 +46,7 @@ impl Transition<'_> {
         let lead = self.state.locks.lead_of_wait(resource, ticket);
         let resource = lead.as_ref().unwrap_or(resource);
         self.spend_keys(self.state.locks.key_count_of_wait(resource, ticket));
-        // 1. Detach requests of silent nodes first: the ticket may have expired since.
+        // 1. Detach requests of unresponsive nodes first: the ticket may have expired since.
         if self.state.attachments.has_stale() {
             self.detach_stale(resource, ticket);
         }

@@ -1,4 +1,4 @@
-//! Limits of semaphores that count in place of those that requests name.
+//! Pinned semaphore limits, which override the limits in requests.
 
 use super::Transition;
 use crate::claim::LockMode;
@@ -6,7 +6,7 @@ use crate::names::Resource;
 use crate::state::State;
 
 impl State {
-    /// The limit of a semaphore, whatever requests say; `None` if nobody has set it, or not for long enough.
+    /// Returns the pinned limit of a semaphore; `None` if there is none or it has expired.
     pub(crate) fn pinned_limit(&self, resource: &Resource) -> Option<u32> {
         let pinned = self.pinned_limits.get(resource)?;
         let is_used = || self.locks.get(resource).is_some();
@@ -15,7 +15,7 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// What a request takes of a resource, with the limit that the semaphore has. A pinned limit is kept for longer.
+    /// Returns the mode with the semaphore's pinned limit, and renews that limit's retention.
     pub(crate) fn with_pinned_limit(&mut self, resource: &Resource, mode: LockMode) -> LockMode {
         let pinned = (mode.limit()).and_then(|_| self.state.pinned_limit(resource));
         let Some(limit) = pinned else {
@@ -26,8 +26,8 @@ impl Transition<'_> {
         mode.with_limit(limit)
     }
 
-    /// Forgets the first pinned limit whose time has passed, or keeps it for longer if the semaphore is in use. Returns
-    /// whether there was one.
+    /// Forgets the first pinned limit whose time has passed, or keeps it for longer if the
+    /// semaphore is in use. Returns whether there was one.
     pub(super) fn end_pinned_limit(&mut self) -> bool {
         let now_ms = self.now_ms();
         let state = &mut *self.state;
@@ -43,8 +43,8 @@ impl Transition<'_> {
         true
     }
 
-    /// Ends the waits for more permits than this that are over, whatever the budget: what ended them must not depend on a
-    /// later change of the limit.
+    /// Ends the waits for more permits than this that have ended, regardless of the budget: what
+    /// ended them must not depend on a later change of the limit.
     pub(crate) fn end_over_waits_above(&mut self, resource: &Resource, limit: u32) {
         let lock = self.state.locks.get(resource);
         let waiters = lock.into_iter().flat_map(|lock| lock.queue.iter());

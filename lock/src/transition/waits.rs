@@ -1,4 +1,4 @@
-//! How a wait begins and ends without a grant.
+//! The start of a wait, and its end without a grant.
 
 use super::Transition;
 use crate::ids::OpId;
@@ -90,8 +90,8 @@ impl Transition<'_> {
     /// Detaches a request from its waiter. If it was the last one, the ticket expires at
     /// `expires_ms`.
     ///
-    /// `may_return`: the node may be cut off and not dead, so the request can reattach. There is
-    /// room for some of these only: returns the one that no longer fits.
+    /// With `may_return` the request can reattach, as its node may only be partitioned. Returns the
+    /// request that is evicted if there are too many.
     pub(crate) fn detach(
         &mut self,
         operation: OpId,
@@ -156,7 +156,7 @@ impl Transition<'_> {
         self.forget_all(resource, &waiter);
     }
 
-    /// Ends a wait whose session is over since `over_ms`.
+    /// Ends a wait whose session has ended since `over_ms`.
     pub(super) fn end_with_session(&mut self, resource: &Resource, ticket: u64, over_ms: u64) {
         let Some(waiter) = self.give_up(resource, ticket, WaitEnd::SessionEnded) else {
             return;
@@ -194,7 +194,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Keeps the answer for every acquire of a wait.
+    /// Stores the answer for every acquire of a wait.
     pub(super) fn resolve_all(&mut self, resource: &Resource, waiter: &Waiter, answer: &Answer) {
         let now_ms = self.now_ms();
         for name in &waiter.names {
@@ -203,7 +203,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Drops what is kept of a wait's acquires: each can come again.
+    /// Deletes the deduplication records of a wait's acquires, so that retries run again.
     pub(super) fn forget_all(&mut self, resource: &Resource, waiter: &Waiter) {
         let now_ms = self.now_ms();
         for name in &waiter.names {
@@ -211,7 +211,7 @@ impl Transition<'_> {
         }
     }
 
-    /// The refusal of a request that does not get a held resource. For several `keys`, of the first that is held.
+    /// Returns the refusal for a held lock. For several `keys` it describes the first held one.
     pub(crate) fn lock_held(
         &self,
         resource: &Resource,
@@ -240,7 +240,7 @@ impl Transition<'_> {
         })
     }
 
-    /// Of several holders the one that ends first, with what is left: then another attempt makes sense.
+    /// Returns the token and the remaining time of the first of several holders to expire.
     fn first_to_end(&self, lock: &Lock) -> Option<(u64, u64)> {
         if lock.grants.count() < 2 {
             return None;

@@ -1,4 +1,4 @@
-//! One story for each bug.
+//! One scenario for each bug.
 
 use evermind_lock::command::Action;
 use evermind_lock::mutant::Mutant;
@@ -239,7 +239,7 @@ fn a_silent_client_is_still_known() {
 fn an_opening_request_is_applied_after_its_10_s() {
     let is_applied_at = |now_ms| {
         let mut story = Story::begins();
-        // The node missed this entry, so the gap behind it does not excuse the request.
+        // The node missed this entry, so the gap after it does not excuse the request.
         story.at(1_000).expire();
         story.at(now_ms).acquire_numbered("ann", 1, 1);
         story.is_held()

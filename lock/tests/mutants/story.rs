@@ -1,4 +1,4 @@
-//! A story of one table, run twice: without a bug, and with one.
+//! A scenario on one table, run once without a bug and once with it.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -33,7 +33,7 @@ pub(crate) struct Story {
     table: LockTable,
     log_index: u64,
     now_ms: u64,
-    /// Of node 1.
+    /// The last sequence of node 1.
     sequence: u64,
     answered_below: u64,
     events: Vec<Event>,
@@ -163,7 +163,8 @@ impl Story {
         }));
     }
 
-    /// The client says that it may be unknown, and that its request arrived at the start of the story.
+    /// The client says that it may be unknown, and that its request arrived at the start of the
+    /// scenario.
     fn numbered(&self, sequence: u64, mark: u64) -> Idempotency {
         let operation = ClientOperation {
             client: ClientId([1; 16]),
@@ -208,7 +209,7 @@ impl Story {
         granted.collect()
     }
 
-    /// Whether the next checkpoint would write the lock.
+    /// Returns `true` if the next checkpoint would write the lock.
     pub(crate) fn is_marked(&mut self) -> bool {
         let changes = self.table.take_changes();
         changes.keys().any(|key| key == RecordKey::Lock(resource()))
@@ -244,7 +245,7 @@ pub(crate) fn op(node: NodeId, sequence: u64) -> OpId {
     }
 }
 
-/// The token and what is left of the lease, if the lock was granted.
+/// The token and the remaining lease, if the lock was granted.
 pub(crate) fn granted(outcome: &Outcome) -> Option<(u64, u64)> {
     match outcome {
         Outcome::Granted(Granted {
@@ -256,7 +257,7 @@ pub(crate) fn granted(outcome: &Outcome) -> Option<(u64, u64)> {
     }
 }
 
-/// What is left of the lease after an extend.
+/// The remaining lease after an extend.
 pub(crate) fn left_ms(outcome: &Outcome) -> Option<u64> {
     match outcome {
         Outcome::Extended { expires_in_ms, .. } => Some(*expires_in_ms),

@@ -1,7 +1,8 @@
-//! Fairness: how long a client that stays connected can wait, and who can pass it.
+//! Fairness: bounds on waiting time and on overtaking.
 //!
-//! Each client uses what it gets for at most [`HOLD_MS`]. Then the oldest request is served at least once in that time,
-//! which bounds every wait. The bounds and the order are those of `docs/spec.md`.
+//! Each client uses what it gets for at most [`HOLD_MS`]. Then the oldest request is served at
+//! least once in that time, which bounds every wait. The bounds and the order are those of
+//! `docs/spec.md`.
 
 use evermind_lock::command::{
     Acquire, Action, Attachment, Claim, KeyId, KeySet, LockKeys, LockMode, Operation,
@@ -48,7 +49,7 @@ struct Client {
     hold_ms: u64,
     /// Otherwise its lease expires.
     releases: bool,
-    /// When it disconnects, unless it has what it wants by then.
+    /// The time at which it disconnects if it is still waiting.
     leaves_ms: Option<u64>,
     joined_ms: u64,
     longest_ms: u64,
@@ -73,7 +74,7 @@ struct World {
     now_ms: u64,
     /// In the order of arrival.
     clients: Vec<Client>,
-    /// How many had arrived when the shared holders of each lock began.
+    /// The number of arrivals when each lock's shared phase began.
     phases: [usize; LOCKS],
 }
 
@@ -101,7 +102,8 @@ impl World {
         }
     }
 
-    /// Half of the worlds have clients that want strict order, half have some that want several locks.
+    /// Half of the worlds have clients that want strict order, half have some that want several
+    /// locks.
     fn has_fifo(&self) -> bool {
         self.seed.is_multiple_of(2)
     }
@@ -196,17 +198,18 @@ impl World {
         client
     }
 
-    /// How many others can be served one after the other before this one.
+    /// Returns the number of clients that can be served in sequence before this one.
     fn turns_before(&self, client: &Client) -> u64 {
         let is_lock = !client.keys.contains(&SEMAPHORE);
         let waits = |other: &&Client| {
-            // Who needs several locks waits for those who wait for the other ones.
+            // A multi-key request also waits for the waiters of its other keys.
             let is_before = self.has_several() && is_lock && !other.keys.contains(&SEMAPHORE);
             other.state == State::Waits && (is_before || other.meets(client))
         };
         let before = self.clients.iter().filter(waits);
         if client.mode == LockMode::Shared && !self.has_fifo() && !self.has_several() {
-            // It gets the lock together with the first one that wants to share it, unless that one leaves.
+            // It gets the lock together with the first one that wants to share it, unless that one
+            // leaves.
             let alone = before
                 .take_while(|other| other.mode != LockMode::Shared || other.leaves_ms.is_some());
             return alone.count() as u64;
@@ -242,8 +245,8 @@ impl World {
         client.state = State::Holds(now_ms + client.hold_ms - 1);
     }
 
-    /// Only those who share a lock pass others, with the first of them, and nobody who asked for strict order or several
-    /// locks.
+    /// Only shared requests overtake, in the phase of the first, and never past a FIFO or multi-key
+    /// request.
     fn may_pass(&self, number: usize) -> bool {
         let client = &self.clients[number];
         let here = self.clients.iter().enumerate();
@@ -253,7 +256,7 @@ impl World {
             && here.all(|(at, other)| !other.fifo && (at > number || other.keys.len() == 1))
     }
 
-    /// The next thing that a client does: when, and who.
+    /// Returns the time and the client of the next step.
     fn next_step(&self) -> Option<(u64, usize)> {
         let steps = self.clients.iter().enumerate();
         let steps = steps.filter_map(|(number, client)| match client.state {

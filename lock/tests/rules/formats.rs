@@ -1,8 +1,9 @@
-//! The bytes of every kind of action, outcome and record in the scripts. Logs, snapshots and backups have them, and
-//! bincode is positional: a moved field or variant would change their meaning.
+//! The bytes of every kind of action, outcome and record in the scripts. Logs, snapshots and
+//! backups have them, and bincode is positional: a moved field or variant would change their
+//! meaning.
 //!
-//! `tests/formats.txt` has a line for each kind, with its bytes and its value. Lines are only ever added. After a
-//! rename, change the value by hand, and never the bytes.
+//! `tests/formats.txt` has a line for each kind, with its bytes and its value. Lines are only ever
+//! added. After a rename, change the value by hand, and never the bytes.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};

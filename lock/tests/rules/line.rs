@@ -78,8 +78,8 @@ impl Line<'_> {
         Holder::new(self.word(at)?).map_err(|e| e.to_string())
     }
 
-    /// `idem=KEY` or `idem=KEY/BODY`, or `client=NUMBER sequence=… mark=… settled=FIRST-LAST,… opened=MS
-    /// body=BODY` and the word `close`.
+    /// `idem=KEY` or `idem=KEY/BODY`, or `client=NUMBER sequence=… mark=… settled=FIRST-LAST,…
+    /// opened=MS body=BODY` and the word `close`.
     pub(crate) fn idempotency(&self) -> Result<Option<Idempotency>, String> {
         let fingerprint = |body| {
             let number = u8::try_from(number(body)?).map_err(|e| e.to_string())?;

@@ -184,7 +184,7 @@ fn a_changed_limit_ends_or_grants_many_waits_in_pieces() {
         log.acquire_pool(&waiter.to_string(), "permits=1");
     }
 
-    // 1. No entry answers more than its budget allows. Who waits for one permit goes on.
+    // 1. No entry answers more than its budget allows. Waits for one permit continue.
     log.now_ms = 1_000;
     let mut ended = log.own("set-limit pool 1").1;
     assert!(!ended.is_empty() && ended.len() <= (COMMAND_BUDGET / ANSWER_COST + 1) as usize);
@@ -207,7 +207,7 @@ fn a_changed_limit_ends_or_grants_many_waits_in_pieces() {
     };
     assert!(ended.iter().all(is_too_large));
 
-    // 2. The same for those who get a permit.
+    // 2. The budget also bounds the grants.
     let mut granted = log.own("set-limit pool 10000").1;
     while log.has_backlog() {
         let events = log.own("expire").1;

@@ -173,7 +173,7 @@ impl Script {
         let read = match line.word(0)? {
             "lock" => {
                 let text = format!("{:?}", self.table.lock(&line.resource(1)?));
-                // What most locks do not have.
+                // Omit default values.
                 [
                     ", description: Description { owner: None, metadata: None }",
                     ", mode: Exclusive",
@@ -186,7 +186,7 @@ impl Script {
                 // The recorded outputs have this label.
                 .replace(", mode:", ", share:")
             }
-            // Those since the last time.
+            // The events since the last `events` command.
             "events" => {
                 let events = self.lock_events.drain(..).map(|event| event_text(&event));
                 events.collect::<Vec<_>>().join("\n")
@@ -274,7 +274,7 @@ impl Script {
     }
 }
 
-/// The locks and the idempotency records, with the levels of key and record.
+/// The locks and the idempotency records, with the cluster versions of key and record.
 fn stored_text(table: &LockTable) -> String {
     let lines = table.freeze().into_records().filter_map(|(key, record)| {
         let name = match &key {

@@ -13,7 +13,7 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts")
 }
 
-/// The script with its present output.
+/// The script with its current output.
 fn rerun(text: &str, samples: &mut Samples) -> Result<String, String> {
     let mut script = Script::new();
     script.samples = std::mem::take(samples);

@@ -1,4 +1,4 @@
-//! What is allowed in a name.
+//! Validation errors of names.
 
 use crate::limits::{
     AUDIT_TEXT_BYTES_MAX, HOLDER_BYTES_MAX, IDENTITY_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX,
@@ -6,7 +6,7 @@ use crate::limits::{
     OWNER_BYTES_MAX, REASON_BYTES_MAX,
 };
 
-/// Why a name is invalid. The message says what is allowed.
+/// An invalid name. The message states the allowed format.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// An identity id is 1 to 64 of `A-Z a-z 0-9 _ -`.
@@ -32,7 +32,7 @@ pub enum NameError {
     /// The name of an API key is 1 to 128 bytes of UTF-8 without control characters.
     #[error("must be 1 to {KEY_NAME_BYTES_MAX} bytes of UTF-8 without control characters")]
     KeyName,
-    /// A text of the audit log is up to 160 bytes of UTF-8 without control characters.
+    /// A text of the audit log is up to 512 bytes of UTF-8 without control characters.
     #[error("must be up to {AUDIT_TEXT_BYTES_MAX} bytes of UTF-8 without control characters")]
     AuditText,
     /// An owner is 1 to 128 bytes of UTF-8 without control characters.

@@ -31,7 +31,7 @@ impl Holder {
     /// Returns the name if the text is valid.
     ///
     /// # Errors
-    /// Says what is allowed.
+    /// [`NameError`] if the text is invalid.
     pub fn new(text: &str) -> Result<Self, NameError> {
         if let Some(uuid) = parse(text.as_bytes()) {
             return Ok(Self(Form::Uuid(uuid)));
@@ -42,12 +42,12 @@ impl Holder {
         Err(NameError::Holder)
     }
 
-    /// The name of a uuid: its text in lower case.
+    /// Returns the name of a uuid: its text in lower case.
     pub fn uuid(bytes: [u8; 16]) -> Self {
         Self(Form::Uuid(bytes))
     }
 
-    /// Equal for equal names, and seldom for others. For statistics: a client can make it collide.
+    /// Returns a non-cryptographic hash, for statistics only.
     pub(crate) fn digest(&self) -> u32 {
         match &self.0 {
             Form::Uuid([.., a, b, c, d]) => u32::from_le_bytes([*a, *b, *c, *d]),
@@ -55,7 +55,7 @@ impl Holder {
         }
     }
 
-    /// The name as text.
+    /// Returns the name as text.
     pub fn text(&self) -> HolderText<'_> {
         match &self.0 {
             Form::Uuid(uuid) => HolderText(Shown::Uuid(format(uuid))),

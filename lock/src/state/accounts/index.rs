@@ -24,7 +24,7 @@ pub(super) struct Index {
     pub(super) key_expiries: BTreeSet<(u64, KeyId)>,
 }
 
-/// What a command needs to know of its API key.
+/// The data of an API key that each command needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct KnownKey {
     pub(super) hash: KeyHash,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::KeyId;
 use crate::outcome::RevokeReason;
 
-/// When and why an API key was refused.
+/// The time and the reason of an API key's invalidation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Revocation {
     /// Cluster time.

@@ -13,12 +13,12 @@ use crate::limits::{
 use crate::names::IdentityId;
 use crate::outcome::{Limit, Refusal};
 
-/// A client, with the operations whose outcome it may still ask for.
+/// A client, with the outcomes that it may still request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientRecord {
     /// Unique and rising: the order of clients that are checked at the same time.
     pub(super) number: u64,
-    /// When to check whether the client is still known. No outcome depends on it.
+    /// The time of the next expiry check. No outcome depends on it.
     pub(super) check_ms: u64,
     /// Cluster time of the last entry that applied, answered or ended one of its operations.
     last_ms: u64,
@@ -26,8 +26,8 @@ pub struct ClientRecord {
     /// The operation that closed the client: later ones are never applied. Before that, the highest
     /// number there is.
     last_sequence: u64,
-    /// By sequence, in order. A settled one is kept only while it waits: its waiter lists it. Shared
-    /// with copies of the table, as a client may have many.
+    /// By sequence, in order. A settled one is kept only while it waits: its waiter lists it.
+    /// Shared with copies of the table, as a client may have many.
     operations: Arc<Vec<(u64, DedupRecord)>>,
 }
 
@@ -43,18 +43,18 @@ impl ClientRecord {
         }
     }
 
-    /// Whether the client counts as unknown, even if no entry has removed it yet.
+    /// Returns `true` if the client counts as unknown, even if no entry has removed it yet.
     pub(super) fn is_forgotten(&self, now_ms: u64) -> bool {
         crate::mutant!(SilentClientKept: return false);
         self.last_ms.saturating_add(CLIENT_SILENCE_MS) < now_ms && !self.waits()
     }
 
-    /// Whether one of its acquires is in a queue.
+    /// Returns `true` if one of its acquires is in a queue.
     fn waits(&self) -> bool {
         self.operations.iter().any(|(_, kept)| kept.is_open())
     }
 
-    /// When to check it again.
+    /// Returns the time of the next expiry check.
     pub(super) fn next_check_ms(&self, now_ms: u64) -> u64 {
         let heard_ms = if self.waits() { now_ms } else { self.last_ms };
         heard_ms.saturating_add(CLIENT_SILENCE_MS)
@@ -101,7 +101,7 @@ impl ClientRecord {
     ) -> Result<Option<Found>, Refusal> {
         let sequence = operation.sequence;
         self.last_ms = now_ms;
-        // 1. What the client has settled is never applied again, and its outcomes are not needed.
+        // 1. Settled operations are never applied again, so their outcomes are deleted.
         crate::mutant!(MarkGoesBack: self.settled.clone_from(&operation.settled); self.drop_settled());
         if self.settled.merge(&operation.settled) {
             self.drop_settled();
@@ -114,7 +114,7 @@ impl ClientRecord {
         if let Some(kept) = self.operation(sequence) {
             return kept.look_up(fingerprint).map(Some);
         }
-        // 3. A new one needs room for its outcome.
+        // 3. A new one needs capacity for its outcome.
         if is_full || !self.has_room() {
             return Err(Refusal::LimitReached(Limit::ClientOperations));
         }
@@ -129,7 +129,7 @@ impl ClientRecord {
         }
     }
 
-    /// Keeps what became of an operation. `closes`: it is the last that is ever applied.
+    /// Stores the state of an operation. `closes` marks the client's last operation.
     pub(super) fn keep(&mut self, sequence: u64, closes: bool, kept: DedupRecord, now_ms: u64) {
         self.last_ms = now_ms;
         if closes {
@@ -142,7 +142,7 @@ impl ClientRecord {
         match at {
             Ok(at) => operations[at].1 = kept,
             Err(at) => {
-                // Most clients have one: room for four would cost more than the client.
+                // Most clients have one: capacity for four would cost more than the client.
                 if operations.len() < 4 {
                     operations.reserve_exact(1);
                 }

@@ -29,8 +29,8 @@ pub(crate) struct LogGap {
 }
 
 impl LogGap {
-    /// When a request arrived at the latest. Its node stamps it with the newest time that it has
-    /// applied, which stands still while the log has no entries.
+    /// Returns the latest possible arrival time of a request. Its node's stamp does not advance
+    /// while the log has no entries.
     fn arrival_ms(self, stamped_ms: u64) -> u64 {
         if stamped_ms == self.from_ms {
             self.until_ms.max(stamped_ms)
@@ -50,7 +50,7 @@ pub(crate) struct Clients {
     pub(crate) changed: Changed<ClientKey>,
 }
 
-/// What follows from the records.
+/// Indexes derived from the records.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
     /// By `check_ms` and number.
@@ -115,14 +115,14 @@ impl Clients {
         self.log_gap
     }
 
-    /// Notes the times of two entries, one after the other.
+    /// Records the times of two entries, one after the other.
     pub(crate) fn advance(&mut self, from_ms: u64, until_ms: u64) {
         if until_ms > from_ms.saturating_add(LOG_GAP_MS) {
             self.log_gap = LogGap { from_ms, until_ms };
         }
     }
 
-    /// What is known of an operation. Also drops the outcomes that its client no longer needs.
+    /// Looks up an operation, and deletes the outcomes that its client has settled.
     pub(crate) fn look_up(
         &mut self,
         identity: &IdentityId,
@@ -134,8 +134,8 @@ impl Clients {
             identity: identity.clone(),
             client: operation.client,
         };
-        // 1. An unknown client must say that it may be unknown. Otherwise an earlier try of this
-        //    operation may have been applied, and its outcome dropped.
+        // 1. An unknown client must send an opening request. Otherwise an earlier attempt may have
+        //    been applied, and its outcome deleted.
         let known = self.records.get(&client);
         if known.is_none_or(|record| record.is_forgotten(now_ms)) {
             self.open(&client, operation.opened_ms, now_ms)?;
@@ -166,8 +166,8 @@ impl Clients {
         })))
     }
 
-    /// Begins the record of a client. `opened_ms`: when a node read the request. One that was on its
-    /// way for long may belong to a client that was known and forgotten since.
+    /// Begins the record of a client. `opened_ms`: when a node read the request. One that was on
+    /// its way for long may belong to a client that was known and forgotten since.
     fn open(
         &mut self,
         client: &ClientKey,
@@ -193,7 +193,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Keeps what became of an operation.
+    /// Stores the state of an operation. `closes` marks the client's last operation.
     pub(super) fn keep(
         &mut self,
         client: &ClientKey,
@@ -222,7 +222,7 @@ impl Clients {
         self.change(client, |record| record.remove(sequence, now_ms));
     }
 
-    /// What an acquire cost, if it was granted with this token.
+    /// Returns the attempts charged to an acquire, if it was granted with this token.
     pub(super) fn granted_with(
         &self,
         client: &ClientKey,
@@ -286,7 +286,7 @@ impl Clients {
         Some(changed)
     }
 
-    /// Whether the index is what follows from the records.
+    /// Returns `true` if the index matches the records.
     pub(crate) fn is_index_true(&self) -> bool {
         Index::of(&self.records) == self.index
     }

@@ -1,8 +1,7 @@
 //! Operations that came with an `Idempotency-Key`. A repeated one gets the first one's answer.
 //!
-//! A record is named by the text of its key at level 1, and by the digest from level 2 on. Raising
-//! the level renames nothing: a record keeps its name until it is removed, so the waiter or the
-//! grant that lists that name still finds it.
+//! A record is keyed by the idempotency key's text in cluster version 1, and by its digest from
+//! version 2. An upgrade does not rekey records, so waiters and grants still find them.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,11 +21,11 @@ pub struct IdempotencyRecord {
     pub(crate) request: DedupRecord,
     /// Unique and rising: the order of records that expire at the same time.
     sequence: u64,
-    /// When the record expires; `None` while the acquire waits.
+    /// The expiry of the record; `None` while the acquire waits.
     until_ms: Option<u64>,
 }
 
-/// What follows from the records.
+/// Indexes derived from the records.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
     /// Records that expire, by the time and their sequence.
@@ -88,10 +87,10 @@ impl IdempotencyRecords {
         self.next_sequence
     }
 
-    /// The name of the record of a key, in a cluster of this level.
+    /// Returns the record id for a key. `level` is the cluster version.
     pub(super) fn id_of(&self, id: IdempotencyId, level: u8) -> DedupId {
-        // An expired record decides too. A disconnect can renew it, so a second record under the
-        // digest could come to stand beside it.
+        // Expired records count too: a disconnect can renew one, which would leave two records for
+        // a key.
         let has_text = || self.records.get(&DedupId::Text(id.clone())).is_some();
         if level < DIGEST_LEVEL || self.index.texts > 0 && has_text() {
             return DedupId::Text(id);
@@ -103,7 +102,7 @@ impl IdempotencyRecords {
         })
     }
 
-    /// What is known of an operation with this key.
+    /// Looks up an operation by its idempotency key.
     pub(super) fn look_up(
         &self,
         id: DedupId,
@@ -175,7 +174,7 @@ impl IdempotencyRecords {
         self.changed.insert(id.clone());
     }
 
-    /// What an acquire cost, if it was granted with this token.
+    /// Returns the attempts charged to an acquire, if it was granted with this token.
     pub(super) fn granted_with(&self, id: &DedupId, token: u64) -> Option<u32> {
         self.records.get(id)?.request.granted_with(token)
     }
@@ -209,7 +208,7 @@ impl IdempotencyRecords {
         (until_ms < now_ms).then_some(id)
     }
 
-    /// Whether the index is what follows from the records.
+    /// Returns `true` if the index matches the records.
     pub(crate) fn is_index_true(&self) -> bool {
         Index::of(&self.records) == self.index
     }

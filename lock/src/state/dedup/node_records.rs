@@ -23,12 +23,13 @@ pub struct NodeRecord {
     /// Every operation below was answered: its decision is dropped, and a late duplicate is never
     /// applied. At least 1.
     answered_below: u64,
-    /// How often the node's waiting requests were detached, all at once. Requests that were
-    /// attached in a lower generation are detached.
+    /// The number of times that all of the node's waiting requests were detached. Requests of a
+    /// lower generation are detached.
     generation: u64,
     /// Cluster time of the last of these.
     detached_ms: u64,
-    /// In chunks of [`CHUNK`] sequences, each in order. The first may be empty: the next decision will use it.
+    /// In chunks of [`CHUNK`] sequences, each in order. The first may be empty: the next decision
+    /// will use it.
     chunks: BTreeMap<u64, Arc<VecDeque<(u64, Decision)>>>,
 }
 
@@ -121,7 +122,7 @@ impl NodeRecord {
         chunks.flat_map(|chunk| chunk.iter().map(|(sequence, d)| (*sequence, d)))
     }
 
-    /// Whether reading all of it costs next to nothing.
+    /// Returns `true` if reading all of it costs next to nothing.
     #[cfg(debug_assertions)]
     pub(crate) fn is_small(&self) -> bool {
         self.chunks.len() <= 2
@@ -190,8 +191,8 @@ impl NodeRecords {
         self.get(node).map_or(0, NodeRecord::generation)
     }
 
-    /// Whether a detached request can no longer return to its waiter: its node was restarted, or
-    /// has not brought it back in time.
+    /// Returns `true` if a detached request can no longer return to its waiter: its node was
+    /// restarted, or has not brought it back in time.
     pub(crate) fn is_lost(&self, detached: OpId, now_ms: u64) -> bool {
         self.get(detached.node).is_none_or(|record| {
             let expires_ms = record.detached_ms.saturating_add(DETACHED_MS);
@@ -246,7 +247,8 @@ impl NodeRecords {
         None
     }
 
-    /// Whether a node can have come this far since its last operation: see [`NODE_STEP_MAX`].
+    /// Returns `true` if a node can have come this far since its last operation: see
+    /// [`NODE_STEP_MAX`].
     fn is_plausible(&self, operation: Operation) -> bool {
         let incarnation = operation.id.incarnation;
         let (known, answered) = match self.get(operation.id.node) {
@@ -280,7 +282,7 @@ impl NodeRecords {
         self.changed.insert(node);
     }
 
-    /// Keeps the decision of an operation.
+    /// Stores the decision of an operation.
     pub(crate) fn record(&mut self, operation: OpId, decision: Decision) {
         self.change(operation.node, |record| {
             record.insert(operation.sequence, decision);

@@ -1,4 +1,4 @@
-//! What is known of an operation that may be repeated.
+//! The deduplication record of an operation.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::Refusal;
 use crate::request::{ClientKey, DedupId, OperationKind, RequestId};
 
-/// An operation that is recognised when it is repeated.
+/// The deduplication record of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DedupRecord {
     /// A digest of the request.
@@ -15,16 +15,20 @@ pub(crate) struct DedupRecord {
     pub(super) state: RequestState,
 }
 
-/// What became of the operation.
+/// The state of a deduplicated operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum RequestState {
     /// The acquire still waits. Its waiter lists the request.
-    Open { resource: Resource, holder: Holder },
-    /// Decided.
+    Open {
+        resource: Resource,
+        holder: Holder,
+    },
     Done(Answer),
     /// The acquire was granted, and its client disconnected before it was answered. A retry
     /// acquires the lock again, and is not charged twice.
-    Paid { attempts: u32 },
+    Paid {
+        attempts: u32,
+    },
 }
 
 /// The answer to an operation, as far as it is needed to answer a repeated one. The repeated one
@@ -32,7 +36,7 @@ pub(super) enum RequestState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Granted {
-        /// That of the first request: where the uuid was left out, a repeated one has another.
+        /// The uuid of the original request. A retry without a uuid gets a different generated one.
         holder: Holder,
         fencing_token: u64,
         attempts: u32,
@@ -42,12 +46,12 @@ pub(crate) enum Answer {
     },
     Released,
     Refused(Refusal),
-    /// From level 2 on.
+    /// Since cluster version 2.
     SessionOpened(SessionId),
 }
 
 impl Answer {
-    /// Whether a repeated request gets this answer. A refusal that tried nothing is not kept: a
+    /// Returns `true` if a retry gets this answer. A refusal that tried nothing is not kept: a
     /// retry may succeed.
     pub(super) fn is_final(&self) -> bool {
         !matches!(
@@ -73,7 +77,7 @@ impl Answer {
     }
 }
 
-/// What is known of an operation.
+/// The result of a deduplication lookup.
 pub(crate) enum Lookup {
     /// The first request. `None` if it could not be recognised again.
     New(Option<RequestSlot>),
@@ -90,7 +94,7 @@ pub(super) enum Found {
     Paid(u32),
 }
 
-/// The place of a record that is written once the operation is decided.
+/// The slot for a record that is written once the operation is decided.
 pub(crate) struct RequestSlot {
     pub(super) at: SlotAt,
     pub(super) fingerprint: [u8; 16],
@@ -120,7 +124,7 @@ pub(super) enum SlotAt {
 }
 
 impl DedupRecord {
-    /// Whether the acquire still waits.
+    /// Returns `true` if the acquire still waits.
     pub(crate) fn is_open(&self) -> bool {
         self.open().is_some()
     }
@@ -133,7 +137,7 @@ impl DedupRecord {
         }
     }
 
-    /// What a repeated request finds.
+    /// Returns the stored state for a retry, if the fingerprint matches.
     pub(super) fn look_up(&self, fingerprint: [u8; 16]) -> Result<Found, Refusal> {
         if self.fingerprint != fingerprint {
             return Err(Refusal::IdempotencyMismatch);
@@ -145,7 +149,7 @@ impl DedupRecord {
         })
     }
 
-    /// Whether operations of this kind have such an answer.
+    /// Returns `true` if operations of this kind have such an answer.
     pub(super) fn fits(&self, operation: OperationKind) -> bool {
         match &self.state {
             RequestState::Open { .. } | RequestState::Paid { .. } => {
@@ -159,7 +163,7 @@ impl DedupRecord {
         }
     }
 
-    /// What the acquire cost, if it was granted with this token.
+    /// Returns the attempts charged to an acquire, if it was granted with this token.
     pub(super) fn granted_with(&self, token: u64) -> Option<u32> {
         match self.state {
             RequestState::Done(Answer::Granted {

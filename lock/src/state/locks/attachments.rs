@@ -19,9 +19,9 @@ type Generation = BTreeMap<(u64, u64), Wait>;
 
 /// The wait that each request is attached to, or was detached from.
 ///
-/// All requests of a silent node are detached at once by a higher generation in its record: see
-/// [`crate::state::dedup::node_records::NodeRecord`]. Those of lower generations are stale from then on; the waiters
-/// are updated one by one.
+/// All requests of a unresponsive node are detached at once by a higher generation in its record:
+/// see [`crate::state::dedup::node_records::NodeRecord`]. Those of lower generations are stale from
+/// then on; the waiters are updated one by one.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attachments {
     attached: BTreeMap<(NodeId, u64), Generation>,
@@ -141,7 +141,7 @@ impl Attachments {
         Some(wait)
     }
 
-    /// Whether any request of a node is attached, or may return to its wait.
+    /// Returns `true` if any request of a node is attached, or may return to its wait.
     pub(crate) fn has_requests_of(&self, node: NodeId) -> bool {
         let operation = |number| OpId {
             node,

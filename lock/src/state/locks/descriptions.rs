@@ -1,4 +1,4 @@
-//! What holders and waiters say about themselves.
+//! The owner labels and metadata of holders and waiters.
 
 use crate::collections::{CowMap, HashKey};
 use crate::description::{ClaimId, Description};
@@ -9,8 +9,8 @@ use crate::outcome::Limit;
 use crate::state::changed::Changed;
 use crate::state::shares::Shares;
 
-/// One description for each holder and waiter that has one. They are records of their own: a lock whose clients say
-/// nothing costs no byte more, and a long queue stays a small record.
+/// Descriptions are separate records, so that locks without one use no extra memory, and a long
+/// queue stays a small record.
 #[derive(Debug)]
 pub(crate) struct Descriptions {
     records: CowMap<ClaimId, Description>,
@@ -36,7 +36,8 @@ impl Descriptions {
         &self.records
     }
 
-    /// The bound that a new description would exceed. Each of several keys has a copy: `key_count` of them.
+    /// The bound that a new description would exceed. Each of several keys has a copy: `key_count`
+    /// of them.
     pub(crate) fn limit(
         &self,
         resource: &Resource,
@@ -52,7 +53,7 @@ impl Descriptions {
         is_full.then_some(Limit::Descriptions)
     }
 
-    /// Keeps what a new holder or waiter says.
+    /// Stores the description of a new holder or waiter.
     pub(crate) fn add(&mut self, resource: &Resource, holder: &Holder, new: &Description) {
         self.remove(resource, holder);
         let id = ClaimId::new(resource, holder);
@@ -62,7 +63,7 @@ impl Descriptions {
     }
 
     pub(crate) fn get(&self, resource: &Resource, holder: &Holder) -> Option<&Description> {
-        // Most clusters have none, and need not look.
+        // Most clusters have none: skip the hashing.
         if self.records.len() == 0 {
             return None;
         }
@@ -82,7 +83,7 @@ impl Descriptions {
         self.bytes.change(&resource.identity, old.bytes(), 0);
     }
 
-    /// Whether the counts match the records.
+    /// Returns `true` if the counts match the records.
     pub(crate) fn is_index_true(&self) -> bool {
         bytes(&self.records) == self.bytes
     }

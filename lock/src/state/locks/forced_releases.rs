@@ -20,20 +20,19 @@ use crate::state::shares::Shares;
 pub struct ForcedRelease {
     /// The fencing token of the grant that ended.
     pub(crate) fencing_token: u64,
-    /// Who held it.
+    /// The former holder's owner label.
     pub(crate) owner: Option<Owner>,
     pub(crate) reason: Reason,
     /// Forgotten once cluster time is past this.
     pub(crate) until_ms: u64,
 }
 
-/// The records of each uuid that has lost its lock. The one that ends first makes room for a new one.
+/// One record for each uuid that lost a lock. At a limit, the first to expire is evicted.
 #[derive(Debug, Default)]
 pub(crate) struct ForcedReleases {
     records: Arc<BTreeMap<ClaimId, ForcedRelease>>,
     /// Derived: by the end and the fencing token. A grant on several keys has a record for each.
     ends: BTreeSet<(u64, u64, ClaimId)>,
-    /// Derived.
     shares: Shares,
     pub(crate) changed: Changed<ClaimId>,
 }
@@ -65,7 +64,7 @@ impl ForcedReleases {
         self.changed.added(id);
     }
 
-    /// The record that makes room for a new one: of its lock, its identity or the cluster, whichever is at its bound.
+    /// Returns the record to evict if the lock, the identity or the cluster is at its limit.
     fn displaced_by<'a>(&'a self, new: &Resource) -> Option<&'a ClaimId> {
         let mut by_end = self.ends.iter().map(|(_, _, id)| id);
         if self.of_lock(new).count() >= FORCED_RELEASES_PER_LOCK_MAX {
@@ -146,7 +145,7 @@ impl ForcedReleases {
         }
     }
 
-    /// Whether the derived parts match the records.
+    /// Returns `true` if the derived parts match the records.
     pub(crate) fn is_index_true(&self) -> bool {
         ends(&self.records) == self.ends && shares(&self.records) == self.shares
     }

@@ -91,24 +91,22 @@ impl Serialize for WaitNames {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Grant {
     pub(crate) holder: Holder,
-    /// Unique, and higher than that of every earlier grant.
+    /// The fencing token, higher than all earlier tokens.
     pub(crate) fencing_token: u64,
     /// The lease has expired once cluster time is past this.
     pub(crate) expires_at_ms: u64,
     /// `None` once another request may use the grant too, or an extend has shown that the holder
     /// does.
     pub(crate) release_on_disconnect: Option<SoleRequest>,
-    /// As the acquire asked.
     pub(crate) fifo: bool,
-    /// What the acquire cost: at most 1 + [`RETRY_ATTEMPTS_MAX`](crate::limits::RETRY_ATTEMPTS_MAX).
+    /// The attempts charged to the acquire.
     pub(crate) attempts: u16,
-    /// What was left of the lease when it was granted or last extended: at most
-    /// [`LEASE_MS_MAX`](crate::limits::LEASE_MS_MAX).
+    /// The remaining lease at the grant or the last extension, in ms.
     pub(crate) length_ms: u32,
 }
 
 impl Grant {
-    /// Whether the lease has expired, even if no entry has removed it yet.
+    /// Returns `true` if the lease has expired, even if no entry has removed it yet.
     pub(crate) fn is_expired(&self, now_ms: u64) -> bool {
         self.expires_at_ms < now_ms
     }

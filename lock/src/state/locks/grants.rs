@@ -16,22 +16,21 @@ pub(crate) enum Grants {
     /// It is free.
     #[default]
     None,
-    /// The holder of a lock without terms of its own, as nearly all are. Takes no more memory than an `Option`.
+    /// The common case: one holder without options. Takes no more memory than an `Option`.
     One(Grant),
-    /// All others.
+    /// Holders with options.
     Many(Arc<Holders>),
-    /// The lock has no holder, and stays closed until this cluster time. With the fencing token of the lease that has
-    /// expired.
+    /// A lock delay until this cluster time, after the expiry of the grant with this token.
     Delayed(u64, u64),
 }
 
 impl Grants {
-    /// Whether nothing is left to keep.
+    /// Returns `true` if nothing is left to keep.
     pub(crate) fn is_empty(&self) -> bool {
         matches!(self, Self::None)
     }
 
-    /// Whether one more holder fits beside those there are.
+    /// Returns `true` if a claim in this mode is compatible with the current holders.
     pub(crate) fn admits(&self, mode: LockMode) -> bool {
         match self {
             Self::None => true,
@@ -88,12 +87,12 @@ impl Grants {
         }
     }
 
-    /// The grant with this token, if it has terms of its own.
+    /// Returns the grant with this token, if it has options.
     pub(super) fn holding(&self, fencing_token: u64) -> Option<&Holding> {
         self.holders()?.with_token(fencing_token)
     }
 
-    /// The oldest grant, if it has terms of its own.
+    /// Returns the oldest grant, if it has options.
     pub(super) fn first(&self) -> Option<&Holding> {
         self.holders()?.iter().next()
     }
@@ -111,7 +110,7 @@ impl Grants {
         held.map_or(&NO_OPTIONS, |held| &held.options)
     }
 
-    /// What the oldest holder takes. All holders are of one kind.
+    /// Returns the mode of the oldest holder. All holders have the same kind of mode.
     pub(crate) fn mode(&self) -> Option<LockMode> {
         match self {
             Self::None => None,
@@ -125,7 +124,7 @@ impl Grants {
         self.holders().map_or(0, Holders::permits)
     }
 
-    /// What a store that checks fencing tokens must compare with: see `docs/spec.md`.
+    /// Returns the lowest valid fencing token: see `docs/spec.md`.
     pub(crate) fn fence_from(&self) -> Option<u64> {
         match self {
             Self::One(grant) => Some(grant.fencing_token),
@@ -134,9 +133,8 @@ impl Grants {
         }
     }
 
-    /// What others see of the holders: the fencing token of the oldest, and the end of its lease. A lock that nobody gets
-    /// yet after an expired lease looks held.
-    /// `end_ms`: the last ms of a grant.
+    /// Returns the fencing token and the expiry of the oldest live grant. A lock in its lock delay
+    /// appears held. `end_ms` returns the expiry of a grant.
     pub(crate) fn shown(&self, now_ms: u64, end_ms: impl Fn(&Grant) -> u64) -> Option<(u64, u64)> {
         if let Self::Delayed(until_ms, token) = self {
             return (*until_ms >= now_ms).then_some((*token, *until_ms));
@@ -147,7 +145,8 @@ impl Grants {
         ends.find(|(_, end_ms)| *end_ms >= now_ms)
     }
 
-    /// Whether a shared request with this ticket may pass an exclusive one that waits before it.
+    /// Returns `true` if a shared request with this ticket may pass an exclusive one that waits
+    /// before it.
     pub(super) fn is_in_phase(&self, ticket: u64) -> bool {
         (self.holders()).is_some_and(|holders| holders.is_in_phase(ticket))
     }
@@ -160,7 +159,7 @@ impl Grants {
         sole.find(|(_, request)| request.operation() == operation)
     }
 
-    /// The first end of a lease, or that of the delay after it, with the fencing token.
+    /// Returns the earliest end of a lease or of the lock delay, with its fencing token.
     pub(crate) fn first_end(&self) -> Option<(u64, u64)> {
         match self {
             Self::None => None,
@@ -175,7 +174,8 @@ impl Grants {
         }
     }
 
-    /// The live grants after a restore. Each lease starts again with its full length. `is_live`: whether a session goes on.
+    /// The live grants after a restore. Each lease starts again with its full length. `is_live`:
+    /// whether a session continues.
     pub(super) fn restored(self, now_ms: u64, is_live: impl Fn(SessionId) -> bool) -> Self {
         let renewed = |grant: Grant| Grant {
             expires_at_ms: now_ms.saturating_add(grant.length_ms.into()),
@@ -211,7 +211,7 @@ impl Grants {
         }
     }
 
-    /// How many count towards the bounds on locks. A lock that nobody gets yet counts: whoever waits for it will get it.
+    /// Returns the count towards the lock limits. A lock in its lock delay counts as 1.
     pub(crate) fn count(&self) -> usize {
         match self {
             Self::None => 0,
@@ -297,8 +297,8 @@ impl Grants {
         holders.into_iter().flat_map(Holders::options_mut)
     }
 
-    /// Removes a grant, and returns its holder. `expired_ms`: cluster time if its lease has expired. Then the lock may
-    /// stay closed for a while.
+    /// Removes a grant, and returns its holder. `expired_ms`: cluster time if its lease has
+    /// expired. Then the lock may stay closed for a while.
     pub(super) fn remove(
         &mut self,
         fencing_token: u64,

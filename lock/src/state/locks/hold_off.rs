@@ -1,4 +1,4 @@
-//! The time after a restore in which nothing new is granted, and the figure that it follows from.
+//! The hold-off: the time after a restore in which nothing new is granted.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +19,7 @@ pub(crate) struct HoldOff {
 }
 
 impl HoldOff {
-    /// The hold-off of a restored cluster. What is known of the leases stays: it may be restored again.
+    /// Returns the hold-off of a restored cluster. The lease history is kept for another restore.
     pub(crate) fn restored(self, now_ms: u64, hold_off_ms: u64) -> Self {
         let longest_ms = self.longest_ms(now_ms).max(hold_off_ms);
         Self {
@@ -29,7 +29,7 @@ impl HoldOff {
         }
     }
 
-    /// Notes a lease that was granted or extended.
+    /// Records a lease that was granted or extended.
     pub(crate) fn note_lease(&mut self, now_ms: u64, left_ms: u64) {
         let day = now_ms / DAY_MS;
         if day != self.day {
@@ -54,7 +54,7 @@ impl HoldOff {
         today.max(yesterday)
     }
 
-    /// What is left of the hold-off; 0 if there is none.
+    /// The remaining hold-off; 0 if there is none.
     pub(crate) fn left_ms(&self, now_ms: u64) -> u64 {
         self.until_ms.saturating_sub(now_ms)
     }

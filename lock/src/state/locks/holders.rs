@@ -1,4 +1,4 @@
-//! Holders beside each other: of a shared lock or of a semaphore. And a holder of a lock that has terms of its own.
+//! The holders of a shared lock, of a semaphore, or of an exclusive lock with options.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,21 +8,23 @@ use crate::ensure::ensure;
 use crate::limits::{HOLDERS_PER_RESOURCE_MAX, MAX_HOLD_LEASES, MAX_HOLD_MS_MIN, PERMITS_MAX};
 use crate::names::Holder;
 
-/// A grant with its terms.
+/// A grant with its options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Holding {
     pub(crate) grant: Grant,
     pub(crate) options: ClaimOptions,
     /// Cluster time of the grant.
     pub(crate) granted_ms: u64,
-    /// The lease that the acquire asked for.
+    /// The lease that the acquire requested.
     pub(crate) lease_ms: u64,
 }
 
 impl Holding {
-    /// The cluster time past which the lease cannot be extended. `has_waiters`: whether it keeps others out.
+    /// The cluster time past which the lease cannot be extended. `has_waiters`: whether it keeps
+    /// others out.
     ///
-    /// Without a bound, shared holders that come and go and extend would keep an exclusive request waiting for ever.
+    /// Without a bound, shared holders that come and go and extend would keep an exclusive request
+    /// waiting for ever.
     pub(crate) fn latest_end_ms(&self, has_waiters: bool) -> Option<u64> {
         let max_ms = match (self.options.max_hold_ms, self.options.mode) {
             (Some(max_ms), _) => max_ms,
@@ -38,8 +40,8 @@ impl Holding {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Holders {
     by_token: BTreeMap<u64, Holding>,
-    /// Shared requests with lower tickets have waited since before the first of these grants. They are granted too,
-    /// although an exclusive request may wait before them.
+    /// Shared requests with lower tickets have waited since before the first of these grants. They
+    /// are granted too, although an exclusive request may wait before them.
     pub(crate) phase_below: u64,
     /// The fencing token of the first grant since the resource was free.
     pub(crate) fence_from: u64,
@@ -47,7 +49,6 @@ pub(crate) struct Holders {
     tokens: BTreeMap<Holder, u64>,
     /// Derived: the ends of the leases, with their tokens.
     ends: BTreeSet<(u64, u64)>,
-    /// Derived.
     permits: u64,
 }
 
@@ -68,7 +69,7 @@ impl Holders {
         holders
     }
 
-    /// Whether one more holder fits beside them.
+    /// Returns `true` if a claim in this mode is compatible with the current holders.
     pub(super) fn admits(&self, mode: LockMode) -> bool {
         let fits = match (self.mode(), mode) {
             (LockMode::Shared, LockMode::Shared) => true,
@@ -81,13 +82,14 @@ impl Holders {
         fits && self.by_token.len() < HOLDERS_PER_RESOURCE_MAX
     }
 
-    /// The share of the oldest holder. The others have one of the same kind.
+    /// Returns the mode of the oldest holder. All holders have the same kind of mode.
     pub(super) fn mode(&self) -> LockMode {
         let first = self.by_token.first_key_value();
         first.map_or(LockMode::Exclusive, |(_, held)| held.options.mode)
     }
 
-    /// Whether a shared request with this ticket may pass an exclusive one that waits before it.
+    /// Returns `true` if a shared request with this ticket may pass an exclusive one that waits
+    /// before it.
     pub(super) fn is_in_phase(&self, ticket: u64) -> bool {
         ticket < self.phase_below && self.admits(LockMode::Shared)
     }

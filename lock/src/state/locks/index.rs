@@ -15,7 +15,7 @@ pub(super) struct Index {
     /// The first lease to expire of each resource that an attached waiter waits for, by expiry and
     /// fencing token.
     contended: ChunkedMap<Resource>,
-    /// The same for all other resources.
+    /// The first lease to expire of each other resource.
     uncontended: ChunkedMap<Resource>,
     /// Waiters, by the end of their window and ticket.
     waits: ChunkedMap<Resource>,
@@ -25,9 +25,10 @@ pub(super) struct Index {
     pub(super) grantable: BTreeMap<u64, Resource>,
     /// The free resources that a wait for several keys is first for, by its ticket.
     ready: BTreeMap<u64, BTreeSet<Resource>>,
-    /// How many grants and waits have several keys.
+    /// The number of multi-key grants and waits.
     pub(super) multi_key: usize,
-    /// Resources that an attached waiter waits for, by the session and the fencing token of their oldest holder.
+    /// Resources that an attached waiter waits for, by the session and the fencing token of their
+    /// oldest holder.
     pub(super) with_session: BTreeMap<(SessionId, u64), Resource>,
     /// Only identities that have any.
     pub(super) counts: BTreeMap<IdentityId, Counts>,
@@ -38,7 +39,7 @@ pub(super) struct Index {
 pub(super) struct Counts {
     pub(super) leases: usize,
     pub(super) waiters: usize,
-    /// Those of the waiters that can add a lease: see [`crate::state::locks::waiter::Waiter::adds_lease`].
+    /// Waiters whose grant can increase the number of leases.
     pub(super) sharing: usize,
 }
 
@@ -53,8 +54,8 @@ pub(super) struct Indexed {
 
 impl Indexed {
     pub(super) fn of(lock: &Lock, resource: &Resource) -> Self {
-        // This runs twice for each change of a lock. `Lock::grantable` gives the same ticket, and calling it here
-        // costs an expiry 5 % more instructions (`cargo xtask counts`).
+        // This runs twice for each change of a lock. `Lock::grantable` gives the same ticket, and
+        // calling it here costs an expiry 5 % more instructions (`cargo xtask counts`).
         let first = lock.queue.first_attached();
         let lease = lock.grants.first_end();
         let mut lease = lease.map(|at| (at, first.is_some()));
@@ -157,7 +158,8 @@ impl Index {
         }
     }
 
-    /// Apart from [`Indexed`], which is compared for every change of a lock: hardly any has a session.
+    /// Apart from [`Indexed`], which is compared for every change of a lock: hardly any has a
+    /// session.
     pub(super) fn move_session(
         &mut self,
         resource: &Resource,

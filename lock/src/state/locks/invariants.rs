@@ -1,4 +1,4 @@
-//! What must be true of all locks.
+//! The invariants of the lock store.
 
 use std::collections::BTreeSet;
 
@@ -12,13 +12,14 @@ use crate::limits::{
 };
 
 impl Locks {
-    /// Whether the index matches the locks.
+    /// Returns `true` if the index matches the locks.
     pub(crate) fn is_index_true(&self) -> bool {
         Index::of(&self.records) == self.index
     }
 
-    /// Checks every lock: grants that fit beside each other, each with a token of its own below the next one; tickets
-    /// unique and below the next one; no holder waits for its own lock; every bound.
+    /// Checks every lock: grants that are compatible with each other, each with a token of its own
+    /// below the next one; tickets unique and below the next one; no holder waits for its own lock;
+    /// every bound.
     pub(crate) fn check(&self, now_ms: u64) -> Result<(), String> {
         ensure!(self.leases() <= LOCKS_MAX, "too many locks");
         for (identity, counts) in &self.index.counts {

@@ -41,14 +41,14 @@ impl Lock {
         (!lock.is_empty()).then_some(lock)
     }
 
-    /// The ticket of the next waiter to grant, if it fits beside the current holders. Waiters without a connected
-    /// client keep their tickets, and are passed over.
+    /// The ticket of the next waiter to grant, if it is compatible with the current holders.
+    /// Waiters without a connected client keep their tickets, and are passed over.
     pub(crate) fn grantable(&self) -> Option<u64> {
         self.grantable_of(self.queue.first_attached()?)
     }
 
-    /// The same if `first` is the first waiter with a connected client. The first one decides. If it gets a shared
-    /// lock, every shared request that waits at that moment gets it too.
+    /// Like [`Lock::grantable`], given the `first` connected waiter. If that waiter gets a shared
+    /// lock, so does every shared request that is waiting at that moment.
     #[inline]
     pub(super) fn grantable_of(&self, first: u64) -> Option<u64> {
         if self.grants.is_empty() {
@@ -69,8 +69,8 @@ impl Lock {
         self.grants.is_in_phase(shared).then_some(shared)
     }
 
-    /// The session and the fencing token of the oldest holder, if a client waits for the resource. A holder of several
-    /// keys counts as contended, under the first of them.
+    /// The session and the fencing token of the oldest holder, if a client waits for the resource.
+    /// A holder of several keys counts as contended, under the first of them.
     #[inline]
     pub(super) fn contended_session(&self, resource: &Resource) -> Option<(SessionId, u64)> {
         let held = self.grants.oldest_session()?;
@@ -81,7 +81,7 @@ impl Lock {
         is_contended.then_some(held)
     }
 
-    /// What the oldest holder has of the resource, or else what the first waiter asks for. All others are of the same kind.
+    /// Returns the mode of the oldest holder, or else of the first waiter.
     pub(crate) fn mode(&self) -> Option<LockMode> {
         let first = || self.queue.iter().next().map(Waiter::mode);
         self.grants.mode().or_else(first)
@@ -98,13 +98,14 @@ impl Lock {
         }
     }
 
-    /// The cluster time past which a lease cannot be extended; `None` if there is no such bound now.
+    /// The cluster time past which a lease cannot be extended; `None` if there is no such bound
+    /// now.
     pub(crate) fn latest_end_ms(&self, grant: &Grant) -> Option<u64> {
         let held = self.grants.holding(grant.fencing_token)?;
         held.latest_end_ms(self.queue.first_attached().is_some())
     }
 
-    /// Whether a grant or a waiter lists a request by a digest, which level 1 does not know.
+    /// Returns `true` if a grant or a waiter refers to a key digest, which needs cluster version 2.
     pub(crate) fn lists_digest(&self) -> bool {
         let grants = self.grants.iter();
         let sole = grants.filter_map(|grant| grant.release_on_disconnect.as_ref());

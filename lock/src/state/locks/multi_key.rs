@@ -1,7 +1,8 @@
 //! Claims on several keys.
 //!
-//! Each of their resources has a copy of the grant or the waiter, with the same fencing token or ticket. The first one
-//! leads: deadlines, attachments and sessions refer to it. Most clusters have no such claim, and pay nothing for them.
+//! Each of their resources has a copy of the grant or the waiter, with the same fencing token or
+//! ticket. The first one leads: deadlines, attachments and sessions refer to it. Most clusters have
+//! no such claim, and pay nothing for them.
 
 use super::Locks;
 use super::waiter::Waiter;
@@ -45,12 +46,12 @@ impl Locks {
         self.waiter(resource, ticket).map_or(1, Waiter::key_count)
     }
 
-    /// Whether a waiter that is the next on one of its keys is the next on all of them.
+    /// Returns `true` if a waiter that is the next on one of its keys is the next on all of them.
     pub(crate) fn is_ready(&self, ticket: u64) -> bool {
         self.index.multi_key == 0 || self.index.grantable.contains_key(&ticket)
     }
 
-    /// Whether a waiter can be granted as soon as a client is connected.
+    /// Returns `true` if a waiter can be granted as soon as a client is connected.
     pub(crate) fn is_open_for(&self, resource: &Resource, waiter: &Waiter) -> bool {
         let ticket = waiter.ticket;
         let Some(keys) = waiter.keys() else {
@@ -83,8 +84,8 @@ impl Locks {
         }
     }
 
-    /// Whether every copy of each claim on this resource is the same as that of its first key. The first compares
-    /// all copies, and each copy only the first: 64 keys need 127 comparisons, and not 4,096.
+    /// Returns `true` if all copies of each claim on this resource match. Copies compare only with
+    /// the first key's: 64 keys need 127 comparisons instead of 4,096.
     pub(super) fn check_copies(&self, resource: &Resource) -> bool {
         let Some(lock) = self.get(resource) else {
             return false;

@@ -1,4 +1,4 @@
-//! The limits of semaphores that someone has set. They count in place of those that requests name.
+//! Pinned semaphore limits, which override the limits in requests.
 
 use std::collections::BTreeSet;
 
@@ -15,19 +15,17 @@ use crate::state::shares::Shares;
 /// The limit of one semaphore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinnedLimit {
-    /// The permits that it has.
     pub(crate) limit: u32,
     /// Forgotten once cluster time is past this, and nobody holds the semaphore or waits for it.
     pub(crate) until_ms: u64,
 }
 
-/// The limits of semaphores, also of those that nobody uses at the moment.
+/// The pinned limits, including those for semaphores that are not in use.
 #[derive(Debug)]
 pub(crate) struct PinnedLimits {
     records: CowMap<Resource, PinnedLimit>,
     /// Derived: the ends.
     ends: BTreeSet<(u64, Resource)>,
-    /// Derived.
     shares: Shares,
     pub(crate) changed: Changed<Resource>,
 }
@@ -57,7 +55,7 @@ impl PinnedLimits {
     }
 
     pub(crate) fn get(&self, resource: &Resource) -> Option<&PinnedLimit> {
-        // Most clusters have none, and need not look.
+        // Most clusters have none: skip the hashing.
         if self.ends.is_empty() {
             return None;
         }
@@ -100,7 +98,7 @@ impl PinnedLimits {
         (*until_ms < now_ms).then_some((resource, limit))
     }
 
-    /// Whether everything derived is what follows from the records.
+    /// Returns `true` if the derived data matches the records.
     pub(crate) fn is_index_true(&self) -> bool {
         let restored = Self::restore(self.records.clone());
         restored.ends == self.ends && restored.shares == self.shares

@@ -21,17 +21,17 @@ struct Waiters {
     tickets: BTreeMap<Holder, u64>,
     /// Derived: the tickets of waiters with an attached request. Only these can be granted.
     attached: BTreeSet<u64>,
-    /// Derived: those of them that ask for a shared lock.
+    /// Derived: the tickets of attached waiters for a shared lock.
     shared: BTreeSet<u64>,
     /// Derived: how many of the attached waiters want strict order.
     strict: usize,
     /// Derived: the tickets of the attached waiters that wait for several keys.
     multi_key: BTreeSet<u64>,
-    /// Derived: how many waiters have terms.
+    /// Derived: the number of waiters with options.
     with_options: usize,
 }
 
-/// Whom a waiter may pass, and who may pass it.
+/// The properties of a waiter that decide overtaking.
 #[derive(Debug, Clone, Copy)]
 struct Kind {
     is_shared: bool,
@@ -57,7 +57,7 @@ impl Waiters {
         self.by_ticket.insert(waiter.ticket, Arc::new(waiter));
     }
 
-    /// Notes whether a waiter has an attached request.
+    /// Records whether a waiter has an attached request.
     fn attach(&mut self, ticket: u64, is_attached: bool, kind: Kind) {
         if is_attached && self.attached.insert(ticket) {
             self.strict += usize::from(kind.is_strict);
@@ -99,7 +99,8 @@ impl Queue {
         self.0.as_ref().map_or(0, |queue| queue.by_ticket.len())
     }
 
-    /// How many can be granted: waiters without an attached request are not counted.
+    /// The number of waiters that can be granted: waiters without an attached request are not
+    /// counted.
     pub(crate) fn waiting(&self) -> usize {
         self.0.as_ref().map_or(0, |queue| queue.attached.len())
     }
@@ -147,8 +148,8 @@ impl Queue {
         }
     }
 
-    /// The ticket of the first waiter for a shared lock that may pass others. With a waiter that wants strict order there
-    /// is none, and nobody passes one that waits for several keys.
+    /// The ticket of the first waiter for a shared lock that may pass others. With a waiter that
+    /// wants strict order there is none, and nobody passes one that waits for several keys.
     pub(super) fn first_shared(&self) -> Option<u64> {
         let queue = self.0.as_ref()?;
         let first = queue.shared.first()?;
@@ -157,7 +158,7 @@ impl Queue {
         may_pass.then_some(*first)
     }
 
-    /// Whether any waiter has terms.
+    /// Returns `true` if any waiter has options.
     pub(crate) fn has_options(&self) -> bool {
         self.0.as_ref().is_some_and(|queue| queue.with_options > 0)
     }
@@ -189,8 +190,8 @@ impl Queue {
         Some(changed)
     }
 
-    /// Gives the semaphore that they wait for another limit. Waits for more permits than that end. Returns those, with the
-    /// ends of their windows before and now.
+    /// Changes the semaphore limit of all waiters, and ends the windows of waits that exceed it.
+    /// Returns their tickets, with the old and the new window ends.
     pub(super) fn set_limit(&mut self, limit: u32, now_ms: u64) -> Vec<(u64, u64, u64)> {
         let queue = self.0.as_mut().map(Arc::make_mut).into_iter();
         let mut ended = Vec::new();

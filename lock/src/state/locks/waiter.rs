@@ -19,7 +19,8 @@ pub(crate) struct WaitingRequest {
     pub(crate) caller: KeyId,
     /// Cluster time of the entry that first applied `operation`.
     pub(crate) since_ms: u64,
-    /// The generation of its node's requests: see [`crate::state::dedup::node_records::NodeRecord`].
+    /// The generation of its node's requests: see
+    /// [`crate::state::dedup::node_records::NodeRecord`].
     pub(crate) generation: u64,
     /// `None` if the client did not name it.
     pub(crate) name: Option<RequestId>,
@@ -37,13 +38,13 @@ pub(crate) struct Waiter {
     pub(crate) joined_ms: u64,
     /// From joining to the end of the newest request's window.
     pub(crate) window_ms: u64,
-    /// Of the newest request.
+    /// The retries of the newest request.
     pub(crate) retry_attempts: u32,
     /// Retries counted up to the newest request: its terms apply to later ones only.
     pub(crate) polled: u32,
     /// Attempts that were charged before this wait, and are not charged again.
     pub(crate) credit: u32,
-    /// Of the newest request.
+    /// The lease of the newest request.
     pub(crate) lease_ms: u64,
     pub(crate) fifo: bool,
     /// In the order of attaching.
@@ -51,7 +52,7 @@ pub(crate) struct Waiter {
     /// Requests whose node was considered dead. They can return with
     /// [`crate::command::Action::Reattach`].
     pub(crate) detached: Vec<WaitingRequest>,
-    /// When the waiter is removed. Set exactly while no request is attached.
+    /// The expiry of the ticket. Set exactly while no request is attached.
     pub(crate) ticket_expires_ms: Option<u64>,
     /// The requests that this wait resolves, including detached ones.
     pub(crate) names: Vec<RequestId>,
@@ -92,12 +93,13 @@ impl Waiter {
         }
     }
 
-    /// Whether this is the resource under which it is kept. The queues of its other keys have copies.
+    /// Returns `true` if this is the resource under which it is kept. The queues of its other keys
+    /// have copies.
     pub(crate) fn leads(&self, resource: &Resource) -> bool {
         self.keys().is_none_or(|keys| keys.is_led_by(resource))
     }
 
-    /// Whether its grant can add to the number of leases. That of others takes the place of a lease that has ended.
+    /// Returns `true` if its grant can increase the number of leases. Other grants replace a lease.
     pub(crate) fn adds_lease(&self) -> bool {
         self.mode() != LockMode::Exclusive || self.keys().is_some()
     }
@@ -148,7 +150,7 @@ impl Waiter {
     pub(super) fn end_now(&mut self, now_ms: u64) {
         self.polled = self.polls(now_ms);
         self.retry_attempts = self.polled;
-        // Nothing is over in the ms of its end.
+        // Nothing has ended in the ms of its end.
         let end_ms = now_ms.saturating_sub(1);
         self.joined_ms = self.joined_ms.min(end_ms);
         self.window_ms = end_ms - self.joined_ms;

@@ -43,14 +43,14 @@ impl Wait {
         }
     }
 
-    /// Whether the ticket of a wait without clients had not expired at this time.
+    /// Returns `true` if the ticket of a wait without clients had not expired at this time.
     fn is_kept_at(&self, now_ms: u64) -> bool {
         let ends_ms = self.joined_ms + self.window_ms;
         self.deserted_ms
             .is_some_and(|since_ms| since_ms + DETACHED_MS >= now_ms && ends_ms >= now_ms)
     }
 
-    /// When it ended without a grant, however late an entry removes it.
+    /// Returns the time at which the wait ended without a grant.
     fn ended_ms(&self, now_ms: u64) -> u64 {
         let place_ms = self.deserted_ms.map(|since_ms| since_ms + DETACHED_MS);
         now_ms.min(place_ms.unwrap_or(u64::MAX))
@@ -65,7 +65,7 @@ impl Wait {
     }
 }
 
-/// What the commands say of a licence.
+/// The licence's settings, according to the commands.
 #[derive(Debug, Clone, Copy, Default)]
 struct Terms {
     limit: Option<u64>,
@@ -84,7 +84,7 @@ impl Terms {
     }
 }
 
-/// What each licence has to be charged.
+/// The expected usage of each licence.
 #[derive(Default)]
 pub(super) struct Ledger {
     terms: BTreeMap<LicenceId, Terms>,
@@ -132,7 +132,7 @@ fn record(table: &LockTable, acquire: &Acquire) -> Option<serde_json::Value> {
     }
 }
 
-/// The number of the record: a repeated request finds the same one.
+/// The number of the record: a retry finds the same one.
 fn record_number(table: &LockTable, acquire: &Acquire) -> Option<u64> {
     record(table, acquire)?["sequence"].as_u64()
 }
@@ -365,7 +365,7 @@ impl Ledger {
             key: acquire.claim.keys.first().clone(),
         };
         let name = name_of(acquire);
-        // A repeated request waits with the first request's holder, and changes nothing.
+        // A retry waits with the first request's holder, and changes nothing.
         let repeated = self.waits.iter_mut().find(|(place, wait)| {
             wait.resource == resource
                 && name.as_ref().is_some_and(|name| wait.names.contains(name))

@@ -67,7 +67,7 @@ pub(super) enum What {
     Revoke {
         caller: u8,
     },
-    /// Of the caller's licence.
+    /// Updates the caller's licence.
     Update {
         caller: u8,
         /// Only of the licence with a quota: the observer does not count the usage of months.
@@ -75,7 +75,7 @@ pub(super) enum What {
         /// The day since 1970 on which it expires.
         until_day: Option<Option<u64>>,
     },
-    /// Of an acquire of this node.
+    /// Abandons an acquire of this node.
     Abandon(prop::sample::Index),
     Reattach(prop::sample::Index),
 }
@@ -86,7 +86,7 @@ pub(super) enum Own {
     DetachNode { node: u8, incarnations_ago: u64 },
 }
 
-/// How time passes.
+/// The advance of time before a step.
 #[derive(Debug, Clone)]
 pub(super) enum Time {
     On(u64),

@@ -32,7 +32,7 @@ pub(super) struct Server {
     acquires: Vec<Attachment>,
 }
 
-/// Whether an event answers a request with the grant of this token.
+/// Returns `true` if an event answers a request with the grant of this token.
 fn reports(event: &Event, fencing_token: u64) -> bool {
     let Event::WaitEnded { outcome, .. } = event else {
         return false;

@@ -25,8 +25,8 @@ pub(super) struct KnownGrant {
 }
 
 impl KnownGrant {
-    /// Whether this command releases the lock. A disconnect does only if one request alone was
-    /// answered with the grant: of several clients, another may use it.
+    /// Returns `true` if this command releases the lock. A disconnect does only if one request
+    /// alone was answered with the grant: of several clients, another may use it.
     fn is_released_by(&self, command: &Command, resource: &Resource) -> bool {
         match &command.action {
             Action::Release(release) => {
