@@ -146,10 +146,10 @@ impl<'a> Workload<'a> {
             "{second}"
         );
         if has("session") {
-            let alive = client.post(
-                "/v1/sessions/keepalive",
-                &json!({ "session": fields["session"] }),
-            );
+            // Older versions take the session only in the path.
+            let session = fields["session"].as_str().expect("an id");
+            let keep_alive = Request::post(format!("/v1/sessions/{session}/keepalive"), "");
+            let alive = client.send(&keep_alive.bearer(&client.api_key));
             assert_eq!(alive.status, 200, "{alive}");
             self.send(node, "/v1/sessions", &json!({ "ttl": HOUR_MS }), dedup);
         } else {
