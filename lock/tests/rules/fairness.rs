@@ -1,7 +1,7 @@
 //! Fairness: bounds on waiting time and on overtaking.
 //!
 //! Each client uses what it gets for at most [`HOLD_MS`]. Then the oldest request is served at
-//! least once in that time, which bounds every wait. The bounds and the order are those of
+//! least once in that time, which bounds every wait. The bounds and the order are defined in
 //! `docs/spec.md`.
 
 use evermind_lock::command::{

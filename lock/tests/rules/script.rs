@@ -40,7 +40,7 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    /// A table with two API keys: 1 opens the locks of `acme`, 2 those of `beta`.
+    /// A table with two API keys: 1 for the identity `acme`, and 2 for `beta`.
     pub(crate) fn new() -> Self {
         let mut script = Self {
             table: LockTable::new(),

@@ -20,7 +20,7 @@ type Generation = BTreeMap<(u64, u64), Wait>;
 /// The wait that each request is attached to, or was detached from.
 ///
 /// All requests of a unresponsive node are detached at once by a higher generation in its record:
-/// see [`crate::state::dedup::node_records::NodeRecord`]. Those of lower generations are stale from
+/// see [`crate::state::dedup::node_records::NodeRecord`]. Older generations are stale from
 /// then on; the waiters are updated one by one.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attachments {
