@@ -197,7 +197,7 @@ impl Default for Environment {
             clocks: Arc::new(SystemClocks),
             // Disk ids and handshake proofs are worthless without randomness.
             random: Arc::new(|bytes| {
-                getrandom::fill(bytes).expect("the system provides randomness")
+                getrandom::fill(bytes).expect("the system provides randomness");
             }),
         }
     }
