@@ -74,13 +74,13 @@ fn text(findings: &[Finding]) -> String {
         severity,
         check,
         message,
-        mend,
+        mend: hint,
     } in findings
     {
         let (severity, message) = (severity.name(), escape::line(message));
         writeln!(text, "{severity:<8} {check:<12} {message}").expect("writing to a string");
-        if let Some(mend) = mend {
-            writeln!(text, "{:>22}{mend}", "hint: ").expect("writing to a string");
+        if let Some(hint) = hint {
+            writeln!(text, "{:>22}{hint}", "hint: ").expect("writing to a string");
         }
     }
     text
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_mends_it_is_below_what_is_wrong() {
+    fn what_fixes_it_is_below_what_is_wrong() {
         let findings = [
             Finding::ok("clocks", "agree"),
             Finding::warning("disk", "slow", "use another"),

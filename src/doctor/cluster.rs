@@ -58,8 +58,8 @@ pub(super) async fn check(connection: &Connection, is_node: bool) -> Vec<Finding
 }
 
 fn of_failure(check: &'static str, failure: Failure) -> Finding {
-    let mend = failure.hint.unwrap_or_default();
-    Finding::error(check, failure.message, mend)
+    let hint = failure.hint.unwrap_or_default();
+    Finding::error(check, failure.message, hint)
 }
 
 /// Returns a finding for a node whose query failed.
@@ -89,8 +89,8 @@ fn silent((endpoint, view): View) -> Option<Finding> {
         && matches!(error.connect_error(), None | Some(ConnectError::NotTls));
     if !is_down {
         let failure = to_failure(error);
-        let mend = failure.hint.unwrap_or_default();
-        return Some(Finding::warning("node", failure.message, mend));
+        let hint = failure.hint.unwrap_or_default();
+        return Some(Finding::warning("node", failure.message, hint));
     }
     Some(Finding::warning(
         "node",

@@ -52,11 +52,11 @@ impl Finding {
     pub(super) fn warning(
         check: &'static str,
         message: impl Into<String>,
-        mend: impl Into<String>,
+        hint: impl Into<String>,
     ) -> Self {
         Self {
             severity: Severity::Warning,
-            mend: Some(mend.into()),
+            mend: Some(hint.into()),
             ..Self::ok(check, message)
         }
     }
@@ -64,11 +64,11 @@ impl Finding {
     pub(super) fn error(
         check: &'static str,
         message: impl Into<String>,
-        mend: impl Into<String>,
+        hint: impl Into<String>,
     ) -> Self {
         Self {
             severity: Severity::Error,
-            ..Self::warning(check, message, mend)
+            ..Self::warning(check, message, hint)
         }
     }
 }

@@ -38,9 +38,9 @@ fn identity(dir: &Path) -> Finding {
     const CHECK: &str = "data";
     let shown = dir.display();
     if !dir.is_dir() {
-        let mend =
+        let hint =
             format!("check --data-dir, and whether its disk is mounted: findmnt --target {shown}");
-        return Finding::error(CHECK, format!("{shown} is not a directory"), mend);
+        return Finding::error(CHECK, format!("{shown} is not a directory"), hint);
     }
     match DataDir::cluster_of(&RealDisk, dir) {
         Ok(Some(_)) => Finding::ok(CHECK, format!("{shown} belongs to a cluster member")),
@@ -75,11 +75,11 @@ fn room(dir: &Path) -> Finding {
 fn of_free(free: u64, dir: &Path) -> Finding {
     const CHECK: &str = "disk space";
     let finding = format!("{} MiB free", free >> 20);
-    let mend = format!("check the disk usage: du -xsh {}/*", dir.display());
+    let hint = format!("check the disk usage: du -xsh {}/*", dir.display());
     if free < FULL_BYTES {
-        Finding::error(CHECK, finding + ": the node cannot write its log", mend)
+        Finding::error(CHECK, finding + ": the node cannot write its log", hint)
     } else if free < LOW_BYTES {
-        Finding::warning(CHECK, finding + ", but a node needs 1 GiB", mend)
+        Finding::warning(CHECK, finding + ", but a node needs 1 GiB", hint)
     } else {
         Finding::ok(CHECK, finding)
     }
@@ -206,13 +206,13 @@ pub(super) fn certificate(file: &Path, authorities: Option<&Path>) -> Finding {
 
 fn of_expiry(certificate: &Certificate, now: SystemTime) -> Finding {
     const CHECK: &str = "certificate";
-    const MEND: &str = "run `evermind tls sign --dir DIR --node ID=HOST` and replace the old files; the node \
+    const HINT: &str = "run `evermind tls sign --dir DIR --node ID=HOST` and replace the old files; the node \
         reloads them without a restart";
     let (expiry, subject) = (certificate.expiry(), &certificate.subject);
     match certificate.expires.duration_since(now) {
-        Err(_) => Finding::error(CHECK, format!("{subject:?} expired on {expiry}"), MEND),
+        Err(_) => Finding::error(CHECK, format!("{subject:?} expired on {expiry}"), HINT),
         Ok(left) if left < EXPIRES_SOON => {
-            Finding::warning(CHECK, format!("{subject:?} expires on {expiry}"), MEND)
+            Finding::warning(CHECK, format!("{subject:?} expires on {expiry}"), HINT)
         }
         Ok(_) => Finding::ok(CHECK, format!("valid until {expiry}")),
     }
@@ -262,8 +262,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let findings = check(dir.path());
         assert_eq!(findings[0].severity, Severity::Error);
-        let mend = findings[0].mend.as_deref().unwrap();
-        assert!(mend.contains("evermind cluster token"), "{mend}");
+        let hint = findings[0].mend.as_deref().unwrap();
+        assert!(hint.contains("evermind cluster token"), "{hint}");
         // The measurement left nothing behind.
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
         let gone = check("/no/such/place".as_ref());

@@ -111,7 +111,7 @@ const BACKGROUND_NICE: i32 = 10;
 const SLEEP_MAX: Duration = Duration::from_millis(30);
 
 /// Returns the CPU time of the calling thread, which excludes waiting for a core or the disk.
-fn processor_time() -> Duration {
+fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::try_from(time).unwrap_or_default()
 }
@@ -172,11 +172,11 @@ impl BlockingExecutor for ThreadExecutor {
     }
 
     fn throttle(&self, slowdown: u32) -> Box<dyn FnMut() + Send> {
-        let mut last = processor_time();
+        let mut last = cpu_time();
         Box::new(move || {
-            let worked = processor_time().saturating_sub(last);
+            let worked = cpu_time().saturating_sub(last);
             std::thread::sleep((worked * slowdown.saturating_sub(1)).min(SLEEP_MAX));
-            last = processor_time();
+            last = cpu_time();
         })
     }
 }

@@ -38,7 +38,7 @@ async fn a_session_is_opened_kept_and_closed_under_one_id() {
     let lock = format!(r#"{{"key":"k","session":"{id}"}}"#);
     let granted = server.post("/lock/acquire", &lock).await;
     assert_eq!(granted.status, 200, "{granted:?}");
-    // The id is a secret, and the lease is that of the session.
+    // The id is a secret, and the lock has the session's lease.
     let config = &granted.json()["config"];
     assert_eq!((config.get("session"), config.get("lease")), (None, None));
 }

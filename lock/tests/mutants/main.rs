@@ -3,4 +3,4 @@
 #![cfg(evermind_mutants)]
 
 mod bugs;
-mod story;
+mod scenario;

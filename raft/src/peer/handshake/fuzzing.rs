@@ -42,7 +42,7 @@ impl Admission for AdmitAll {
 }
 
 /// Runs a handshake between two nodes that know the secret. `relay` gets the body of each message
-/// with its step, from 1 on, and returns what the attacker sends instead. `bindings` are those of
+/// with its step, from 1 on, and returns what the attacker sends instead. `bindings` belong to
 /// the two TLS sessions, if there is TLS.
 ///
 /// Returns which sides completed it, and the first step that was not passed on as it was.

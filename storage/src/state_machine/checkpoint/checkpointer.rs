@@ -90,7 +90,7 @@ impl Checkpointer {
     /// Writes a checkpoint if anything changed. Blocks on files, but locks the table only to freeze
     /// it. After an error the next step writes the whole table.
     pub fn step(&mut self) -> Result<CheckpointStep, TableError> {
-        // 1. Take the changes, unless those of the previous step are still waiting for the log.
+        // 1. Take the changes, unless the previous step's changes are still waiting for the log.
         let (generation, applied) = self.shared.position();
         let waiting = self.waiting.take();
         let pending = match waiting.filter(|pending| pending.generation == generation) {

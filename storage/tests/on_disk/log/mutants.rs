@@ -18,12 +18,12 @@ const SECTOR: usize = 512;
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// Runs a scenario without any seeded bug and with `mutant`, and returns both results.
-fn with_and_without<T, F: Future<Output = T>>(mutant: Mutant, story: impl Fn() -> F) -> (T, T) {
+fn with_and_without<T, F: Future<Output = T>>(mutant: Mutant, scenario: impl Fn() -> F) -> (T, T) {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     mutant::pick(None);
-    let right = run(story());
+    let right = run(scenario());
     mutant::pick(Some(mutant));
-    let wrong = run(story());
+    let wrong = run(scenario());
     mutant::pick(None);
     (right, wrong)
 }

@@ -185,7 +185,7 @@ async fn replies_that_were_sent_before_a_read_do_not_confirm_it() {
     acks.acknowledge(old_heartbeat);
     assert!(
         unguarded.await.is_ok(),
-        "openraft is mended: `confirmed` is no longer needed"
+        "openraft is fixed: `confirmed` is no longer needed"
     );
     assert!((&mut read).now_or_never().is_none(), "a stale read");
 

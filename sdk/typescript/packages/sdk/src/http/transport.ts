@@ -319,7 +319,7 @@ async function firstOf(
 }
 
 /**
- * Whether another attempt may succeed: after the API's 429, 503 and 504, also with `softFail`, and after any
+ * True if another attempt may succeed: after the API's 429, 503 and 504, also with `softFail`, and after any
  * error of a proxy that cannot reach its node.
  */
 function isTemporary({ reply, error }: Outcome): boolean {

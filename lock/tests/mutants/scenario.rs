@@ -18,18 +18,18 @@ const LEASE_MS: u64 = 10_000;
 /// A process has one bug at a time, and the tests share it.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// The results of `story` without a bug and with this one.
-pub(crate) fn run_twice<T>(mutant: Mutant, story: impl Fn() -> T) -> (T, T) {
+/// The results of `scenario` without a bug and with this one.
+pub(crate) fn run_twice<T>(mutant: Mutant, scenario: impl Fn() -> T) -> (T, T) {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     mutant::pick(None);
-    let right = story();
+    let right = scenario();
     mutant::pick(Some(mutant));
-    let wrong = story();
+    let wrong = scenario();
     mutant::pick(None);
     (right, wrong)
 }
 
-pub(crate) struct Story {
+pub(crate) struct Scenario {
     table: LockTable,
     log_index: u64,
     now_ms: u64,
@@ -39,10 +39,10 @@ pub(crate) struct Story {
     events: Vec<Event>,
 }
 
-impl Story {
+impl Scenario {
     /// An empty table with one API key.
     pub(crate) fn begins() -> Self {
-        let mut story = Self {
+        let mut scenario = Self {
             table: LockTable::new(),
             log_index: 0,
             now_ms: 0,
@@ -54,8 +54,8 @@ impl Story {
             hash: KeyHash([1; 32]),
             identity: identity(),
         };
-        story.own(add);
-        story
+        scenario.own(add);
+        scenario
     }
 
     /// Sets the cluster time of later entries.
