@@ -49,7 +49,7 @@ pub(crate) struct Args {
     /// Show only the advice for this goal [default: all advice]
     #[arg(long, value_enum, conflicts_with = "what_if")]
     goal: Option<Goal>,
-    /// Print JSON
+    /// Print the result as JSON
     #[arg(long)]
     json: bool,
 }

@@ -173,10 +173,10 @@ pub(crate) fn variable(flag: &str) -> String {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum TimingProfile {
-    /// One region
+    /// Nodes in one region, with round trips below 50 ms
     #[default]
     Lan,
-    /// Several regions
+    /// Nodes in several regions, with round trips of 60 to 150 ms
     Wan,
 }
 
@@ -193,7 +193,7 @@ impl TimingProfile {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum LogFormat {
-    /// Readable text
+    /// Human-readable text
     #[default]
     Text,
     /// One JSON object per line
