@@ -31,9 +31,9 @@ use crate::cli::output;
 /// Grace period for requests in flight at the end of the run, after which they are cancelled.
 const OVERTIME_MAX: Duration = Duration::from_secs(20);
 
-/// A shorter run would measure only the warm-up.
+/// Minimum duration of a run. A shorter run would measure only the warm-up.
 const DURATION_MIN: Duration = Duration::from_millis(100);
-/// The leases of `hold` and `extend` must outlast the run, and a lease is at most 24 hours.
+/// Maximum duration of a run. The leases of `hold` and `extend` must outlast it.
 const DURATION_MAX: Duration = Duration::from_hours(1);
 
 /// Measure the throughput and latency of a cluster
@@ -232,7 +232,6 @@ async fn measure(args: &Args) -> Result<Results, Failure> {
     Ok(results)
 }
 
-/// Prepares all clients, then runs them concurrently.
 async fn work(benchmark: &Rc<Benchmark>, results: &Rc<RefCell<Results>>, progress: &Progress) {
     progress.prepare(match benchmark.workload {
         Workload::Extend => "acquiring the locks",

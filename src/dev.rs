@@ -24,7 +24,7 @@ use self::directory::Directory;
 use self::node::{Node, NodeExit, Stop};
 use crate::cli::output;
 
-/// A node stops within 10 s of SIGTERM.
+/// Time to wait for the nodes to exit after SIGTERM. A node needs at most 10 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -71,7 +71,6 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     outcome.map(|()| ExitCode::SUCCESS)
 }
 
-/// Runs the cluster until Ctrl-C.
 async fn run_cluster(
     args: &Args,
     directory: &Directory,

@@ -11,7 +11,7 @@ use evermind_server::tls::local_config;
 
 use crate::cli::client_error::to_failure;
 
-/// Longer than a healthy node ever takes.
+/// Timeout of the health check.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Check that a node is ready

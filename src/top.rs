@@ -22,7 +22,6 @@ use crate::admin::cluster::views::query_all;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
 
-/// Refresh interval.
 const EVERY: Duration = Duration::from_secs(1);
 const LOCKS_MAX: u32 = 1_000;
 
@@ -118,7 +117,7 @@ async fn renew(
     show()
 }
 
-/// Starts a new grant bucket every second, even while a slow node delays the refresh.
+/// Starts a new per-second grant counter every second, even while a slow node delays the refresh.
 async fn count_seconds(picture: Arc<Mutex<Picture>>) {
     let mut seconds = interval(Duration::from_secs(1));
     loop {
@@ -127,7 +126,6 @@ async fn count_seconds(picture: Arc<Mutex<Picture>>) {
     }
 }
 
-/// Counts grants from the event stream.
 async fn follow(client: Client, prefix: String, picture: Arc<Mutex<Picture>>) {
     loop {
         let mut events = client.watch(Watch {

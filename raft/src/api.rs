@@ -38,9 +38,9 @@ pub struct MemberStatus {
     pub peer: String,
     /// True if the member is a voter.
     pub voter: bool,
-    /// The member's target role; `None` before the cluster is bootstrapped.
+    /// The role that the member has or is changing to; `None` before the cluster is bootstrapped.
     pub wanted: Option<WantedRole>,
-    /// The member that this one replaces.
+    /// The id of the member that this member replaces, if any.
     pub replaces: Option<NodeId>,
     /// The highest cluster version that the member supports; 0 before first contact.
     pub level: u8,
@@ -59,9 +59,9 @@ pub struct MemberStatus {
 pub struct ClusterStatus {
     /// The id of the reporting node.
     pub id: NodeId,
-    /// The role of this node.
+    /// The Raft role of the reporting node.
     pub role: Role,
-    /// The leader, which may be this node.
+    /// The id of the current leader, if there is one. It may be the reporting node.
     pub leader: Option<NodeId>,
     /// The current term.
     pub term: u64,
@@ -69,7 +69,7 @@ pub struct ClusterStatus {
     pub members: Vec<MemberStatus>,
     /// The index of the newest applied entry.
     pub applied_index: u64,
-    /// The prefix of displayed lock names.
+    /// The cluster-wide prefix that is shown before each lock's name.
     pub global_prefix: String,
     /// The cluster version: see [`evermind_lock::level`].
     pub level: u8,
@@ -86,11 +86,11 @@ pub struct ClusterStatus {
 
 /// A member that has not responded to the leader for this long counts as failed.
 pub const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// A member that lags by more entries counts as failed, because it would delay commits.
+/// A member whose replication lag exceeds this many log entries counts as failed.
 pub const LAG_MAX: u64 = 10_000;
 
 impl ClusterStatus {
-    /// Returns the voter that would leave without a replacement if `node` stopped being a voter.
+    /// If `node` is the only pending replacement of a departing voter, returns that voter's id.
     pub fn left_without(&self, node: NodeId) -> Option<NodeId> {
         let joining = || {
             self.members
@@ -135,7 +135,7 @@ impl ClusterStatus {
     }
 }
 
-/// A failure to reach a decision. A refusal is not an error: see `Outcome::Refused`.
+/// An error that left a request undecided. For a refused request, see `Outcome::Refused`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
     /// No leader was available before the timeout. Nothing was proposed.
@@ -144,14 +144,14 @@ pub enum NodeError {
         /// Suggested delay before a retry.
         retry_after: Duration,
     },
-    /// The operation was proposed, but its outcome is unknown.
+    /// The operation was proposed, and may or may not have taken effect.
     #[error("the request was forwarded; its outcome is unknown")]
     Unknown,
-    /// [`evermind_lock::limits::OPEN_OPERATIONS_MAX`] operations of this node are open. Nothing was
-    /// proposed.
+    /// The node has [`evermind_lock::limits::OPEN_OPERATIONS_MAX`] pending operations already.
+    /// Nothing was proposed.
     #[error("this node has too many open requests")]
     TooManyOperations,
-    /// Too many listings of this identity are waiting.
+    /// This identity already has 16 list requests queued on this node.
     #[error(
         "16 listings of this identity are already queued on this node: send fewer concurrently"
     )]
@@ -170,7 +170,7 @@ pub enum NodeError {
 }
 
 impl NodeError {
-    /// The retry delay covers an election, which takes less than a second.
+    /// Returns `NoLeader` with a retry delay long enough for an election.
     pub(crate) fn no_leader() -> Self {
         Self::NoLeader {
             retry_after: Duration::from_secs(1),

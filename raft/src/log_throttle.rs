@@ -17,7 +17,6 @@ pub struct LogThrottle<K = ()> {
     keys_max: usize,
 }
 
-/// A throttle keyed by node and kind of warning.
 pub(crate) type PeerLogThrottle = LogThrottle<(NodeId, &'static str)>;
 
 #[derive(Debug, Clone, Copy)]
@@ -35,12 +34,12 @@ impl<K: Ord> Default for LogThrottle<K> {
 }
 
 impl<K: Ord> LogThrottle<K> {
-    /// Creates a throttle for up to 1,024 keys at a time, so that peers cannot exhaust memory.
+    /// Creates a throttle that tracks up to 1,024 keys, so that peers cannot exhaust memory.
     pub const fn new() -> Self {
         Self::with_keys_max(1_024)
     }
 
-    /// Creates a throttle for up to `keys_max` keys at a time. Further keys are never due.
+    /// Creates a throttle that tracks up to `keys_max` keys. Warnings for further keys are dropped.
     pub const fn with_keys_max(keys_max: usize) -> Self {
         let warnings = Mutex::new(BTreeMap::new());
         Self { warnings, keys_max }
@@ -79,7 +78,6 @@ impl<K: Ord> LogThrottle<K> {
 }
 
 impl PeerLogThrottle {
-    /// Returns `true` if the warning should be logged now.
     pub(crate) fn allow(&self, node: NodeId, kind: &'static str) -> bool {
         self.due((node, kind)).is_some()
     }

@@ -84,8 +84,8 @@ struct Inner {
 }
 
 impl Node {
-    /// Submits an acquire for `identity`, which owns its API key. Dropping the [`Acquisition`]
-    /// before [`Acquisition::delivered`] abandons it.
+    /// Submits an acquire request in the lock namespace of `identity`. Dropping the [`Acquisition`]
+    /// before [`Acquisition::delivered`] cancels the request.
     pub fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Acquisition {
         let resource = Resource {
             identity: identity.clone(),
@@ -122,8 +122,8 @@ impl Node {
         OperationHandle::decide(state, action).await
     }
 
-    /// Returns `true` if clients should send their keep-alives to another node. Serving one costs
-    /// several times as much as applying it, so a busy leader of a healthy cluster sheds them.
+    /// Returns `true` if this node is a busy leader of a healthy cluster, and clients should
+    /// therefore send their keep-alives to another node.
     pub fn sheds_keep_alives(&self) -> bool {
         self.inner.keep_alives.is_busy() && self.leader() == Some(self.id()) && {
             let status = self.status();
@@ -144,7 +144,7 @@ impl Node {
         self.inner.state.table.read(read)
     }
 
-    /// Runs a listing for this identity on a background thread.
+    /// Runs a list request on a background thread, when it is this identity's turn.
     async fn run_listing<T: Send + 'static>(
         &self,
         identity: &IdentityId,

@@ -33,7 +33,6 @@ const SECRET_BYTES_MIN: usize = 16;
 pub const BOOTSTRAP_IDENTITY: &str = "default";
 const LOG_LEVEL: &str = "info";
 
-/// The configuration of a node, with its defaults.
 #[allow(clippy::struct_excessive_bools, reason = "they are settings")]
 pub(crate) struct ServeConfig {
     /// `None` for a node that joins.
@@ -206,7 +205,6 @@ struct Place {
     advertise_peer: String,
 }
 
-/// Validates the settings of an initial member.
 fn initial_member(
     node_id: Option<u64>,
     initial_cluster: Option<String>,
@@ -260,7 +258,6 @@ fn join_config(
     })
 }
 
-/// Returns the peer address that a joining node advertises.
 fn joiner_address(advertised: Option<String>, peer_listen: &str) -> Result<String, Failure> {
     match advertised {
         Some(address) => Ok(address),

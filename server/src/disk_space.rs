@@ -14,7 +14,7 @@ const LOW_BYTES: u64 = 1 << 30;
 
 const CHECK_EVERY: Duration = Duration::from_mins(1);
 
-/// While space is low, one check in this many logs a warning.
+/// While disk space is low, the warning is repeated after this many checks.
 const WARN_EVERY: u32 = 10;
 
 /// Logs warnings while the data directory has less than 1 GiB free. Never returns.

@@ -20,12 +20,11 @@ const SEND_BUFFER_BYTES: u32 = 64 * 1024;
 /// When a client's machine loses power or its network, no FIN arrives. These three values detect
 /// that within 12 s, after three unanswered TCP keepalive probes.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
-/// See [`KEEPALIVE_IDLE`].
+/// Interval between TCP keepalive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// See [`KEEPALIVE_IDLE`]. It also limits how long a response may stay unacknowledged.
+/// Maximum time that sent data or keepalive probes may stay unacknowledged.
 const USER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Binds the client listener, with TCP keepalive.
 pub(crate) fn for_clients(address: &ListenAddress) -> Result<TcpListener, Failure> {
     let listener = bind(address)?;
     if let Err(error) = detect_vanished_clients(&listener) {

@@ -17,7 +17,6 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use self::log_writer::LogWriter;
 use crate::settings::LogFormat;
 
-/// Starts logging for the whole process.
 pub(crate) fn start(format: LogFormat, level: &str) -> Result<(), Failure> {
     // `EnvFilter` would take a mistyped level for a module name and silence everything else.
     if !level.contains(['=', ',']) && level.parse::<LevelFilter>().is_err() {
@@ -49,7 +48,7 @@ pub(crate) fn start(format: LogFormat, level: &str) -> Result<(), Failure> {
     started.map_err(|error| failed(&error))
 }
 
-/// Escapes the message and the fields of a text line. The colours around them must stay.
+/// Escapes the message and fields of a text log line, but not its colour codes.
 struct EscapedFields;
 
 impl<'w> FormatFields<'w> for EscapedFields {
@@ -75,9 +74,8 @@ impl<W: Write> Write for EscapedJson<W> {
     }
 }
 
-/// The node itself logs an unreachable peer, once a minute; openraft would log it 20 times per
-/// second. `openraft::raft` logs an error for every message that arrives after Raft has stopped,
-/// as at a clean stop. Its callers get these errors too, and the node logs why it stops.
+/// Silences two noisy openraft logs: unreachable peers, and messages that arrive after shutdown.
+/// The node logs both conditions itself.
 fn quiet_openraft(level: &str) -> String {
     match level {
         "error" | "info" | "warn" => {

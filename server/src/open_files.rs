@@ -3,13 +3,13 @@
 use evermind_api::{CLOSING_CONNECTIONS_MAX, HEALTH_CONNECTIONS_MAX, Limits};
 use evermind_process::exit::Failure;
 
-/// Reserved for connections from and to other nodes.
+/// File descriptors reserved for peer connections.
 const PEERS: usize = 256 + 32;
 
-/// Reserved for the log, the state, snapshots, listeners and the runtime.
+/// File descriptors reserved for the log, the state, snapshots, listeners and the runtime.
 const OWN: usize = 128;
 
-/// Files that client connections never use.
+/// File descriptors that are unavailable to client connections.
 const RESERVED: usize = PEERS + OWN + HEALTH_CONNECTIONS_MAX + CLOSING_CONNECTIONS_MAX;
 
 /// A node refuses to start if it could accept fewer connections than this.

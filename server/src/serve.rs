@@ -50,9 +50,9 @@ pub struct Args {
     log_entries_kept: u64,
 }
 
-/// The parts of the binary that the server uses but does not depend on.
+/// The dependencies that the `evermind` binary injects into the server.
 pub struct Environment {
-    /// The whole command line. Environment variables of its other subcommands are not rejected.
+    /// The CLI definition, used to recognise the environment variables of other subcommands.
     pub cli: clap::Command,
     /// Resolves the addresses of peers and connects to them.
     pub connector: Arc<dyn Connect>,

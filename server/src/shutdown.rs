@@ -10,7 +10,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// The longest graceful shutdown. Supervisors commonly send SIGKILL after 10 s.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(9_500);
 
-/// Signals that are sent by log rotation, `systemctl reload` or a closed terminal.
+/// Signals that the node ignores: log rotation, `systemctl reload` or a closed terminal send them.
 const IGNORED: [fn() -> SignalKind; 4] = [
     SignalKind::hangup,
     SignalKind::user_defined1,
@@ -25,7 +25,6 @@ pub(crate) struct StopSignals {
 }
 
 impl StopSignals {
-    /// Installs the signal handlers.
     pub(crate) fn new() -> Result<Self, Failure> {
         let listen = |kind| {
             signal(kind).map_err(|e| Failure::new(format!("cannot listen for signals: {e}")))

@@ -18,7 +18,7 @@ use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
-/// Longer than any API key.
+/// Maximum size of an API key read from stdin.
 const STDIN_BYTES_MAX: u64 = 4096;
 
 /// Create, list and delete API keys

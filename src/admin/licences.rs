@@ -223,7 +223,6 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
     Ok(Output { json, text })
 }
 
-/// Fetches a licence and its usage, and returns them as JSON and as text.
 async fn show(client: &Client, id: &str) -> Result<(String, String), Error> {
     let licence = client.licence(id).await?;
     let usage = client.usage(id).await?;

@@ -15,7 +15,7 @@ const COLORS: [RGBColor; 5] = [
     RGBColor(204, 121, 167),
     RGBColor(86, 180, 233),
 ];
-/// Plot up to the 99.99th percentile: a short run has too few samples beyond it.
+/// The chart ends at the 99.99th percentile: a short run has too few samples beyond it.
 const TAIL_MAX: f64 = 1e4;
 
 pub(super) struct Picture<'a> {

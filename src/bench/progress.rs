@@ -21,7 +21,6 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Creates the bar for a run of this duration, hidden if `quiet`.
     pub(super) fn new(duration: Duration, quiet: bool) -> Self {
         let target = if quiet {
             ProgressDrawTarget::hidden()
@@ -39,7 +38,6 @@ impl Progress {
         self.bar.set_style(style.progress_chars("=> "));
     }
 
-    /// Shows a message while the clients prepare.
     pub(super) fn prepare(&self, what: &'static str) {
         self.style(PREPARING);
         self.bar.set_message(what);

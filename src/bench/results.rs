@@ -13,7 +13,7 @@ use super::plot::Picture;
 use super::timeline::Timeline;
 use crate::cli::table;
 
-/// Longer latencies are counted as one minute.
+/// The highest recorded latency, one minute. Longer latencies are clamped.
 const MICROS_MAX: u64 = 60_000_000;
 const PERCENTILES: [(&str, f64); 4] =
     [("p50", 50.0), ("p90", 90.0), ("p99", 99.0), ("p99.9", 99.9)];
@@ -33,7 +33,7 @@ pub(super) struct Results {
     extends: Histogram<u64>,
     releases: Histogram<u64>,
     cycles: Histogram<u64>,
-    /// From sending a release to receiving the next grant, if another client was waiting.
+    /// Time from a release to the next grant, if another client was waiting.
     hand_offs: Histogram<u64>,
     /// The last release of each key: when it was sent, and by which client.
     releasing: HashMap<u64, (Instant, u64)>,
@@ -42,7 +42,6 @@ pub(super) struct Results {
     timeline: Timeline,
     started: Instant,
     cpu_started: Duration,
-    /// CPU time of this process during the run.
     cpu: Duration,
     last_done: Instant,
     /// The longest time without a successful response to any client: the cost of a failover.
@@ -93,7 +92,6 @@ impl Results {
         self.cpu = cpu::used().saturating_sub(self.cpu_started);
     }
 
-    /// Records the success of a request that was sent at `start`.
     pub(super) fn done(&mut self, op: Op, start: Instant) {
         let now = Instant::now();
         self.longest_pause = self.longest_pause.max(now - self.last_done);
@@ -165,7 +163,6 @@ impl Results {
         rate(self.cycles.len(), self.elapsed)
     }
 
-    /// Returns the CPU time of this process per cycle, in microseconds.
     fn cpu_per_cycle(&self) -> f64 {
         1e6 / rate(self.cycles.len(), self.cpu).max(1e-9)
     }
@@ -183,7 +180,6 @@ impl Results {
             .collect()
     }
 
-    /// Formats the results as text, with times in milliseconds.
     pub(super) fn text(&self, workload: &str, clients: u32) -> String {
         let mut text = format!(
             "{workload}, {clients} clients, {:.1} s: {} cycles, {:.0} cycles/s\n\
@@ -218,7 +214,6 @@ impl Results {
         text
     }
 
-    /// Renders the results as an SVG chart.
     pub(super) fn plot(&self, workload: &str, clients: u32) -> Result<String, Failure> {
         let picture = Picture {
             title: &format!("evermind bench: {workload}, {clients} clients"),
@@ -229,7 +224,6 @@ impl Results {
         drawn.map_err(|error| Failure::new(format!("cannot render the chart: {error}")))
     }
 
-    /// Returns the results as JSON, with times in microseconds.
     pub(super) fn json(&self, workload: &str, clients: u32) -> Value {
         let mut figures = json!({
             "workload": workload,

@@ -12,10 +12,9 @@ use super::target::{Connection, Target};
 
 /// Back-off after a failure, to avoid flooding a cluster that is down.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Covers the 5 s waiting window plus the server's own timeout of 10 s.
+/// Response timeout: the 5 s waiting window plus the server's own timeout of 10 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(16);
 const LEASE_MS: u64 = 10_000;
-/// Keep-alive interval of a session.
 const ALIVE_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct Benchmark {
@@ -34,9 +33,7 @@ pub(super) struct Benchmark {
 /// The method by which the cluster deduplicates a retried operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Once {
-    /// By client id and operation number.
     Client,
-    /// By its `Idempotency-Key`.
     Key,
     Never,
 }
@@ -46,18 +43,16 @@ pub(super) struct Worker {
     benchmark: Rc<Benchmark>,
     results: Rc<RefCell<Results>>,
     connection: Option<Connection>,
-    /// The index of the node to connect to, modulo their number.
+    /// Index of the node to connect to, modulo the number of nodes.
     target: usize,
     cycles: u64,
     key: u64,
     uuid: u64,
     body: Vec<u8>,
     headers: String,
-    /// Number of requests sent.
     sent: u64,
     /// True once a request has succeeded, which registers the client id.
     is_known: bool,
-    /// The request body of a session keep-alive.
     keep_alive: String,
 }
 
@@ -264,7 +259,6 @@ impl Worker {
         }
     }
 
-    /// Writes the deduplication headers for a new operation.
     fn write_headers(&mut self, op: Op) {
         self.sent += 1;
         self.headers.clear();

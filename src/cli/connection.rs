@@ -40,7 +40,6 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    /// Configures `client` to trust the CA in `--ca-file`, if set.
     pub(crate) fn trusted_by(&self, client: Client) -> Result<Client, Failure> {
         match self.ca()? {
             Some(pem) => client.with_ca(&pem).map_err(to_failure),
@@ -48,7 +47,6 @@ impl Nodes {
         }
     }
 
-    /// Returns the TLS configuration for https:// nodes.
     pub(crate) fn tls_config(&self) -> Result<rustls::ClientConfig, Failure> {
         let pem = self.ca()?;
         let trust = pem.as_deref().map_or(Trust::Machine, Trust::Pem);
@@ -68,7 +66,6 @@ impl Nodes {
         file.map(read).transpose()
     }
 
-    /// Returns the non-empty node addresses.
     pub(crate) fn urls(&self) -> impl Iterator<Item = &str> {
         let urls = self.url.iter().map(String::as_str);
         urls.filter(|url| !url.trim().is_empty())

@@ -29,14 +29,13 @@ pub(crate) fn line(text: &str) -> Result<(), Failure> {
     unescaped((escape::line(text) + "\n").as_bytes())
 }
 
-/// Writes a server's JSON as one line. Whitespace between its tokens must not be escaped.
+/// Writes a server's JSON response as one line.
 fn json_line(json: &str) -> Result<(), Failure> {
     line(json.replace(['\t', '\r', '\n'], " ").trim_end())
 }
 
 /// The result of a command, as JSON and as text.
 pub(crate) struct Output {
-    /// The server's response.
     pub(crate) json: String,
     /// Human-readable text, including the final newline.
     pub(crate) text: String,

@@ -69,7 +69,6 @@ fn ca_file(directory: &Directory) -> Option<&str> {
     directory.ca_file()?.to_str()
 }
 
-/// Formats the cluster's details as text, with example commands.
 pub(super) fn text(
     nodes: &[(Node, u32)],
     credentials: &Credentials,

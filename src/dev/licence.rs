@@ -9,7 +9,6 @@ use super::directory::Directory;
 use super::node::Node;
 use crate::cli::client_error::to_failure;
 
-/// The name in `evermind licences list`.
 const NAME: &str = "dev";
 
 /// Returns the licence key of an earlier run if it is still valid, or else creates a licence.

@@ -24,9 +24,7 @@ const LOG_TAIL_LINES: usize = 25;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
     None,
-    /// With SIGTERM.
     Terminate,
-    /// With SIGKILL.
     Kill,
 }
 
@@ -183,7 +181,7 @@ impl NodeExit {
         .hint("if --data-dir was created by another version or with another --port, use a new directory")
     }
 
-    /// Reports a later exit. The cluster continues with the other nodes.
+    /// Reports that the node exited after the cluster was ready.
     pub(super) fn report(&self, nodes: &[(Node, u32)]) {
         let (what, node) = self.describe(nodes);
         say!("{what}");

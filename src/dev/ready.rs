@@ -10,7 +10,7 @@ use super::node::Node;
 use crate::cli::client_error::to_failure;
 
 const POLL: Duration = Duration::from_millis(25);
-/// The probe key. It is only read, so that the user's first lock gets the first fencing token.
+/// The lock name for readiness probes. It is only read, so it uses up no fencing token.
 const PROBE: &str = "evermind-dev-ready";
 
 /// Waits until every node is ready and serves a linearizable read with this API key.

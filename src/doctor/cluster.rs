@@ -132,7 +132,6 @@ fn quorum(views: &[View]) -> Option<Finding> {
     })
 }
 
-/// Reports the hold-off of a restored cluster.
 fn restoring<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<Finding> {
     Some(Finding::error(
         "restore",

@@ -33,7 +33,6 @@ pub(super) fn check(dir: &Path) -> Vec<Finding> {
     vec![identity(dir), room(dir), speed(dir), open_files(dir)]
 }
 
-/// Checks that the directory belongs to a node.
 fn identity(dir: &Path) -> Finding {
     const CHECK: &str = "data";
     let shown = dir.display();

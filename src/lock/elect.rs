@@ -104,7 +104,6 @@ struct Observer {
 }
 
 impl Observer {
-    /// Returns a line of output if the event changes the leader.
     fn see(&mut self, event: &LockEvent) -> Option<String> {
         let who = shown(event.owner.as_deref());
         let token = event.fencing_token.unwrap_or_default();

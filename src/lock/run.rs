@@ -28,7 +28,7 @@ use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
 use crate::cli::help;
 
-/// The round trips to the cluster would take up too much of a shorter lease.
+/// Minimum lease. Round trips to the cluster would use up too much of a shorter lease.
 const LEASE_MIN: Duration = Duration::from_secs(1);
 /// Minimum response timeout of an extension.
 const EXTEND_GRACE_MIN: Duration = Duration::from_millis(250);
@@ -83,10 +83,8 @@ pub(super) struct Args {
 /// The behaviour when the waiting window expires.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Waits {
-    /// Fail.
     #[default]
     Once,
-    /// Wait again.
     UntilGranted,
 }
 

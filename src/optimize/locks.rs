@@ -10,7 +10,7 @@ use crate::cli::{duration, table};
 /// Maximum number of locks in the table. The rest are only counted.
 const ROWS_MAX: usize = 20;
 
-/// Fetches the statistics. Every node counts all locks, so the longest history is the best.
+/// Fetches the lock statistics from every node, and returns the response with the longest history.
 pub(super) async fn ask(client: &Client, prefix: &str) -> Result<LockStatistics, Failure> {
     let ask = async |node: &_| client.lock_statistics(node, prefix).await;
     let answers = ask_all(client, ask).await?;

@@ -78,7 +78,6 @@ fn asked(lock: &KeyStatistics) -> AcquireParams {
     }
 }
 
-/// Returns the comparison as JSON and as text.
 pub(super) async fn compare(
     client: &Client,
     key: &str,

@@ -35,7 +35,6 @@ pub(super) struct Picture {
 }
 
 impl Picture {
-    /// Starts the grant count of a new second.
     pub(super) fn begin(&mut self) {
         self.grants.push_back(0);
         if self.grants.len() > HISTORY {

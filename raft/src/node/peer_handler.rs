@@ -296,8 +296,7 @@ struct Incoming {
     table: StateMachineHandle,
 }
 
-/// The longest wait for the entries of a skipped snapshot to reach the disk. The leader then sends
-/// the snapshot again.
+/// Timeout for flushing the log entries that made a received snapshot unnecessary.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
 
 impl SnapshotSink for Incoming {

@@ -24,7 +24,6 @@ use super::writes::operation_tracker::{OperationTracker, ProposerQueue};
 use crate::log_throttle::PeerLogThrottle;
 use crate::peer::{AddressBook, CommitNotices};
 
-/// Each field has its own lock, if it needs one.
 pub(crate) struct NodeState {
     pub(crate) id: NodeId,
     /// Number of times that a node has started on this data directory.
@@ -35,13 +34,12 @@ pub(crate) struct NodeState {
     pub(crate) peers: PeerDirectory,
     pub(crate) commit_notices: Arc<CommitNotices>,
     pub(crate) shutdown: Shutdown,
-    /// Wakes the leader tasks.
     pub(crate) deadline: DeadlineWaker,
     pub(crate) leader: watch::Sender<LeaderHint>,
     pub(crate) leader_liveness: LeaderLiveness,
-    /// Notified when the leader transfers its leadership to this node: its lease no longer counts.
+    /// Notified when leadership is being transferred to this node, which voids the leader lease.
     pub(crate) leader_transfer: Notify,
-    /// True while a write to the data directory does not complete: see `tasks::disk_stall`.
+    /// True while a write to the data directory is stalled: see `tasks::disk_stall`.
     pub(crate) disk_stalled: watch::Sender<bool>,
     /// Notified when this node's snapshot could not be read, or a peer rejected it.
     pub(crate) snapshot_failed: Notify,
@@ -97,8 +95,7 @@ impl NodeState {
         *self.disk_stalled.borrow()
     }
 
-    /// Records the duration of a failover, for lease advice. Only a node that takes part in the
-    /// election of `term` can distinguish a failover from its own absence.
+    /// Records the duration of the failover that led to `term`, for lease recommendations.
     pub(crate) fn note_election(&self, term: u64) {
         if let Some(silence) = self
             .leader_liveness
@@ -113,8 +110,7 @@ impl NodeState {
         *self.applied.borrow()
     }
 
-    /// Adds the time to a command, for an entry of `term`. `None` if this node does not lead in
-    /// that term.
+    /// Timestamps a command with cluster time. `None` if this node is not the leader of `term`.
     pub(crate) fn stamped(&self, term: u64, command: Command) -> Option<Proposal> {
         self.clock.stamp(term).map(|stamp| Proposal {
             stamp,
@@ -141,8 +137,7 @@ pub(super) fn applied_index(progress: &Progress) -> u64 {
     progress.last_applied.map_or(0, |log_id| log_id.index)
 }
 
-/// Returns `true` if a follower needs an entry's commit immediately. Routine lock and session
-/// operations of other nodes can wait.
+/// Returns `true` if a follower must be told immediately that an entry is committed.
 fn concerns(entry: &Applied, follower: NodeId) -> bool {
     let is_routine = matches!(
         entry.decision.outcome,

@@ -26,10 +26,10 @@ pub struct LockEventLog(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    /// Changes of holders and queues.
+    /// Events that change a lock's holders or queue.
     changes: Ring,
-    /// See [`EventFilter::has_optional`]. Kept separately, because the extensions of 100,000 leases
-    /// would evict all other events in seconds.
+    /// Lease extensions and session ends. Stored separately, so that they cannot evict other
+    /// events.
     optional: Ring,
     grant_times: GrantTimes,
     /// Index of the last entry whose events were appended.
@@ -38,7 +38,7 @@ struct State {
 }
 
 impl LockEventLog {
-    /// Creates an empty log that starts after the entry `upto`.
+    /// Creates an empty event log that starts after the Raft log index `upto`.
     pub fn new(upto: u64) -> Self {
         Self(Mutex::new(State {
             changes: Ring::new(upto),

@@ -1,4 +1,4 @@
-//! Identities of nodes, and the checks of what a peer may connect as and send.
+//! Authentication and authorisation of peers.
 
 pub(super) mod admission;
 pub(super) mod identity;

@@ -27,13 +27,13 @@ use super::auth::join_token::{JoinTerms, JoinToken, Replaces};
 use super::transport::{Connect, Plain, Tcp, Wrap};
 use crate::log_throttle::PeerLogThrottle;
 
-/// Fills a nonce with random bytes.
+/// A function that fills a handshake nonce with random bytes.
 pub type Nonces = Arc<dyn Fn(&mut [u8; 32]) + Send + Sync>;
 
 /// The default leader priority: see [`PeerEndpoint::leader_preference`].
 pub const LEADER_PREFERENCE_DEFAULT: u8 = 50;
 
-/// One node's end of its connections. Set the public fields before it is shared.
+/// The state shared by all peer connections of a node. Set its public fields before sharing it.
 pub struct PeerEndpoint {
     /// The identity of this node.
     pub identity: Identity,
@@ -45,11 +45,11 @@ pub struct PeerEndpoint {
     pub addresses: AddressBook,
     /// Admits or rejects peers.
     pub admission: Arc<dyn Admission>,
-    /// Opens streams.
+    /// Opens outbound connections.
     pub connector: Arc<dyn Connect>,
     /// Wraps each stream, for example in TLS.
     pub wrap: Arc<dyn Wrap>,
-    /// The source of nonces: the system, or the seed of a simulation.
+    /// Generates handshake nonces: from the operating system, or from a simulation's seed.
     pub nonces: Nonces,
     pub(super) log_throttle: PeerLogThrottle,
     /// Notified when an append connection to a peer is up.
@@ -62,10 +62,11 @@ pub struct PeerEndpoint {
 }
 
 impl PeerEndpoint {
-    /// An endpoint over plain TCP, with the default limits and the system's randomness.
+    /// Creates an endpoint with plain TCP, default timeouts and the system's random number
+    /// generator.
     ///
     /// # Panics
-    /// When a nonce is needed and the system provides no randomness.
+    /// During a later handshake, if the random number generator fails.
     pub fn new(identity: Identity, addresses: AddressBook, admission: Arc<dyn Admission>) -> Self {
         Self {
             identity,

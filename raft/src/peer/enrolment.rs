@@ -22,8 +22,7 @@ use super::outbound::{ConnectionError, dial};
 use super::purpose::Purpose;
 use super::transport::{Listen, PeerStream, Side};
 
-/// Sends a request to the node at `address`, whatever its id. `within` is the timeout after the
-/// handshake.
+/// Sends a bootstrap or join request to `address`. `within` is the timeout after the handshake.
 pub(crate) async fn ask(
     endpoint: &PeerEndpoint,
     address: &str,
@@ -87,8 +86,8 @@ pub(super) enum AnswerError {
     Message(#[from] MessageError),
 }
 
-/// Serves bootstrap requests on a node without a cluster until `is_done`. Accepts no other
-/// connections.
+/// Answers bootstrap requests with `reply` until `is_done` returns `true`. Runs while this node
+/// belongs to no cluster, and rejects all other connections.
 pub(crate) async fn serve_questions(
     endpoint: &PeerEndpoint,
     listener: &mut dyn Listen,

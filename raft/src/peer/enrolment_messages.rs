@@ -28,14 +28,14 @@ pub enum EnrolRequest {
     Join {
         /// The join token that authorises the node.
         token: JoinToken,
-        /// The role that the node joins in.
+        /// The role that the node requests: voter or learner.
         role: Role,
     },
     /// A join request whose token specifies the member to replace. Needs cluster version 2.
     JoinReplacing {
         /// The join token that authorises the node.
         token: JoinToken,
-        /// The role that the node joins in.
+        /// The role that the node requests: voter or learner.
         role: Role,
         /// The member to replace, which the token's encoding omits.
         replaces: Replaces,

@@ -15,9 +15,9 @@ use openraft::raft::{
 use super::auth::identity::Contact;
 use super::enrolment_messages::{EnrolReply, EnrolRequest};
 
-/// The append requests of one stream, in order.
+/// A stream of append requests from the leader, in order.
 pub type AppendRequests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
-/// One reply per request, in order. Ends with the first that is not `Ok(Ok(_))`.
+/// A stream with one reply per append request, in order. It ends after the first failure.
 pub type AppendReplies = BoxStream<'static, Result<StreamAppendResult<TypeConfig>, HandlerError>>;
 
 /// This node cannot handle a request, because it is stopping or its disk failed. The peer treats
@@ -63,7 +63,7 @@ pub trait PeerHandler: Send + Sync + 'static {
         request: VoteRequest<TypeConfig>,
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, HandlerError>>;
 
-    /// Returns whether a vote would be granted.
+    /// Handles a pre-vote request, which checks whether a vote would be granted.
     fn pre_vote(
         &self,
         request: VoteRequest<TypeConfig>,
@@ -82,11 +82,11 @@ pub trait PeerHandler: Send + Sync + 'static {
         bytes: u64,
     ) -> BoxFuture<'_, io::Result<Box<dyn SnapshotSink>>>;
 
-    /// Puts a command into the leader's queue. Called in the order of sending, one at a time, so
-    /// this must resolve when the command is queued and not wait until it is applied.
+    /// Queues a forwarded command on the leader. Calls are sequential, so the future must resolve
+    /// when the command is queued, not when it is applied.
     fn forward(&self, from: NodeId, command: Command) -> BoxFuture<'_, ForwardReply>;
 
-    /// Called when a command was rejected because this peer must not send it.
+    /// Called when a peer forwarded a command that it is not authorised to send.
     fn forged(&self, _from: NodeId, _why: &'static str) {}
 
     /// Returns the entry that a linearizable read has to wait for.
@@ -110,9 +110,9 @@ pub trait PeerHandler: Send + Sync + 'static {
     }
 }
 
-/// Receives a snapshot. If it is dropped before the end, the snapshot is discarded.
+/// The receiver of a snapshot. Dropping it before `finish` discards the snapshot.
 pub trait SnapshotSink: Send + 'static {
-    /// Writes the next bytes.
+    /// Writes the next chunk of the snapshot.
     fn write(&mut self, chunk: Bytes) -> BoxFuture<'_, io::Result<()>>;
 
     /// Checks that the snapshot is complete, and installs it.

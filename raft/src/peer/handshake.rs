@@ -39,10 +39,8 @@ use super::transport::SecureSession;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
-    /// The peer refused this node.
     #[error("it refused this node: {0}")]
     RefusedByPeer(PeerRejection),
-    /// This node refused the peer.
     #[error("refused: {0}")]
     Refused(PeerRejection),
     /// The other side is not a peer, or violated the protocol.
@@ -75,7 +73,6 @@ impl From<ReadError> for HandshakeError {
 
 pub(super) struct Handshake<'a, R, W> {
     pub(super) endpoint: &'a PeerEndpoint,
-    /// The session of the transport, if it is secure.
     pub(super) session: Option<SecureSession>,
     pub(super) reader: &'a mut FrameReader<R>,
     pub(super) writer: &'a mut W,
@@ -258,7 +255,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         Err(HandshakeError::Refused(reason))
     }
 
-    /// Returns the bytes of the message, for the transcript.
+    /// Sends a handshake message, and returns its bytes for the transcript.
     async fn send(&mut self, message: &HandshakeMessage) -> io::Result<Vec<u8>> {
         let frame = message.frame();
         self.writer.write_all(&frame).await?;
@@ -266,7 +263,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         Ok(frame[PREFIX_BYTES..].to_vec())
     }
 
-    /// Returns the message and its bytes, for the transcript.
+    /// Receives a handshake message, and also returns its bytes for the transcript.
     async fn receive(&mut self) -> Result<(HandshakeMessage, Vec<u8>), HandshakeError> {
         let body = self
             .reader
@@ -289,8 +286,7 @@ async fn decide(endpoint: &PeerEndpoint, theirs: &Hello) -> Option<PeerRejection
     (!is_member).then_some(PeerRejection::NotAMember)
 }
 
-/// Returns the error for an unauthenticated rejection. It must not be a reason that stops this
-/// node.
+/// Converts an unauthenticated rejection to an error, which must never stop this node.
 fn refused_without_proof(reason: PeerRejection) -> HandshakeError {
     if reason.is_final() {
         unexpected()

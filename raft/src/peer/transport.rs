@@ -17,10 +17,10 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// The stream of one connection.
 pub type PeerStream = Box<dyn Stream>;
 
-/// Opens streams.
+/// Opens outbound connections to peers.
 pub trait Connect: Send + Sync + 'static {
-    /// Returns the IP addresses of `host:port`, each as `ip:port`. Takes at most `within`. The
-    /// default leaves the name to [`Connect::connect`].
+    /// Resolves `host:port` to `ip:port` addresses, taking at most `within`. By default, leaves
+    /// name resolution to [`Connect::connect`].
     fn resolve<'a>(
         &'a self,
         address: &'a str,
@@ -33,7 +33,7 @@ pub trait Connect: Send + Sync + 'static {
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<PeerStream>>;
 }
 
-/// Accepts streams.
+/// Accepts inbound connections from peers.
 pub trait Listen: Send + 'static {
     /// Returns the next stream and its remote address. Cancel-safe.
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(PeerStream, SocketAddr)>>;
@@ -75,9 +75,9 @@ impl Listen for TcpListener {
 pub enum Side {
     /// The end that connected.
     Dialer {
-        /// The address that it connected to: `host:port`.
+        /// The dialed address, as `host:port`.
         address: String,
-        /// The node that is expected there; 0 for any.
+        /// The node id expected at the dialed address; 0 for any.
         node: NodeId,
     },
     /// The end that accepted.
@@ -92,12 +92,12 @@ pub struct SecureSession {
     pub is_node: Box<dyn Fn(NodeId) -> bool + Send + Sync>,
 }
 
-/// A stream, and its session if it is secure.
+/// A stream, and its TLS session if it has one.
 pub type Wrapped = (PeerStream, Option<SecureSession>);
 
 /// Wraps each stream before the handshake, for mutual TLS. Covered by the handshake timeout.
 pub trait Wrap: Send + Sync + 'static {
-    /// Wraps a new stream.
+    /// Wraps a new stream, for example by performing a TLS handshake.
     fn wrap(&self, stream: PeerStream, side: Side) -> BoxFuture<'static, io::Result<Wrapped>>;
 
     /// Returns `true` if this node's certificate is valid for `node`.

@@ -35,7 +35,8 @@ impl Retention {
         format!("-{}{SUFFIX}", HEXLOWER.encode(&self.cluster[..4]))
     }
 
-    /// Returns the time of the newest backup, or else the directory's creation time. Blocks.
+    /// Returns the time of the newest backup, or else the directory's creation time. Does blocking
+    /// I/O.
     pub(super) fn last_saved(&self) -> Option<SystemTime> {
         let backups = self.backups().ok()?;
         match backups.last() {
@@ -44,7 +45,7 @@ impl Retention {
         }
     }
 
-    /// Deletes unfinished backups and all but the newest `keep`. Never deletes `saved`. Blocks.
+    /// Deletes unfinished backups and all but the newest `keep`, except `saved`. Does blocking I/O.
     pub(super) fn delete_old(&self, saved: &Path) -> io::Result<()> {
         let mut old = self.backups()?;
         old.retain(|path| path != saved);

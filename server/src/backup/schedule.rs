@@ -25,10 +25,8 @@ const FIRST_AFTER: Duration = Duration::from_mins(1);
 const SAVE_TIMEOUT: Duration = Duration::from_mins(10);
 const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The backup interval: at least 60 s.
 pub(crate) type Every = AtLeast<60>;
 
-/// The directory, interval and retention count of scheduled backups.
 #[derive(Debug, Clone)]
 pub(crate) struct Schedule {
     dir: PathBuf,

@@ -13,7 +13,7 @@ use evermind_storage::state_machine::BackupFile;
 use super::new_file::{NewFile, incomplete};
 use super::retention::Retention;
 
-/// Pipes a backup to a child process, which saves it as `path` and retains `keep` backups. Blocks.
+/// Pipes a backup to a child process that saves it as `path` and keeps `keep` backups, and waits.
 pub(super) fn in_child(
     path: &Path,
     keep: usize,

@@ -38,7 +38,6 @@ impl ListenAddress {
         })
     }
 
-    /// Returns `true` if only this machine can reach the address.
     pub(super) fn is_loopback(&self) -> bool {
         self.resolved
             .iter()

@@ -15,7 +15,6 @@ const WAIT_MAX: Duration = Duration::from_millis(100);
 /// The sending side of the writer thread. Each `write` is one line, and always succeeds.
 pub(super) struct LogWriter {
     lines: SyncSender<(Vec<u8>, SyncSender<()>)>,
-    /// The number of lines that are queued or being written.
     pending: Arc<AtomicUsize>,
 }
 

@@ -11,7 +11,7 @@ use serde::Deserialize;
 #[serde(try_from = "String")]
 pub struct RateLimit(pub(crate) NonZeroU32);
 
-/// More than any node can serve, so a higher value must be a typo.
+/// The highest accepted rate limit. No node can serve more, so a higher value must be a typo.
 const PER_SECOND_MAX: u32 = 1_000_000;
 
 impl FromStr for RateLimit {

@@ -9,7 +9,7 @@ use super::{Settings, variable};
 
 const PREFIX: &str = "EVERMIND_";
 
-/// Known variables that are not an argument of a command. They may be set in the same environment.
+/// Accepted `EVERMIND_` variables that do not correspond to a flag.
 const OTHERS: [&str; 8] = [
     "EVERMIND_LOG",
     "EVERMIND_API_KEY",
@@ -51,7 +51,7 @@ pub(crate) fn check(
     Err(Failure::usage(format!("unknown environment variable: {names}")).hint(hint))
 }
 
-/// The variables of all settings and of all commands.
+/// Returns the names of all accepted `EVERMIND_` variables.
 fn known(cli: &clap::Command) -> Vec<String> {
     let mut known: Vec<String> = OTHERS.map(Into::into).into();
     let settings = Settings::augment_args(clap::Command::new("evermind"));

@@ -19,7 +19,7 @@ use super::certificate::node_name;
 /// File names of the CA certificate and key. Nodes and clients need only the certificate.
 pub const FILES: [&str; 2] = ["ca.crt", "ca.key"];
 
-/// P-256: a node signs in every handshake, and this is several times faster than P-384.
+/// The key algorithm, P-256. It signs handshakes several times faster than P-384.
 static KEYS: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
 const AUTHORITY_VALID: Duration = Duration::days(3_652);
 const NODE_VALID: Duration = Duration::days(365);

@@ -27,7 +27,6 @@ impl Connections {
         Box::new(Revocable { stream, removed })
     }
 
-    /// Closes the connections whose certificates are not accepted.
     pub(super) fn retain(&self, is_accepted: impl Fn(&PeerChain) -> bool) {
         let mut open = self.0.lock();
         open.retain(|(chain, entry)| !entry.is_closed() && is_accepted(chain));

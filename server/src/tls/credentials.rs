@@ -40,7 +40,6 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    /// Reads and validates the files.
     pub(crate) fn open(files: Files) -> Result<Self, Failure> {
         let read = files.read().and_then(|bytes| {
             let loaded = load(&bytes)?;
@@ -64,7 +63,8 @@ impl Credentials {
         Arc::clone(&read.1)
     }
 
-    /// Keeps a peer's stream open only while `chain` is valid. `verified_by` made the handshake.
+    /// Closes a peer's stream once `chain` is invalid. `verified_by` holds the handshake's
+    /// credentials.
     pub(super) fn supervise(
         &self,
         stream: PeerStream,
@@ -161,7 +161,6 @@ impl Credentials {
 }
 
 impl Files {
-    /// Reads the certificate, key and CA files.
     fn read(&self) -> Result<[Vec<u8>; 3], String> {
         let read = |path: &PathBuf| {
             std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
@@ -173,7 +172,7 @@ impl Files {
         ])
     }
 
-    /// Reads the files as a node would, and checks the dates of the CA too.
+    /// Validates the TLS files as a starting node would, and also checks the CA's validity period.
     pub fn check(&self) -> Result<Loaded, String> {
         let loaded = load(&self.read()?)?;
         loaded.chain.check_dates(SystemTime::now())?;

@@ -51,7 +51,6 @@ impl Handshakes {
     }
 }
 
-/// A listener for client connections, with optional TLS.
 pub(crate) struct HttpListener {
     listener: TcpListener,
     tls: Option<(Arc<Credentials>, Handshakes)>,
@@ -112,7 +111,6 @@ async fn open(
     Err(io::ErrorKind::ConnectionRefused.into())
 }
 
-/// A plain or TLS client connection.
 pub(crate) enum HttpSocket {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
@@ -127,7 +125,6 @@ impl Socket for HttpSocket {
     }
 }
 
-/// Calls a method on the underlying stream.
 macro_rules! of_stream {
     ($self:ident, $stream:ident => $call:expr) => {
         match $self.get_mut() {

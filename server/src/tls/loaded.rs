@@ -26,7 +26,7 @@ pub struct Loaded {
     pub chain: Chain,
     /// Verifies the certificates of peers.
     pub(super) verifier: Arc<dyn ClientCertVerifier>,
-    /// The node and the cluster that the certificate names.
+    /// The node id in the certificate.
     pub node: NodeId,
     pub(crate) cluster: String,
 }

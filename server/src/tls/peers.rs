@@ -17,12 +17,11 @@ use super::connections::PeerChain;
 use super::credentials::Credentials;
 use super::loaded::Loaded;
 
-/// Binds the proofs of the cluster secret to the session (RFC 5705).
+/// The TLS exporter label that binds the cluster secret's proofs to the session (RFC 5705).
 const BINDING: &[u8] = b"EXPORTER-evermind-peer-1";
 /// First byte of a TLS handshake record.
 const HANDSHAKE: u8 = 0x16;
 
-/// Secures the connections between the nodes.
 pub(crate) struct PeerTls {
     credentials: Arc<Credentials>,
     /// Set while the cluster migrates to TLS, to allow peers without TLS.

@@ -15,7 +15,7 @@ use crate::cli::duration::as_ms;
 const HOLD_OFF_MS_MIN: u64 = 30_000;
 /// Upper bound on the fencing tokens that a cluster can grant per second.
 const TOKENS_PER_SECOND: u64 = 1 << 20;
-/// Offset of the time-based floor. Tolerates a clock one hour behind an earlier restore's clock.
+/// Added to the clock-derived first fencing token, to tolerate a clock that is one hour behind.
 const TOKENS_SKIPPED: u64 = 1 << 32;
 
 #[derive(Debug, clap::Args)]

@@ -133,7 +133,6 @@ pub(super) struct Change {
     timeout: Duration,
 }
 
-/// The `--force` flag of changes that remove a voter.
 #[derive(Debug, clap::Args)]
 pub(super) struct Anyway {
     /// Proceed even if the other voters lack a quorum; the node stays a voter until they have one

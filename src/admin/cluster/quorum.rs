@@ -9,9 +9,7 @@ use evermind_raft::api::{LAG_MAX, SILENCE_MAX};
 
 use super::views::{self, View};
 
-/// The message if [`Quorum::of`] returns `None`.
 pub(crate) const UNKNOWN: &str = "cannot determine which nodes are up: the leader did not respond, and not all voters were queried";
-/// The hint for [`UNKNOWN`].
 pub(crate) const LIST_ALL: &str =
     "list every node in --url, or a load balancer that can reach the leader";
 
@@ -25,7 +23,6 @@ pub(super) fn follows(member: &MemberInfo, time: Duration) -> bool {
 /// The state of the quorum, as reported by the queried nodes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Quorum {
-    /// Number of voting nodes.
     pub(crate) voters: usize,
     /// Size of the largest group of voters that report the same leader.
     pub(crate) agree: usize,

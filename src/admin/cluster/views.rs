@@ -8,14 +8,13 @@ use evermind_process::exit::{Failure, UNAVAILABLE};
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
-/// Queries per address. A random load balancer over 5 nodes misses the leader in all of them with a
-/// probability below 0.1 %.
+/// Maximum queries per address. Behind a random load balancer over 5 nodes, they reach the leader
+/// with a probability above 99.9 %.
 const ATTEMPTS_MAX: usize = 32;
 /// After this many responses from only one node, an address is assumed not to be a load balancer.
 const SAME_NODE_MAX: usize = 8;
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
-/// The response of one node.
 pub(crate) type View = (Endpoint, Result<Response<ClusterInfo>, Error>);
 
 /// Queries all addresses concurrently, so that frozen nodes delay the command only once.
@@ -73,7 +72,6 @@ pub(crate) async fn query_all(client: &Client, is_operator: bool) -> Vec<View> {
     views
 }
 
-/// Returns the views of the nodes that responded.
 pub(crate) fn known(views: &[View]) -> impl Iterator<Item = &ClusterInfo> + Clone {
     views
         .iter()
@@ -89,7 +87,6 @@ pub(crate) fn of_leader(views: &[View]) -> Option<&Response<ClusterInfo>> {
     })
 }
 
-/// Returns a message for each node that reports a stalled disk.
 pub(crate) fn stalled(views: &[View]) -> Vec<String> {
     let nodes = known(views).filter(|info| info.disk_stalled);
     let ids: BTreeSet<u64> = nodes.map(|info| info.id).collect();
@@ -97,7 +94,6 @@ pub(crate) fn stalled(views: &[View]) -> Vec<String> {
     ids.into_iter().map(message).collect()
 }
 
-/// Returns a failure if the nodes belong to different clusters.
 pub(crate) fn mixed(views: &[View]) -> Option<Failure> {
     let nodes = views
         .iter()

@@ -132,7 +132,6 @@ fn is_up(id: u64, views: &[View], began: Moment) -> bool {
         })
 }
 
-/// Returns `true` if a member has its target role.
 fn is_settled(member: &MemberInfo) -> bool {
     match &member.wanted {
         WantedRole::Voter => member.voter,

@@ -10,7 +10,7 @@ use evermind_process::say;
 
 use super::all_pages;
 
-/// A short timeout, because the change has already succeeded.
+/// Timeout of the duplicate name check. It is short, because the change has already succeeded.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn warn(client: &Client, id: &str, name: &str) {

@@ -74,7 +74,6 @@ pub(super) fn show(licence: &LicenceInfo, usage: &UsageInfo) -> String {
     text
 }
 
-/// Formats the API keys of a licence as a table.
 pub(crate) fn key_table(licence: &LicenceInfo) -> String {
     let keys = licence.keys.as_deref().unwrap_or_default();
     if keys.is_empty() {

@@ -20,8 +20,7 @@ use super::watchdog::{
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Maximum sleep. The runtime's timers stop while the machine is suspended, but leases do not.
 const TICK: Duration = Duration::from_millis(200);
-/// Time after the scheduled SIGKILL at which the watchdog counts as hung. It waits up to 2 s
-/// itself.
+/// The watchdog counts as hung this long after the scheduled SIGKILL. It may itself wait 2 s.
 const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(3);
 const NO_RESPONSE: &str = "no response in time";
 
@@ -45,13 +44,12 @@ pub(super) struct RunOutcome {
     pub(super) leftovers: Leftovers,
 }
 
-/// A held lock and the command that runs under it.
 pub(super) struct Guard<'a> {
     lock: &'a OwnLock,
     lease: HeldLease,
     signals: &'a mut Signals,
     watchdog: Watchdog,
-    /// Without it, a signal to the whole process group reaches the command twice.
+    /// Detects signals to the whole process group, which must not be forwarded a second time.
     canary: Option<Canary>,
     command: Option<Pid>,
     /// True if a shell with job control may be waiting. It must see that the command was stopped.

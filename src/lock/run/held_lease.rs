@@ -15,7 +15,6 @@ const KILL_GRACE_MAX: Duration = Duration::from_millis(250);
 /// The holder's view of a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HeldLease {
-    /// The requested duration.
     lease: Duration,
     /// The time until which the grant is certainly valid.
     deadline: Moment,
@@ -41,16 +40,13 @@ impl HeldLease {
         self.received = extension.received;
     }
 
-    /// Returns the time to extend: 2/3 of the lease before the deadline, which allows two retries.
-    ///
-    /// After a long wait this is immediately, because the deadline allows for the clock drift of
-    /// the whole wait. An extension counts from its own request and recovers that time.
+    /// Returns when to extend the lease: while 2/3 of it remains, which allows two retries. After a
+    /// long wait for the lock this is immediately, because the deadline allows for clock drift.
     pub(super) fn extend_at(&self) -> Moment {
         self.deadline.minus(self.lease * 2 / 3)
     }
 
-    /// Returns the extension that restores one full lease at `now`. It never overshoots, because
-    /// the cluster started counting before the last response arrived.
+    /// Returns the extension, in ms, that restores at most one full lease at `now`.
     pub(super) fn extend_by_ms(&self, now: Moment) -> u64 {
         let remaining = self.remaining.saturating_sub(now.since(self.received));
         duration::as_ms(self.lease.saturating_sub(remaining)).max(1)

@@ -16,7 +16,6 @@ pub(in crate::lock) struct Leftovers {
 }
 
 impl Leftovers {
-    /// Lists the processes on stderr.
     pub(super) fn warn(&self) {
         let warn = |processes: &[Process], what: &str| {
             if !processes.is_empty() {

@@ -39,7 +39,6 @@ pub(super) fn list(processes: &[Process]) -> String {
     named.join(", ") + &more
 }
 
-/// The state of a process, from `/proc/PID/stat`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ProcessStat {
     pub(super) process: Process,
@@ -78,7 +77,6 @@ impl ProcessStat {
         Pid::from_raw(self.process.pid)
     }
 
-    /// Returns `true` if the process is a zombie or dead.
     pub(super) fn has_ended(&self) -> bool {
         matches!(self.state, 'Z' | 'X')
     }

@@ -26,7 +26,7 @@ const NEVER: u64 = u64::MAX;
 /// All times are cluster time in ms.
 pub(crate) struct DeadlineWaker {
     next_ms: AtomicU64,
-    /// 0 while the loop is awake: no deadline is before that.
+    /// The loop's wake-up time, or 0 while the loop is awake.
     asleep_until_ms: AtomicU64,
     wake: Notify,
 }
@@ -45,7 +45,7 @@ impl DeadlineWaker {
         self.next_ms.load(Ordering::Relaxed)
     }
 
-    /// Sets the next deadline, and wakes the loop if it would sleep past that.
+    /// Sets the next deadline, and wakes the loop if it would otherwise oversleep.
     pub(crate) fn set_next(&self, next_ms: Option<u64>) {
         let next_ms = next_ms.unwrap_or(NEVER);
         self.next_ms.store(next_ms, Ordering::Relaxed);
@@ -55,7 +55,6 @@ impl DeadlineWaker {
         }
     }
 
-    /// Wakes the loop unconditionally.
     pub(crate) fn wake(&self) {
         self.wake.notify_one();
     }

@@ -20,7 +20,7 @@ use crate::node::consensus::Raft;
 use crate::node::lifecycle::config::Timing;
 use crate::node::state::NodeState;
 
-/// Ticks start this long before the earliest possible election.
+/// openraft's ticks are enabled this long before the earliest possible election.
 const MARGIN: Duration = Duration::from_millis(50);
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ fn may_campaign(preference: u8, open_for: Duration, timing: Timing) -> bool {
     preference > 0 || open_for >= 3 * timing.election_max
 }
 
-/// Runs until consensus stops. `preference` is this node's leader priority.
+/// Enables and disables openraft's ticks. `preference` is this node's leader priority.
 pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, preference: u8) {
     let quiet_for = timing.silence_min().saturating_sub(MARGIN);
     let mut server_metrics = raft.server_metrics();
@@ -87,8 +87,7 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, prefe
     }
 }
 
-/// Returns the time of the last grant or renewal of the vote, where openraft's election timeout
-/// starts.
+/// Returns when the vote was last granted or renewed, which starts the election timeout.
 async fn vote_renewed_at(raft: &Raft) -> Result<Option<InstantOf<TypeConfig>>, Fatal<TypeConfig>> {
     let renewed_at = |state: &RaftState<TypeConfig>| state.vote_last_modified();
     raft.with_raft_state(renewed_at).await

@@ -1,8 +1,8 @@
-//! The destination of this node's commands.
+//! The leader to which this node sends its commands.
 
 use evermind_lock::command::NodeId;
 
-/// The leader as seen by this node. After any change, earlier commands may be lost.
+/// The leader as seen by this node. When it changes, commands already sent may be lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaderHint {
     /// There is no leader that could commit anything.
@@ -14,8 +14,8 @@ pub(crate) enum LeaderHint {
         leader: NodeId,
         term: u64,
     },
-    /// Another node leads, but this node would not apply a grant in time. It sends only commands
-    /// that abandon or detach.
+    /// Another node leads, but this node cannot apply entries in time. It forwards only commands
+    /// that clean up after disconnected clients.
     NotServing {
         leader: NodeId,
         term: u64,

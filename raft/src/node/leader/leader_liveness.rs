@@ -14,7 +14,6 @@ use tokio::time::Instant;
 /// A node serves clients only if it has applied everything that was committed this long ago.
 pub(crate) const LAG_MAX: Duration = Duration::from_secs(3);
 
-/// The parts of an append or heartbeat that matter here.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Append {
     pub(crate) leader: NodeId,
@@ -34,7 +33,7 @@ struct Heard {
     leader: NodeId,
     term: u64,
     at: Instant,
-    /// An entry that was committed, and not applied here, at `target_since`.
+    /// The index of a committed entry that this node had not applied at `target_since`.
     target: u64,
     target_since: Instant,
 }
@@ -66,16 +65,15 @@ impl LeaderLiveness {
         });
     }
 
-    /// Returns the time since this leader's last append in this term; the maximum if there was
-    /// none.
+    /// Returns the time since the leader's last append in this term, or the maximum duration.
     pub(crate) fn silence(&self, leader: NodeId, term: u64, now: Instant) -> Duration {
         let is_it = |heard: &Heard| (heard.leader, heard.term) == (leader, term);
         let heard = self.heard.lock().filter(is_it);
         heard.map_or(Duration::MAX, |heard| now.duration_since(heard.at))
     }
 
-    /// Returns the time since the last append of a leader before `term`; `None` if there was none
-    /// since this node led.
+    /// Returns the time since the last append from the leader of an earlier term. `None` if there
+    /// was no append since this node was last the leader.
     pub(crate) fn silence_before(&self, term: u64, now: Instant) -> Option<Duration> {
         let heard = self.heard.lock().filter(|heard| {
             heard.term < term && heard.term > self.led_term.load(Ordering::Relaxed)

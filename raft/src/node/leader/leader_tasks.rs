@@ -27,8 +27,8 @@ use crate::node::writes::proposer::propose;
 /// at most this much.
 const TICK_MS: u64 = 1_000;
 
-/// Minimum interval between expiry entries. Each expires a limited batch, so that 600,000 leases
-/// with the same deadline leave most of the CPU to requests.
+/// Minimum interval between log entries that expire a batch of leases. It leaves most of the CPU to
+/// requests, even if 600,000 leases expire at once.
 const EXPIRE_EVERY: Duration = Duration::from_millis(15);
 
 /// Delay after consensus rejects a proposal, as it does briefly after an election.
@@ -38,12 +38,10 @@ const RETRY_AFTER: Duration = Duration::from_millis(25);
 pub(crate) struct Bootstrap {
     pub(crate) global_prefix: String,
     pub(crate) api_key: Option<(KeyHash, IdentityId)>,
-    /// This node's own member record.
     pub(crate) report: MemberReport,
 }
 
-/// Returns the highest cluster version that all members support, once the table or `actions` has a
-/// record of each.
+/// Returns the highest cluster version that all members support; `None` until all have reported.
 fn common_cluster_version(table: &LockTable, actions: &[Action]) -> Option<u8> {
     let known = |member: &Member| {
         let reported = actions.iter().find_map(|action| match action {
@@ -66,7 +64,7 @@ pub(crate) struct LeaderTasks {
     is_rejected: Arc<AtomicBool>,
     /// True if this leader recorded the settings of a new cluster.
     is_new: AtomicBool,
-    /// The nodes and incarnations whose detachment is proposed and not applied yet.
+    /// The node incarnations for which a command to detach their clients is in flight.
     detaching: InProgress<(NodeId, u64)>,
 }
 
@@ -180,8 +178,8 @@ impl LeaderTasks {
         }
     }
 
-    /// Proposes an expiration. The receiver resolves when it is applied, or will not be. `None` if
-    /// it was rejected.
+    /// Proposes expiring overdue leases and waits; `None` if the proposal was rejected. The
+    /// receiver resolves when the proposal finishes.
     async fn expire(&self, term: u64) -> Option<oneshot::Receiver<()>> {
         let (applied, receiver) = oneshot::channel();
         let is_accepted = self

@@ -24,7 +24,7 @@ const WARN_UNREACHED_AFTER: Duration = Duration::from_secs(3);
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
-/// Runs until consensus stops, then requests shutdown.
+/// Tracks the leader until Raft stops, then requests shutdown of the node.
 pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, timing: Timing) {
     let mut metrics = raft.metrics();
     // These change only with the leader or the membership. The others change with every entry.
@@ -109,8 +109,7 @@ struct Observed {
 }
 
 impl Observed {
-    /// Replaces the hint with `fallback` if the leader is silent, this node lags, or its disk is
-    /// stalled.
+    /// Sets the leader to `fallback` if it is silent, or if this node lags or has a stalled disk.
     fn checked(mut self, state: &NodeState, fallback: LeaderHint) -> Self {
         if self.silence >= self.silence_max || self.lag >= LAG_MAX || state.is_disk_stalled() {
             self.leader = fallback;
@@ -118,7 +117,7 @@ impl Observed {
         self
     }
 
-    /// Returns the time until the silence or the lag would exceed its limit.
+    /// Returns the time until the leader's silence or the apply lag could reach its limit.
     fn valid_for(&self) -> Duration {
         if matches!(
             self.leader,

@@ -28,8 +28,7 @@ pub struct NodeConfig {
     pub node_id: Option<NodeId>,
     /// Directory for the log, checkpoint and snapshots. Created if missing.
     pub data_dir: PathBuf,
-    /// Accepts peers. The caller binds the port, so that an occupied port is reported before
-    /// anything starts.
+    /// The listener for peer connections. The caller binds it, so that a port conflict fails early.
     pub peer_listener: Box<dyn Listen>,
     /// The `host:port` at which peers reach `peer_listener`.
     pub advertise_peer: String,
@@ -49,7 +48,8 @@ pub struct NodeConfig {
     /// Ids and peer addresses (`host:port`) of all initial members, including this node. The
     /// addresses are used at every start, the ids only at the first.
     pub initial_cluster: BTreeMap<NodeId, String>,
-    /// True if this node bootstraps the cluster when its data directory is empty. One node must.
+    /// True if this node bootstraps the cluster when its data directory is empty. Set it on one
+    /// initial member.
     pub bootstraps: bool,
     /// The cluster to join if the data directory is empty.
     pub join: Option<JoinConfig>,
@@ -72,7 +72,7 @@ pub struct JoinConfig {
     pub members: Vec<String>,
     /// The join token that authorises this node.
     pub token: JoinToken,
-    /// The role that the node joins in.
+    /// The role that the node requests: voter or learner.
     pub role: Role,
 }
 
@@ -81,7 +81,7 @@ pub struct JoinConfig {
 pub struct LogKept {
     /// Log size in bytes at which a snapshot is taken and the log is compacted.
     pub bytes: u64,
-    /// Number of entries kept before a snapshot. A peer that lags further is sent the snapshot.
+    /// Number of log entries kept behind a snapshot. A peer that lags further gets the snapshot.
     pub entries: u64,
 }
 
@@ -106,9 +106,9 @@ pub struct Timing {
     pub election_min: Duration,
     /// The longest election timeout.
     pub election_max: Duration,
-    /// Expected time from the loss of a leader to the next grant. Used for lease advice.
+    /// Expected time from a leader failure to the next lock grant. Used to recommend leases.
     pub failover: Duration,
-    /// A new node is promoted to voter after it has kept up for this long.
+    /// Time for which a new node must keep up with the log before it is promoted to voter.
     pub promotion: Duration,
     /// A member that has been silent for this long may be replaced by a new node at its address.
     pub lost: Duration,
@@ -116,12 +116,10 @@ pub struct Timing {
     /// an early "no leader" is better than an unknown outcome. Well above the election timeout, so
     /// that a busy machine does not reject requests that it could serve.
     pub silence: Duration,
-    /// A node that has acknowledged nothing for this long is considered dead, and its waiting
-    /// clients are skipped until they return. That it can still connect to the leader is not
-    /// enough: it applies only what the leader sends, so a grant would never reach its client.
+    /// A node that has acknowledged no append for this long is considered dead, and its waiting
+    /// clients are skipped until they reconnect.
     ///
-    /// Longer than `silence`, for which such a node serves clients, and longer than the pause in
-    /// which a leader tests whether it still reaches a majority (`quorum_loss_probe_interval`).
+    /// Must exceed both `silence` and openraft's `quorum_loss_probe_interval`.
     pub dead: Duration,
     /// Timeouts of peer connections.
     pub peers: &'static PeerConfig,
@@ -156,8 +154,8 @@ impl Timing {
         peers: &PeerConfig::WAN,
     };
 
-    /// Returns the minimum time from the leader's last append to an election: the leader lease (the
-    /// maximum election timeout) plus the minimum election timeout. A transfer skips it.
+    /// Returns the minimum time from the leader's last append to an election: the leader lease
+    /// (`election_max`) plus `election_min`.
     pub(crate) fn silence_min(self) -> Duration {
         self.election_max + self.election_min
     }
@@ -229,7 +227,7 @@ pub enum StartError {
     NotBootstrapped {
         /// The member that refused.
         node: NodeId,
-        /// The reason that it gave.
+        /// The reason that the member gave.
         why: String,
     },
     /// This node lost its disk and would bootstrap a second cluster.
@@ -243,7 +241,7 @@ pub enum StartError {
     /// The cluster refused the join request.
     #[error("the cluster refused the join request: {why}")]
     NotJoined {
-        /// The reason that the cluster gave.
+        /// The reason for the refusal.
         why: String,
     },
     /// The TLS certificate was issued for another node, so peers would reject it.
@@ -258,7 +256,7 @@ pub enum StartError {
     /// The data directory cannot be used.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// A node that has run before has no log.
+    /// The data directory was used before, but its Raft log is missing.
     #[error("{} has no segment, but this node has run before: its log is missing", path.display())]
     LogMissing {
         /// The directory of the log.

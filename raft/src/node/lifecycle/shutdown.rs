@@ -22,11 +22,10 @@ pub enum StopReason {
     /// The log cannot be written. Entries that were not acknowledged may or may not be on disk.
     #[error("{0}")]
     Log(LogFailure),
-    /// The checkpoint of the lock table cannot be written. The log has everything, but a disk that
-    /// fails one write will fail others.
+    /// The checkpoint of the lock table cannot be written. No data is lost: the log is intact.
     #[error("the checkpoint of the lock table cannot be written: {0}")]
     Checkpoint(Arc<TableError>),
-    /// The disk history of the peers cannot be written.
+    /// The file that records the peers' disk histories cannot be written.
     #[error("the data directory cannot be written: {}", with_cause(.0))]
     DataDir(Arc<DataDirError>),
     /// openraft stopped with a fatal error.
@@ -40,19 +39,19 @@ pub enum StopReason {
     WrongDataDir {
         /// The id of this node.
         node: NodeId,
-        /// The peer that refused it.
+        /// The peer that rejected this node.
         peer: NodeId,
     },
     /// The node was removed from the cluster.
     #[error("this node was removed from the cluster")]
     Removed,
-    /// A peer has seen a later incarnation or a longer log of this node, or can still reach its
-    /// previous incarnation.
+    /// The data directory is an older copy or a clone: a peer has seen a later state of this node,
+    /// or can still reach the original.
     #[error(
         "node {peer} has seen a later state of this node, or reaches it on another machine: the data directory is an older copy or a clone"
     )]
     OlderCopy {
-        /// The peer that refused it.
+        /// The peer that rejected this node.
         peer: NodeId,
     },
 }
@@ -153,7 +152,7 @@ pub(crate) struct Resources {
     pub(crate) background: BackgroundTasks,
     pub(crate) checkpoints: SharedCheckpoints,
     pub(crate) log: LogStore,
-    /// Locked until everything else is closed.
+    /// Keeps the data directory locked until everything else is closed.
     pub(crate) _dir: DataDir,
 }
 

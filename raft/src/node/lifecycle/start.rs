@@ -58,10 +58,10 @@ impl Node {
         Self::start_with(config, environment, timing, Some(lock)).await
     }
 
-    /// Starts a node on a simulated machine.
+    /// Starts a node with the disk, network and clocks in `environment`, for simulation.
     ///
     /// # Errors
-    /// As [`Node::start`].
+    /// See [`Node::start`].
     pub async fn start_with(
         mut config: NodeConfig,
         environment: Environment,
@@ -291,7 +291,7 @@ fn start_checkpoints(
     Arc::new(Mutex::new(Some(checkpoints)))
 }
 
-/// A joining node has no id at first, and may be assigned one that its certificate does not name.
+/// Fails if the TLS certificate does not name this node's id, which a join may just have assigned.
 fn check_certificate(config: &NodeConfig, node: NodeId) -> Result<(), StartError> {
     if node == 0 || config.peer_security.is_own(node) {
         return Ok(());
@@ -316,7 +316,7 @@ async fn enrol(
     Ok(AddressBook::new(known))
 }
 
-/// Returns the peer addresses that a member sent.
+/// Joins or bootstraps a cluster if necessary. Returns the peer addresses learned from a member.
 async fn join_or_bootstrap(
     config: &mut NodeConfig,
     dir: &mut DataDir,

@@ -134,8 +134,7 @@ impl Storage {
     }
 }
 
-/// Returns whether the directory ever had a log. If it cannot be listed, opening the log reports
-/// why.
+/// Returns `true` if the directory contains a log segment, or cannot be listed.
 fn has_segments(disk: &dyn Disk, log: &Path) -> bool {
     disk.list(log).map_or(true, |names| {
         names

@@ -142,7 +142,7 @@ impl Admission for PeerAdmission {
     }
 }
 
-/// The admission of a node without a cluster: it has no peers.
+/// The admission policy of a node that has no cluster, and therefore no peers.
 #[derive(Debug, Default)]
 pub(crate) struct NoMembers {
     /// A peer that lists this node as a member of its cluster; 0 if there is none.

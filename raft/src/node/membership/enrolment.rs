@@ -31,8 +31,7 @@ use crate::peer::{
 
 const BOOTSTRAP_WITHIN: Duration = Duration::from_secs(2);
 
-/// Time for which a single initial member listens first. The members of an existing cluster would
-/// connect several times within it.
+/// Time for which a sole initial member listens for an existing cluster before it bootstraps.
 const LISTEN_ALONE: Duration = Duration::from_millis(1_500);
 
 /// Timeout of a join request. The member may have to wait for a leader.

@@ -21,7 +21,7 @@ pub(crate) struct HistoryStore {
     executor: Arc<dyn BlockingExecutor>,
     dir: PathBuf,
     known: Mutex<Known>,
-    /// The newest change that is on disk.
+    /// The number of the newest change that is saved on disk.
     saved: Arc<AtomicU64>,
     /// Held during a write, even if its caller is cancelled. A concurrent write would remove the
     /// temporary file that the first is about to rename, and the node would stop.
@@ -34,7 +34,7 @@ pub(crate) struct HistoryStore {
 struct Known {
     histories: PeerHistories,
     changes: u64,
-    /// The change that recorded the current start of each peer, unless it was read from disk.
+    /// For each peer, the number of the change that recorded its current incarnation, if any.
     starts: BTreeMap<NodeId, u64>,
 }
 
@@ -95,7 +95,7 @@ impl HistoryStore {
         self.known.lock().histories.earlier_start(node, history)
     }
 
-    /// Records that a committed entry is on a peer's disk. It is saved later.
+    /// Records in memory that a committed entry is durable on a peer's disk.
     pub(crate) fn synced(&self, node: NodeId, entry: LogIdRecord) {
         if self.change(|known| known.histories.synced(node, entry)) {
             self.news.notify_one();
@@ -150,7 +150,7 @@ impl HistoryStore {
         .await
     }
 
-    /// Applies `change` and counts it if it returns `true`. Returns its result.
+    /// Runs `change`, and increments the change counter if it returns `true`.
     fn change(&self, change: impl FnOnce(&mut Known) -> bool) -> bool {
         let mut known = self.known.lock();
         let is_changed = change(&mut known);

@@ -206,7 +206,7 @@ impl Leader<'_> {
         }
     }
 
-    /// Returns the node among `nodes` that should be the leader instead of this one.
+    /// Returns the node in `nodes` with the highest leader priority, if it exceeds this node's.
     fn preferred(&self, nodes: &BTreeSet<NodeId>) -> Option<NodeId> {
         let others = nodes.iter().copied().filter(|node| *node != self.state.id);
         let preferences = self.state.peers.preferences.borrow();
@@ -282,9 +282,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Waits until a majority of `voters` has stored the log as it is now, including the request
-    /// for the change. A node whose disk has just stalled still looks live, and a change that needs
-    /// such a node can be neither committed nor undone.
+    /// Waits until a majority of `voters` has stored the current log. A node whose disk has just
+    /// stalled still looks live, and a membership change that depends on it would get stuck.
     async fn await_stored_by(&self, voters: &BTreeSet<NodeId>) -> Result<(), String> {
         let last = self.raft.metrics().borrow_watched().last_log_index;
         let is_stored = |now: &RaftMetrics<TypeConfig>| {

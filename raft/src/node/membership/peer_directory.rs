@@ -13,7 +13,6 @@ use crate::peer::{AddressBook, Contact};
 /// filled from the configuration and from the addresses that members advertise.
 pub(crate) struct PeerDirectory {
     addresses: AddressBook,
-    /// The last handshake with each peer.
     contacts: Mutex<BTreeMap<NodeId, Contact>>,
     pub(crate) preferences: watch::Sender<Preferences>,
 }

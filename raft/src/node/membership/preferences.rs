@@ -15,7 +15,7 @@ use crate::peer::LEADER_PREFERENCE_DEFAULT;
 /// Minimum time between a leader change and a transfer to a preferred node.
 const WAIT_MIN: Duration = Duration::from_secs(30);
 const WAIT_MAX: Duration = Duration::from_mins(10);
-/// A preferred leader that is lost within this time after it took over doubles the wait.
+/// If a preferred leader fails within this time of taking over, the transfer backoff doubles.
 const STEADY_AFTER: Duration = Duration::from_mins(1);
 
 /// The leader priority of each peer, from 0 to 100.
@@ -41,7 +41,7 @@ impl Preferences {
         known.copied().unwrap_or(LEADER_PREFERENCE_DEFAULT)
     }
 
-    /// Returns the node with the highest priority among `nodes`, if that exceeds `own`.
+    /// Returns the node in `nodes` with the highest leader priority, if it exceeds `own`.
     pub(crate) fn above(&self, own: u8, nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
         let nodes = nodes.into_iter().filter(|node| self.of(*node) > own);
         nodes.max_by_key(|node| self.of(*node))

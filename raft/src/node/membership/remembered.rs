@@ -6,17 +6,17 @@ use crate::node::Node;
 /// leaves no state behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Remembered {
-    /// Nodes in the replicated member list.
+    /// Number of nodes in the replicated member list.
     pub members: usize,
-    /// Nodes with deduplication records.
+    /// Number of nodes with deduplication records.
     pub node_records: usize,
-    /// Peers that have completed a handshake.
+    /// Number of peers that have completed a handshake.
     pub contacts: usize,
-    /// Peers in the address book.
+    /// Number of peers in the address book.
     pub addresses: usize,
-    /// Peers with outbound connections.
+    /// Number of peers with outbound connections.
     pub connections: usize,
-    /// Peers with a stored disk history.
+    /// Number of peers with a stored disk history.
     pub disks: usize,
 }
 

@@ -1,7 +1,4 @@
-//! Runs listings one at a time, round-robin by identity.
-//!
-//! A listing of a large table takes milliseconds of CPU. An identity that requests many listings
-//! delays each other identity by only one.
+//! Runs list requests one at a time, round-robin by identity, so that no identity starves others.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -21,18 +18,18 @@ pub(crate) struct ListingQueue(Mutex<State>);
 struct State {
     is_running: bool,
     waiting: HashMap<IdentityId, VecDeque<oneshot::Sender<ListingPermit>>>,
-    /// The identities in `waiting`, each once, the next one first.
+    /// The round-robin order of the identities that have queued requests.
     order: VecDeque<IdentityId>,
 }
 
-/// The right to run one listing, until this is dropped.
+/// Permission to run one list request. Dropping it admits the next request.
 pub(crate) struct ListingPermit(Option<Arc<ListingQueue>>);
 
 impl ListingQueue {
-    /// Waits until this identity may run a listing.
+    /// Waits until this identity may run a list request.
     ///
     /// # Errors
-    /// [`NodeError::TooManyListings`] if [`WAITING_MAX`] of the identity wait already.
+    /// [`NodeError::TooManyListings`] if the identity already has [`WAITING_MAX`] queued.
     pub(crate) async fn acquire(
         self: &Arc<Self>,
         identity: &IdentityId,
@@ -48,7 +45,7 @@ impl ListingQueue {
         waiting.await.map_err(|_| NodeError::Stopping)
     }
 
-    /// Passes the permit to the next listing whose client is still connected.
+    /// Passes the permit to the next request whose client is still connected.
     fn release(self: &Arc<Self>) {
         loop {
             let Some(next) = self.0.lock().next() else {
@@ -83,7 +80,7 @@ impl State {
         Ok(waiting)
     }
 
-    /// Takes the next listing out of the queue. If there is none, the permit is free.
+    /// Dequeues the next request, or frees the permit if the queue is empty.
     fn next(&mut self) -> Option<oneshot::Sender<ListingPermit>> {
         while let Some(identity) = self.order.pop_front() {
             let Some(own) = self.waiting.get_mut(&identity) else {

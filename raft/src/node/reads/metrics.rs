@@ -50,21 +50,21 @@ impl Counters {
 /// leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeMetrics {
-    /// Locks that were granted.
+    /// Number of locks granted.
     pub grants: u64,
-    /// Grants that their clients released.
+    /// Number of locks released by their holders.
     pub releases: u64,
-    /// Grants whose leases have expired.
+    /// Number of locks whose leases expired.
     pub expiries: u64,
-    /// Grants that were force-released.
+    /// Number of locks that were force-released.
     pub forced_releases: u64,
-    /// Leader changes that this node has seen.
+    /// Number of leader changes that this node has seen.
     pub leader_changes: u64,
     /// Latency histogram of log syncs.
     pub syncs: Distribution,
-    /// The leases in the table.
+    /// Current number of leases in the lock table.
     pub leases: usize,
-    /// The waiters in the table.
+    /// Current number of requests waiting for a lock.
     pub waiters: usize,
     /// Name, current usage and maximum of each resource limit.
     pub limits: [(&'static str, usize, usize); 5],

@@ -25,7 +25,7 @@ type Done = oneshot::Sender<Result<(), NodeError>>;
 /// Lets reads wait until they are linearizable. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct ReadBarrier {
-    /// Bounded by the callers, each of which waits for its own result.
+    /// Unbounded, but each caller has only one read queued.
     reads: mpsc::UnboundedSender<Done>,
 }
 

@@ -3,11 +3,8 @@
 use crate::node::consensus::Raft;
 use crate::peer::PeerClient;
 
-/// Runs until consensus stops.
-///
-/// openraft waits before each request to a peer that it could not reach, and the next wait may
-/// begin before the reply to the first request is there. A peer that is back, and its clients,
-/// would wait up to three times more.
+/// Resets the backoff on each reconnect, until Raft stops. Otherwise replication to a peer that is
+/// back could be delayed by up to three more backoff periods.
 pub(crate) async fn run(raft: Raft, peers: PeerClient) {
     loop {
         peers.append_connected().await;

@@ -11,12 +11,10 @@ use crate::node::lifecycle::shutdown::SharedCheckpoints;
 
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
-/// A checkpoint is delayed by one period per this many changed records, so that records that change
-/// repeatedly are written once.
+/// A checkpoint is delayed by one period for every this many changed records, to batch writes.
 const RECORDS_PER_PERIOD: usize = 1_024;
 
-/// No further delay at this many changed records, because their list takes memory. The maximum
-/// delay is thus 16 s.
+/// The checkpoint delay stops growing at this many changed records (16 s), to bound memory.
 const RECORDS_MAX: usize = 16 * RECORDS_PER_PERIOD;
 
 /// Requests checkpoints until the last one covers everything that is applied, then waits for new

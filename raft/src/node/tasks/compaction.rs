@@ -12,12 +12,11 @@ use crate::node::consensus::Raft;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// A requested snapshot that does not exist after this time is requested again.
+/// Timeout after which a snapshot is requested again.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 
-/// Requests a snapshot when the log since the last one is longer than `log_bytes_kept`, and longer
-/// than that snapshot. So snapshots never cost more writes than the log does. openraft then purges
-/// the log.
+/// Requests a snapshot when the log written since the last snapshot exceeds both `log_bytes_kept`
+/// and that snapshot's size. openraft then purges the log.
 pub(crate) async fn run(
     mut applied: watch::Receiver<u64>,
     raft: Raft,

@@ -16,7 +16,7 @@ use crate::peer::PeerClient;
 /// intervals old.
 const EVERY: Duration = Duration::from_millis(500);
 
-/// Runs until the node stops. Does nothing while nothing is written to the log.
+/// Exchanges log positions with the peers until the node stops. Idle while the log is idle.
 pub(crate) async fn run(
     state: Arc<NodeState>,
     peers: PeerClient,

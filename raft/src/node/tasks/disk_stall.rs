@@ -17,8 +17,8 @@ use crate::node::state::NodeState;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// A write that is pending at this many further checks is stalled: 3 s. Checks are counted instead
-/// of time, so that a process that was suspended does not blame its disk.
+/// The disk counts as stalled if a write stays pending for this many checks (3 s). Counting checks
+/// instead of time avoids a false alarm after the process was suspended.
 const CHECKS_MAX: u32 = 6;
 
 /// Keeps [`NodeState::disk_stalled`] up to date. Sleeps while nothing is written.
@@ -70,7 +70,6 @@ pub(crate) async fn step_down(state: Arc<NodeState>, raft: Raft) {
     }
 }
 
-/// The write that was pending at the last check.
 #[derive(Default)]
 struct PendingWrite {
     id: Option<u64>,

@@ -7,10 +7,8 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::node::consensus::Raft;
 
-/// Runs until consensus stops.
-///
-/// openraft would send heartbeats on its ticks, which would then have to run five times as often on
-/// every node.
+/// Sends heartbeats until Raft stops. Leaving them to openraft would need five times as many ticks
+/// on every node.
 pub(crate) async fn run(raft: Raft, every: Duration) {
     let mut server_metrics = raft.server_metrics();
     loop {

@@ -7,8 +7,7 @@ use evermind_storage::log::LogStore;
 use crate::node::lifecycle::shutdown::StopReason;
 use crate::node::state::NodeState;
 
-/// Waits for a failure of the log. After one, nothing more is written: the entries that were not
-/// acknowledged may or may not be on disk.
+/// Waits for a log write to fail, then stops the node.
 pub(crate) async fn run(state: Arc<NodeState>, log: LogStore) {
     let failure = log.failed().await;
     state.shutdown.request(StopReason::Log(failure));

@@ -11,8 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::node::consensus::Raft;
 use crate::node::state::NodeState;
 
-/// Minimum interval between verifications. A receiver may fail for its own reasons ten times a
-/// second.
+/// Minimum interval between snapshot verifications. Transfers can fail ten times a second.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 
 /// Verifies the snapshot after each failed transfer. Runs until consensus stops.

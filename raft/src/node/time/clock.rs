@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-/// Maximum advance per reading. The excess is dropped, so that a clock jump cannot expire every
-/// lease.
+/// Maximum advance of cluster time per clock reading, so that a jump cannot expire every lease.
 const STEP_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum interval between the leader's clock readings: well below [`STEP_MAX`], so that
@@ -40,15 +39,14 @@ impl Clocks for SystemClocks {
     }
 }
 
-/// The clock of one term.
+/// The leader's source of cluster time during one term.
 ///
-/// - It never goes back: it starts at the applied cluster time and only moves forward.
-/// - It never runs ahead of real time, apart from oscillator drift. Between two readings it moves
-///   by what the monotonic clock moved, or less. It also follows the applied time, which the same
-///   kind of clock on another leader produced earlier.
+/// It starts at the applied cluster time and never goes back. Between two readings it advances by
+/// at most the elapsed monotonic time, or catches up with the applied time. So it never runs ahead
+/// of real time, apart from oscillator drift.
 #[derive(Debug)]
 pub(crate) struct TermClock {
-    /// The only term whose entries may carry its time.
+    /// The term in which this clock may timestamp entries.
     pub term: u64,
     /// Cluster time, in ns so that no reading drops a fraction of a millisecond.
     cluster: Duration,
@@ -57,8 +55,8 @@ pub(crate) struct TermClock {
 }
 
 impl TermClock {
-    /// Starts the clock of a term. Read `applied_ms` before `since_boot`: then the time between the
-    /// two readings is lost, not gained.
+    /// Starts the clock of a term. Read `applied_ms` before `since_boot`, so that it cannot run
+    /// ahead.
     pub(crate) fn anchor(term: u64, applied_ms: u64, since_boot: Duration) -> Self {
         evermind_lock::mutant!(ClockJumpsOnFailover: let applied_ms = applied_ms.max(u64::try_from(since_boot.as_millis()).unwrap_or(0)));
         Self {

@@ -33,13 +33,11 @@ impl ClusterClock {
         self.clocks.since_boot()
     }
 
-    /// Cluster time as of the newest applied entry, in ms.
     pub(crate) fn applied_ms(&self) -> u64 {
         self.applied_ms.load(Ordering::Acquire)
     }
 
-    /// Returns the time for an entry of `term`; `None` if this node does not lead in that term.
-    /// Every entry gets its time here.
+    /// Returns the timestamp for a new entry; `None` if this node is not the leader of `term`.
     pub(crate) fn stamp(&self, term: u64) -> Option<Stamp> {
         let mut clock = self.term.lock();
         let clock = clock.as_mut().filter(|clock| clock.term == term)?;
@@ -53,8 +51,7 @@ impl ClusterClock {
         })
     }
 
-    /// Starts the clock of the term in which this node leads, unless it runs already. `None` stops
-    /// it.
+    /// Starts the clock for the term that this node leads, if necessary. `None` stops the clock.
     pub(crate) fn set_term(&self, term: Option<u64>) {
         let mut clock = self.term.lock();
         match term {
@@ -74,12 +71,12 @@ impl ClusterClock {
         self.applied_ms.store(progress.now_ms, Ordering::Release);
     }
 
-    /// Records that log replay has finished. From now on, a date later than the table's is current.
+    /// Records that log replay has finished, so later entries carry current wall-clock times.
     pub(crate) fn caught_up(&self, table_wall_ms: u64) {
         self.wall.lock().start(table_wall_ms);
     }
 
-    /// Returns the wall-clock time in ms since 1970, limited by the cluster's: see [`WallClock`].
+    /// Returns the wall-clock time in ms since 1970, capped as described at [`WallClock`].
     pub(crate) fn wall_ms(&self) -> u64 {
         self.wall_ms_at(self.since_boot())
     }

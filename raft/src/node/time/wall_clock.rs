@@ -8,18 +8,17 @@ use std::time::Duration;
 
 use crate::log_throttle::LogThrottle;
 
-/// Maximum lead of a machine's date over the cluster's. Clocks set by NTP or by hand differ far
-/// less.
+/// Maximum time by which this machine's wall clock may be ahead of the cluster's.
 const AHEAD_MAX_MS: u64 = 3_600_000;
 
-/// A date further ahead is approached by slewing: the date runs 25 % faster than real time.
+/// The cluster's date catches up with a clock that is far ahead by running 25 % fast.
 const SLEW_DIVISOR: u64 = 4;
 
 /// This node's estimate of the cluster's date.
 #[derive(Debug, Default)]
 pub(crate) struct WallClock {
-    /// The newest date that was applied since this node caught up, and the monotonic clock then.
-    /// `None` if there is nothing to compare with, as when a whole cluster starts after months.
+    /// The newest date applied since this node caught up, and the monotonic time at which it was
+    /// applied. `None` if there is none yet.
     newest: Option<(u64, Duration)>,
     /// The table's date when this node caught up. Dates up to this one were replayed from the log.
     replayed_ms: Option<u64>,
@@ -32,7 +31,7 @@ impl WallClock {
         self.replayed_ms = Some(wall_ms);
     }
 
-    /// The newest date plus the time since.
+    /// Extrapolates the cluster's date from the newest applied date and the time elapsed since.
     fn expected_ms(&self, since_boot: Duration) -> Option<u64> {
         let (newest_ms, at) = self.newest?;
         Some(newest_ms.saturating_add(millis(since_boot.saturating_sub(at))))

@@ -5,13 +5,12 @@ use std::collections::VecDeque;
 /// Maximum number of stored timestamps: 2 MiB, or two minutes at peak load.
 const TIMES_MAX: usize = 131_072;
 
-/// The first fencing token of each ms that had a grant, and that cluster time. Tokens rise with
-/// time.
+/// For each millisecond with a grant: its first fencing token, and the cluster time.
 #[derive(Debug, Default)]
 pub(super) struct GrantTimes(VecDeque<(u64, u64)>);
 
 impl GrantTimes {
-    /// Must be called for every grant.
+    /// Records the time of a grant. Must be called for every grant.
     pub(super) fn note(&mut self, fencing_token: u64, at_ms: u64) {
         if self.0.back().is_some_and(|(_, last_ms)| *last_ms == at_ms) {
             return;
@@ -22,7 +21,7 @@ impl GrantTimes {
         self.0.push_back((fencing_token, at_ms));
     }
 
-    /// Returns `None` if the grant is older than all stored times.
+    /// Returns the cluster time of a grant; `None` if it is older than all stored times.
     pub(super) fn granted_ms(&self, fencing_token: u64) -> Option<u64> {
         let later = self.0.partition_point(|(first, _)| *first <= fencing_token);
         Some(self.0[later.checked_sub(1)?].1)

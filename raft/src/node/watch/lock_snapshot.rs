@@ -12,7 +12,8 @@ use crate::node::state::applied_index;
 use crate::node::{EventPosition, LockEventLog, Node};
 
 impl Node {
-    /// Returns the cluster id, which scopes event positions. A restore from a backup changes it.
+    /// Returns the cluster id. Event positions are valid only under this id, which a restore
+    /// changes.
     pub fn cluster_id(&self) -> ClusterId {
         let identity = &self.inner.peers.endpoint().identity;
         identity.cluster.unwrap_or_default()

@@ -11,12 +11,12 @@ const BYTES_MAX: usize = 32 << 20;
 /// Size of an event without its strings.
 const EVENT_BYTES: usize = 160;
 
-/// A position between two events, ordered like the log.
+/// A position in the stream of lock events, between two events. Ordered like the Raft log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EventPosition {
-    /// Log index of the event before this position.
+    /// Index of the Raft log entry that produced the preceding event.
     pub log_index: u64,
-    /// Number of that entry's events before this position.
+    /// Number of events of the entry `log_index` that precede this position.
     pub count: u32,
 }
 

@@ -61,12 +61,10 @@ pub(super) struct Subscribers {
     with_key_count: usize,
 }
 
-/// Signals by subscriber id.
 type Signals = HashMap<u64, Arc<Signal>>;
 
-/// The subscribers of one identity, by the length of their prefix in bytes and then by the prefix.
-/// An event costs one lookup for each length. Hashing a long key for each of 256 lengths would
-/// delay the entries that are applied.
+/// One identity's subscribers, grouped by prefix length and then by prefix. An event costs one
+/// lookup per length in use.
 #[derive(Debug, Default)]
 pub(super) struct ByPrefix(BTreeMap<usize, BTreeMap<Box<str>, Signals>>);
 
@@ -81,7 +79,7 @@ impl ByPrefix {
 }
 
 impl Subscribers {
-    /// Returns `true` if this identity, or an operator for `None`, may add a subscriber.
+    /// Returns `true` if `identity` (`None` for operators) is below its subscriber limits.
     pub(super) fn has_capacity(&self, identity: Option<&IdentityId>) -> bool {
         let Some(identity) = identity else {
             return self.all.len() < OPERATORS_MAX;
@@ -169,7 +167,7 @@ impl Subscribers {
         }
     }
 
-    /// Wakes all subscribers, which then find that the events after `position` are gone.
+    /// Wakes all subscribers after the events that follow `position` were discarded.
     pub(super) fn wake_all(&self, position: EventPosition) {
         let of_identity = self.of_identity.values();
         let of_identity = of_identity.flat_map(ByPrefix::signals);

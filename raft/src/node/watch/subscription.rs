@@ -11,7 +11,7 @@ use super::subscribers::Signal;
 use super::{LockEventLog, State};
 
 const BATCH_MAX: usize = 256;
-/// A batch stops after the event that exceeds this size.
+/// A batch is closed once it exceeds this size in bytes.
 const BATCH_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of events scanned per read. Log application is blocked during the scan.
 const SEARCH_MAX: usize = 4_096;
@@ -39,7 +39,7 @@ impl EventFilter {
     }
 }
 
-/// Events of a subscription.
+/// A batch of lock events, read from a [`Subscription`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventBatch {
     /// Events in log order, each with the position after it.
@@ -75,10 +75,11 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Subscribes from a position, or from the next event. The position may be ahead of this node.
+    /// Subscribes to the events after `after`, or to new events if it is `None`. The position may
+    /// be ahead of this node.
     ///
     /// # Errors
-    /// [`EventsLost`].
+    /// [`EventsLost`] if the events were evicted, or the subscriber limit is reached.
     pub fn new(
         log: &Arc<LockEventLog>,
         filter: EventFilter,
@@ -108,10 +109,10 @@ impl Subscription {
         })
     }
 
-    /// Returns the next events whose change `is_wanted`, without waiting; there may be none.
+    /// Returns the next events that `is_wanted` accepts, without waiting. The batch may be empty.
     ///
     /// # Errors
-    /// [`EventsLost::Gone`] if they were dropped before they were read.
+    /// [`EventsLost::Gone`] if unread events were evicted.
     pub fn read(
         &mut self,
         is_wanted: impl Fn(LockChange) -> bool,

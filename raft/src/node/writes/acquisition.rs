@@ -19,7 +19,7 @@ use super::operations::Answer;
 use crate::api::NodeError;
 use crate::node::state::NodeState;
 
-/// The first cluster version in which an acquire can have details: see [`evermind_lock::level`].
+/// The first cluster version that supports lock options and descriptions.
 const DETAILED: u8 = 2;
 
 /// An acquire in progress. Dropping it before [`Acquisition::delivered`] abandons it: the wait is
@@ -33,7 +33,7 @@ pub struct Acquisition {
 }
 
 enum Stage {
-    /// It was never submitted.
+    /// The request was refused before it was submitted.
     Refused(NodeError),
     Open {
         operation: OperationHandle,
@@ -101,8 +101,7 @@ impl Acquisition {
         }
     }
 
-    /// Resumes a wait that ended as `answer` although its client is still connected. `None` if it
-    /// cannot be resumed: see [`Resumable::resume`].
+    /// Requeues a wait that the cluster dropped with `answer`: see [`Resumable::resume`].
     fn resume(&self, state: &Arc<NodeState>, answer: &Answer) -> Option<OperationHandle> {
         let resumable = self.resumable.as_ref()?;
         let waited = state.clock.since_boot().saturating_sub(resumable.since);
@@ -113,7 +112,8 @@ impl Acquisition {
         self.submit(state, action, rest, send_within).ok()
     }
 
-    /// Waits until the lock is granted or refused. Cancel-safe. Call it until it has returned once.
+    /// Waits until the lock is granted or refused. Cancel-safe; do not call it again after it
+    /// returns.
     ///
     /// # Errors
     /// [`NodeError::NoLeader`] after 5 s without a leader, [`NodeError::Unknown`] if there is no

@@ -23,11 +23,11 @@ pub(crate) struct InflightLimit {
     freed: Notify,
 }
 
-/// One operation in flight, until this is dropped: when consensus has reported its result.
+/// Counts one operation as in flight. Dropped when Raft reports the operation's result.
 pub(crate) struct InflightPermit(Arc<InflightLimit>);
 
 impl InflightLimit {
-    /// Counts one more operation. Does not wait, so that a batch is sent whole.
+    /// Counts one more operation as in flight, even above the limit, so that a batch is not split.
     pub(crate) fn enter(self: &Arc<Self>) -> InflightPermit {
         self.inflight.fetch_add(1, Ordering::Relaxed);
         InflightPermit(Arc::clone(self))
@@ -37,7 +37,7 @@ impl InflightLimit {
         self.inflight.load(Ordering::Acquire) >= INFLIGHT_MAX
     }
 
-    /// Resolves when the count has fallen below the limit since this last resolved.
+    /// Waits until the number of in-flight operations drops below the limit.
     pub(crate) async fn freed(&self) {
         self.freed.notified().await;
     }

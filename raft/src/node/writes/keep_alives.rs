@@ -24,12 +24,12 @@ const BATCH_EVERY: Duration = Duration::from_millis(25);
 /// Maximum number of queued keep-alives. Further ones are rejected.
 const QUEUED_MAX: usize = 16 * KEEP_ALIVES_PER_ENTRY_MAX;
 
-/// Batches of this size mean some 300 keep-alives a second.
+/// A node counts as busy at this batch size, which is about 300 keep-alives per second.
 const BUSY_BATCH: usize = 8;
 
 type Request = ((KeyId, SessionId), oneshot::Sender<Answer>);
 
-/// The queue of a task that ends when this is dropped.
+/// The queue of the keep-alive batching task. Dropping it stops the task.
 pub(crate) struct KeepAlives {
     queue: mpsc::Sender<Request>,
     is_busy: Arc<AtomicBool>,
@@ -56,7 +56,7 @@ impl KeepAlives {
         Self { queue, is_busy }
     }
 
-    /// Returns the decision that this keep-alive would have had in an entry of its own.
+    /// Adds a keep-alive to the next batch, and returns its individual decision.
     pub(crate) async fn keep(&self, caller: KeyId, id: SessionId) -> Answer {
         let (sender, answer) = oneshot::channel();
         match self.queue.try_send(((caller, id), sender)) {

@@ -16,7 +16,7 @@ use crate::node::state::NodeState;
 
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Time after its wait window at which a request fails with an unknown outcome.
+/// A request fails with an unknown outcome this long after its waiting window has passed.
 const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct OperationHandle {
@@ -25,14 +25,13 @@ pub(crate) struct OperationHandle {
     answer: AnswerReceiver,
     leader_by: Instant,
     ends: Instant,
-    /// It was cancelled while it waited in a queue: a later grant is released.
+    /// True if the operation was cancelled while queued for a lock. A later grant is released.
     left_queue: bool,
 }
 
 impl OperationHandle {
-    /// Submits an operation that waits in a queue for up to `window`. It is sent until it is
-    /// answered, or for `send_within` if that is shorter. `attachment` makes the attachment of an
-    /// acquire from its id.
+    /// Submits an operation that may wait for a lock for up to `window`. It is resent until it is
+    /// decided, for at most `send_within`. `attachment` builds an acquire's attachment from its id.
     ///
     /// # Errors
     /// [`NodeError::NotUpgraded`], [`NodeError::TooManyOperations`] and [`NodeError::Stopping`].
@@ -66,7 +65,7 @@ impl OperationHandle {
         })
     }
 
-    /// Submits an operation that waits in no queue, and returns its decision.
+    /// Submits an operation that never waits for a lock, and returns its decision.
     pub(crate) async fn decide(state: &Arc<NodeState>, action: Action) -> Answer {
         Self::submit(state, action, Duration::ZERO, None, |_| None)?
             .decision()
@@ -84,8 +83,8 @@ impl OperationHandle {
     /// Waits for the decision. Cancel-safe.
     ///
     /// # Errors
-    /// [`NodeError::NoLeader`] if the operation was not proposed within [`LEADER_WAIT_MAX`],
-    /// [`NodeError::Unknown`] if it was, and has no decision [`UNKNOWN_AFTER`] after its window.
+    /// [`NodeError::NoLeader`] if the operation was not proposed within [`LEADER_WAIT_MAX`].
+    /// [`NodeError::Unknown`] if it is still undecided [`UNKNOWN_AFTER`] after its waiting window.
     pub(crate) async fn decision(&mut self) -> Answer {
         if let Ok(answer) = timeout_at(self.leader_by, &mut self.answer).await {
             return answer.map_err(|_| NodeError::Unknown)?;
@@ -125,8 +124,7 @@ impl OperationHandle {
         self.answer.try_recv().ok()
     }
 
-    /// Returns whether the operation had no effect, if [`decision`](Self::decision) returned
-    /// `answer`.
+    /// Returns `true` if the operation certainly had no effect, given its result `answer`.
     pub(crate) fn had_no_effect(&self, answer: &Result<Decision, NodeError>) -> bool {
         match answer {
             Err(NodeError::Unknown) => self.left_queue,

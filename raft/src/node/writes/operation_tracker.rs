@@ -1,4 +1,4 @@
-//! Submits operations to the proposer and answers them from this node's apply.
+//! Submits operations to the proposer, and answers them when this node applies their entries.
 
 use std::time::Duration;
 
@@ -18,8 +18,7 @@ const FORWARDED_MAX: usize = 4_096;
 
 #[derive(Clone)]
 pub(crate) struct Forwarded {
-    /// The term in which this node accepted it. In a later one it may be too old: only its origin
-    /// can tell.
+    /// The term in which this node accepted the command. It is not proposed in a later term.
     pub(crate) term: u64,
     pub(crate) command: Command,
 }
@@ -39,7 +38,6 @@ pub(crate) struct OperationTracker {
 pub(crate) struct ProposerQueue {
     /// Sequence numbers of this node's new operations.
     pub(crate) unsent: mpsc::UnboundedReceiver<u64>,
-    /// New commands of other nodes.
     pub(crate) forwarded: mpsc::Receiver<Forwarded>,
     /// Commands of other nodes that consensus rejected.
     pub(crate) rejected: mpsc::UnboundedReceiver<Forwarded>,
@@ -75,12 +73,11 @@ impl OperationTracker {
         self.operations.lock()
     }
 
-    /// Submits an operation, to be sent until `expires` (see
-    /// [`Clocks::since_boot`](crate::node::Clocks::since_boot)). `caller` receives its decision.
-    /// `attachment` makes the attachment of an acquire from its id.
+    /// Submits an operation, which is resent until `expires` (time since boot). `caller` receives
+    /// the decision. `attachment` builds an acquire's attachment from its id.
     ///
     /// # Errors
-    /// As [`Operations::open`].
+    /// See [`Operations::open`].
     pub(crate) fn submit(
         &self,
         action: Action,
@@ -98,7 +95,7 @@ impl OperationTracker {
         Ok(id)
     }
 
-    /// Submits a command of the node itself. It is sent until it is decided.
+    /// Submits an internal command, which is resent until it is decided.
     pub(crate) fn submit_internal(&self, action: Action) {
         let mut operations = self.lock();
         if operations.is_stopped() {
@@ -133,8 +130,7 @@ impl OperationTracker {
         self.forwarded.send(command).await.is_ok()
     }
 
-    /// Queues a forwarded command that consensus rejected. The reply to its origin said that the
-    /// command is accepted, so it is proposed again while this node leads.
+    /// Requeues a forwarded command that Raft rejected. Its sender was told that it is accepted.
     pub(crate) fn retry_forwarded(&self, command: Forwarded) {
         let _ = self.rejected.send(command);
     }

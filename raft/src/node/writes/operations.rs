@@ -41,16 +41,15 @@ pub(crate) type AnswerReceiver = oneshot::Receiver<Answer>;
 
 struct OpenOperation {
     action: Action,
-    /// `answered_below` when it was first sent. It only rises, so later sendings carry at least
-    /// this.
+    /// The value of `answered_below` at the first send. Resends carry at least this value.
     answered_below: u64,
-    /// The leader and time of the last sending. `None`: it is to be sent.
+    /// The target leader and time of the last send; `None` if the operation needs sending.
     sent: Option<(LeaderHint, Duration)>,
     sendings: u32,
-    /// An earlier sending may have reached a log.
+    /// True if an earlier send may have reached a Raft log.
     maybe_logged: bool,
-    /// The operation is not sent after this time, and counts as answered. `None` for internal
-    /// commands: dropping a disconnect would leave a lock without a client.
+    /// The deadline for sending the operation. `None` for internal commands, which are never
+    /// dropped.
     expires: Option<Duration>,
     caller: Option<oneshot::Sender<Answer>>,
     attachment: Option<Attachment>,
@@ -73,11 +72,9 @@ impl OpenOperation {
 /// An acquire that waits in a lock's queue.
 struct Wait {
     attachment: Attachment,
-    /// The API key of the request.
     key: KeyId,
     caller: oneshot::Sender<Answer>,
-    /// The end of the wait may have been missed: a snapshot was installed, or the decision answered
-    /// a repeated sending.
+    /// True if the wait's outcome may have been missed, after a snapshot or a deduplicated resend.
     is_unconfirmed: bool,
 }
 
@@ -89,12 +86,11 @@ pub(crate) struct Operations {
     answered_below: u64,
     /// `open[i]` has the sequence number `answered_below + i`; `None` if it is answered.
     open: VecDeque<Option<OpenOperation>>,
-    /// Internal commands that do not fit in `open`. Bounded: each stems from an admitted client,
-    /// and no client is admitted while `open` is full.
+    /// Internal commands that do not fit in `open`. Bounded, as no client is admitted meanwhile.
     internal: VecDeque<Action>,
     waits: HashMap<u64, Wait>,
     cancelled: BTreeMap<u64, Attachment>,
-    /// An upper bound of the unconfirmed `waits`.
+    /// An upper bound on the number of `waits` with `is_unconfirmed` set.
     unconfirmed: usize,
     is_stopped: bool,
 }
@@ -114,10 +110,10 @@ impl Operations {
         }
     }
 
-    /// Opens an operation for `caller`, to be sent until `expires`.
+    /// Registers a pending operation for `caller`, to be sent until `expires`.
     ///
     /// # Errors
-    /// [`NodeError::TooManyOperations`] if [`OPEN_OPERATIONS_MAX`] are open,
+    /// [`NodeError::TooManyOperations`] if [`OPEN_OPERATIONS_MAX`] are pending,
     /// [`NodeError::Stopping`] after [`stop`](Self::stop).
     pub(crate) fn open(
         &mut self,
@@ -135,8 +131,7 @@ impl Operations {
         }
     }
 
-    /// Opens an internal command, even if the limit for clients is reached. Returns `None` if it
-    /// was queued until there is capacity.
+    /// Registers an internal command. Returns `None` if it was queued until there is capacity.
     pub(crate) fn open_internal(&mut self, action: Action) -> Option<OpId> {
         self.internal.push_back(action);
         self.open_next_internal()
@@ -216,19 +211,18 @@ impl Operations {
         !self.open.is_empty()
     }
 
-    /// Returns whether an operation was sent to a leader and has no decision yet.
     pub(crate) fn is_sent(&mut self, sequence: u64) -> bool {
         self.slot(sequence).is_some_and(|open| open.sent.is_some())
     }
 
-    /// Records that the last sending did not reach a log.
+    /// Records that the last send certainly did not reach a Raft log.
     pub(crate) fn sending_rejected(&mut self, sequence: u64) {
         if let Some(open) = self.slot(sequence) {
             open.sent = None;
         }
     }
 
-    /// Records that the last sending is lost, and may have reached a log.
+    /// Records that the last send got no reply, but may have reached a Raft log.
     pub(crate) fn sending_lost(&mut self, sequence: u64) {
         if let Some(open) = self.slot(sequence) {
             open.sent = None;
@@ -236,8 +230,8 @@ impl Operations {
         }
     }
 
-    /// Returns the operations to send now, in order: those that were never sent, those sent to
-    /// another leader, and those whose decision is overdue. Ends the expired ones.
+    /// Returns the operations to send now, in order: unsent, sent to another leader, or overdue.
+    /// Removes expired operations.
     pub(crate) fn due(&mut self, leader: LeaderHint, now: Duration) -> Vec<u64> {
         let base = self.answered_below;
         let resend_max = match leader {
@@ -303,8 +297,8 @@ impl Operations {
         None
     }
 
-    /// Takes the acquires that were cancelled before their decision and may have taken effect
-    /// unseen.
+    /// Removes and returns the cancelled acquires that may have taken effect without this node
+    /// noticing.
     pub(crate) fn take_cancelled(&mut self) -> Vec<Attachment> {
         std::mem::take(&mut self.cancelled).into_values().collect()
     }

@@ -139,9 +139,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Returns the operations to send or resend now, and empties the queue. Queued operations are open,
-/// so they are due too. Leaving them in the queue would let it grow while the in-flight limit is
-/// reached.
+/// Returns the operations to send or resend now. Also drains the queue of new operations, which
+/// would otherwise grow while the in-flight limit is reached.
 fn due(state: &NodeState, queue: &mut ProposerQueue) -> Vec<u64> {
     while queue.unsent.try_recv().is_ok() {}
     let mut operations = state.operations.lock();
@@ -170,10 +169,10 @@ async fn propose_forwarded(
     propose(state, raft, term, command, on_result).await;
 }
 
-/// Proposes a command with the current time. Returns `false` if it is certainly not in the log.
+/// Timestamps and proposes a command. Returns `false` if it is certainly not in the log.
 ///
-/// `on_result` is called when the entry is applied, or will not be by this leader, with whether
-/// consensus rejected the command. It is dropped without a call if consensus ends.
+/// `on_result` is called when the proposal finishes, with `true` if Raft rejected it. It is not
+/// called if Raft stops.
 pub(crate) async fn propose(
     state: &NodeState,
     raft: &Raft,

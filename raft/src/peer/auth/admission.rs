@@ -29,7 +29,7 @@ pub enum PeerRejection {
     /// it is a copy of the directory of a node that still runs.
     #[error("its data directory is an older copy of the directory that it last used")]
     OlderCopy,
-    /// The incarnation is implausibly high.
+    /// The node's incarnation (start count) is implausibly high.
     #[error("its incarnation is implausible")]
     StartRefused,
     /// The node is not in the list of members.
@@ -53,8 +53,7 @@ pub enum PeerRejection {
 }
 
 impl PeerRejection {
-    /// Returns `true` if this reason stops the rejected node. Only an authenticated member may send
-    /// it.
+    /// Returns `true` if this rejection stops the node. Only an authenticated member may send it.
     pub(crate) fn is_final(self) -> bool {
         matches!(self, Self::DiskRefused | Self::OlderCopy | Self::Removed)
     }
@@ -67,8 +66,8 @@ pub trait Admission: Send + Sync + 'static {
     /// be durable before this returns.
     fn admit<'a>(&'a self, peer: &'a Contact) -> BoxFuture<'a, Result<(), PeerRejection>>;
 
-    /// Returns the random id of the last admitted incarnation, if the peer is a different
-    /// incarnation of the same data directory.
+    /// If the peer has restarted since it was last admitted, returns the random id of its previous
+    /// start.
     fn earlier_start(&self, _peer: &Contact) -> Option<u128> {
         None
     }

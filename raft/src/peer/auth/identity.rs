@@ -32,7 +32,6 @@ impl Secret {
         self
     }
 
-    /// Returns the secret that this node authenticates with.
     pub(crate) fn first(&self) -> &[u8] {
         &self.first
     }

@@ -95,7 +95,7 @@ impl JoinToken {
         self.terms.replaces
     }
 
-    /// Completes a decoded token: see [`JoinTerms::replaces`].
+    /// Sets [`JoinTerms::replaces`], which the token's encoding omits.
     pub(crate) fn with(mut self, replaces: Replaces) -> Self {
         self.terms.replaces = replaces;
         self
@@ -117,7 +117,7 @@ fn mac(key: &[u8], terms: &JoinTerms) -> Hmac<Sha256> {
     mac
 }
 
-/// Omits the proof, which is the secret part.
+/// Omits the token's HMAC, which is secret.
 impl fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("JoinToken").field(&self.terms).finish()

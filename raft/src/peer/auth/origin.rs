@@ -86,7 +86,7 @@ pub(crate) fn check_vote(from: NodeId, vote: &Vote) -> Result<(), &'static str> 
     }
 }
 
-/// Returns whether a cluster in term `known` can have reached `term`.
+/// Returns `true` if a cluster in term `known` could have advanced to `term`.
 pub(crate) fn is_plausible(term: u64, known: u64) -> bool {
     term.saturating_sub(known) <= TERM_STEP_MAX
 }

@@ -16,8 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::frame::frame;
 use super::messages::{Kind, MessageError};
 
-/// A longer request is split into several. Far below the largest frame, because the last entry may
-/// exceed it.
+/// Append requests above this size are split. Far below the frame limit, which leaves a margin.
 const APPEND_BYTES: usize = 4 << 20;
 
 #[derive(Serialize, Deserialize)]
@@ -28,8 +27,7 @@ struct AppendHead {
     entries: u32,
 }
 
-/// Returns the frames of an append request. There is more than one only if it is long; each is then
-/// a request of its own that continues the one before.
+/// Encodes an append request. A large request is split into consecutive requests, one per frame.
 pub(crate) fn append_frames(
     stream: u64,
     request: &AppendEntriesRequest<TypeConfig>,
@@ -57,7 +55,7 @@ pub(crate) fn append_frames(
     }
 }
 
-/// Returns the body of an append frame with the whole request, for a call.
+/// Encodes a whole append request as one frame body, for the control connection.
 pub(crate) fn append_body(request: &AppendEntriesRequest<TypeConfig>) -> Vec<u8> {
     let mut entries = Vec::new();
     for entry in &request.entries {

@@ -6,7 +6,6 @@ use std::task::Poll;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// The length prefix: `u32`, little endian.
 pub(crate) const PREFIX_BYTES: usize = 4;
 /// Maximum buffer growth beyond the received bytes. An untrusted length must not size an
 /// allocation.
@@ -86,7 +85,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             .is_ok_and(|wanted| wanted > PREFIX_BYTES && self.buffer.len() >= wanted)
     }
 
-    /// The bytes that the next frame needs in the buffer, with its length, as far as that is known.
+    /// Returns the size of the next frame with its length prefix, or the prefix size if still
+    /// unknown.
     fn wanted(&self) -> Result<usize, FrameError> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX_BYTES>() else {
             return Ok(PREFIX_BYTES);

@@ -1,4 +1,4 @@
-//! Writes the frames of a connection, as many as possible at once.
+//! Writes the frames of a connection, batching them into few system calls.
 
 use std::io;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ async fn drain<W: AsyncWrite + Unpin>(
     stream.shutdown().await
 }
 
-/// The timeout applies to each write, so a slow connection survives while it makes progress.
+/// Writes to the stream. The timeout applies to each partial write, so a slow link survives.
 async fn write<W: AsyncWrite + Unpin>(
     stream: &mut W,
     mut bytes: &[u8],

@@ -105,7 +105,6 @@ pub(crate) struct CallFrame {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
-    /// The body of an append frame.
     Append(Vec<u8>),
     Vote(Ballot),
     PreVote(Ballot),
@@ -173,7 +172,6 @@ impl From<TransferLeaderRequest<TypeConfig>> for Call {
     }
 }
 
-/// The reply to a [`CallFrame`] with the same id.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ReplyFrame {
     pub id: u64,
@@ -192,7 +190,6 @@ pub(crate) enum Reply {
     ReadIndex(Result<LogIdRecord, Option<NodeId>>),
     Failed(String),
     HandOver(Result<(), Option<NodeId>>),
-    /// Acknowledges a notification.
     Noted,
 }
 
@@ -325,17 +322,15 @@ impl From<Result<StreamAppendResult<TypeConfig>, HandlerError>> for AppendResult
     }
 }
 
-/// A forwarded command, as it is sent.
 #[derive(Serialize)]
 pub(crate) struct ForwardRef<'a> {
     pub id: u64,
-    /// The newest [`Forwarded::clock_ms`] or pong that the sender has seen. It bounds the command's
-    /// time in transit.
+    /// The newest reading of the leader's connection clock that the sender has received. It bounds
+    /// the command's time in transit.
     pub heard_ms: u64,
     pub command: &'a Command,
 }
 
-/// A forwarded command, as it is received.
 #[derive(Deserialize)]
 pub(crate) struct Forward {
     pub id: u64,
@@ -343,8 +338,7 @@ pub(crate) struct Forward {
     pub command: Command,
 }
 
-/// The reply to a [`Forward`] with the same id. An accepted one also answers all earlier ones that
-/// have no reply.
+/// The reply to the [`Forward`] with the same id. An acceptance also covers all earlier commands.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Forwarded {
     pub id: u64,
@@ -390,11 +384,11 @@ impl SnapshotBegin {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum SnapshotReply {
-    /// The number of bytes that are written.
+    /// The number of snapshot bytes written so far.
     Received(u64),
-    /// It is complete, and being installed.
+    /// The snapshot is complete, and is being installed.
     Installing,
-    /// It is installed, or was rejected because of this higher vote.
+    /// The snapshot was installed, or was rejected because the receiver has this higher vote.
     Done(VoteRecord),
     Failed(String),
 }

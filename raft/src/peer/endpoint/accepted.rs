@@ -8,8 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::peer::purpose::Purpose;
 
-/// The last connection of each peer for each purpose. If a peer opens another one, it has given up
-/// the one before, even if this side has not noticed.
+/// The newest inbound connection per peer and purpose. A new connection replaces the previous one.
 #[derive(Debug, Default)]
 pub(crate) struct AcceptedConnections(Mutex<BTreeMap<(NodeId, Purpose), CancellationToken>>);
 

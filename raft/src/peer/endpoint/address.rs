@@ -7,8 +7,8 @@ use std::sync::Arc;
 use evermind_lock::command::NodeId;
 use parking_lot::RwLock;
 
-/// The `host:port` of each node. Clones share their entries, which can change at any time. It
-/// also has the IP addresses at which each node was last found, for times when DNS fails.
+/// The `host:port` of each node, and its last known IP addresses in case DNS fails. Clones share
+/// their entries.
 #[derive(Debug, Clone, Default)]
 pub struct AddressBook {
     entries: Arc<RwLock<BTreeMap<NodeId, Addresses>>>,

@@ -17,15 +17,15 @@ use tokio::time::sleep;
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
-/// The longest delay of a notice, and so of the events and local reads of a follower.
+/// Maximum delay of a commit notice, and thus of a follower's events and stale reads.
 const DELAY_MAX: Duration = Duration::from_millis(5);
 
-/// For each append stream, its follower and the newest entry whose commit that follower waits for.
+/// For each append stream: the follower, and the newest log index whose commit it is waiting for.
 #[derive(Default)]
 pub(crate) struct CommitNotices(Mutex<Vec<(NodeId, watch::Sender<u64>)>>);
 
 impl CommitNotices {
-    /// Reports the commit of `log_index` without delay to each follower that `waits` for it.
+    /// Sends the commit notice for `log_index` immediately to the followers selected by `waits`.
     pub(crate) fn hurry(&self, log_index: u64, waits: impl Fn(NodeId) -> bool) {
         let mut streams = self.0.lock();
         streams.retain(|(_, awaited)| !awaited.is_closed());
@@ -34,7 +34,7 @@ impl CommitNotices {
         }
     }
 
-    /// Returns `requests` without the notices that a later request has replaced.
+    /// Filters `requests`, dropping commit notices that a later request supersedes.
     pub(crate) fn coalesce<S>(
         &self,
         follower: NodeId,
@@ -61,8 +61,7 @@ impl CommitNotices {
 struct Coalescer<S> {
     requests: Fuse<S>,
     awaited: watch::Receiver<u64>,
-    /// The commit index of the last request. `None` before the first one, which may be a probe and
-    /// never waits.
+    /// The commit index in the last request sent. `None` before the first, which is never delayed.
     reported: Option<u64>,
 }
 

@@ -21,14 +21,13 @@ pub struct PeerConfig {
     pub keepalive: Duration,
     /// An accepted connection is closed when nothing has arrived for this long.
     pub idle: Duration,
-    /// Idle timeout of forward connections, and the maximum transit time of a command. Longer than
-    /// `keepalive`. Equal in every profile, because outcomes are kept for as long as a late
-    /// duplicate can arrive.
+    /// Idle timeout of forward connections, and the maximum transit time of a command. Must exceed
+    /// `keepalive`. Equal in every profile, because deduplication depends on it.
     pub forward_idle: Duration,
     /// A connection is closed when a write makes no progress for this long.
     pub write: Duration,
-    /// An append stream fails when a reply is due and none has come for this long. Longer than a
-    /// stall of the follower's disk: after a failure the same entries would be sent again.
+    /// Timeout for the reply to an append request. Long enough to outlast a disk stall on the
+    /// follower.
     pub append_idle: Duration,
     /// A snapshot fails when it makes no progress for this long.
     pub snapshot_idle: Duration,

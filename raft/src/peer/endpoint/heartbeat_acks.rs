@@ -12,7 +12,7 @@ const UNREAD_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Heartbeat {
-    /// A counter, not a time: two readings of a clock can be equal.
+    /// The heartbeat's sequence number. Timestamps would not be unique.
     number: u64,
     peer: NodeId,
     term: u64,
@@ -34,7 +34,7 @@ impl Default for HeartbeatAcks {
 }
 
 impl HeartbeatAcks {
-    /// Must be called before the heartbeat is sent.
+    /// Numbers a heartbeat. Must be called before the heartbeat is sent.
     pub(crate) fn begin(&self, peer: NodeId, term: u64) -> Heartbeat {
         let number = self.next_number.fetch_add(1, Ordering::SeqCst);
         Heartbeat { number, peer, term }
@@ -60,8 +60,8 @@ pub(crate) struct FreshAcks {
 }
 
 impl FreshAcks {
-    /// Waits for a peer that accepts this node as the leader of `term`. `None` if the node has
-    /// stopped.
+    /// Waits for a heartbeat acknowledgement in `term`, and returns the peer. `None` after
+    /// shutdown.
     pub(crate) async fn next(&mut self, term: u64) -> Option<NodeId> {
         loop {
             match self.acknowledged.recv().await {

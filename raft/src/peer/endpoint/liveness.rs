@@ -43,7 +43,7 @@ impl Liveness {
 #[derive(Clone)]
 pub(crate) struct LivenessRecorder {
     epoch: Instant,
-    /// Since `epoch`.
+    /// Time of the last frame, in microseconds since `epoch`.
     micros: Arc<AtomicU64>,
 }
 

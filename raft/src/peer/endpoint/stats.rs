@@ -17,7 +17,7 @@ pub struct PeerStats {
     warnings: LogThrottle,
 }
 
-/// [`PeerStats`] at one moment.
+/// The values of the [`PeerStats`] counters at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StatsSnapshot {
     /// Accepted connections whose handshake was completed.

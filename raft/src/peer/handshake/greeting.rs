@@ -20,7 +20,6 @@ const HEAD_BYTES: usize = MAGIC.len() + 2;
 /// Maximum size of a node's self-description.
 const INFO_BYTES_MAX: usize = 2_048;
 
-/// The first message of each side.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
     pub(crate) cluster: Option<ClusterId>,
@@ -91,16 +90,14 @@ impl Hello {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum HandshakeMessage {
-    /// The first message of either side.
     Hello(Box<Hello>),
-    /// The dialer proves the secret.
     Proof([u8; 32]),
-    /// The decision of a side that has verified a proof, with its own proof.
+    /// Accepts or rejects the other side after verifying its proof. Carries the sender's own proof.
     Verdict {
         refusal: Option<PeerRejection>,
         proof: [u8; 32],
     },
-    /// A refusal before anything was proved.
+    /// A rejection before authentication.
     Refused(PeerRejection),
 }
 

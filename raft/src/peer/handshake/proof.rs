@@ -25,13 +25,12 @@ impl Role {
     }
 }
 
-/// Both greetings as they were sent, byte for byte. A proof is an HMAC over them, with both nonces,
-/// and over the label of its role and the decision. So it is valid for one step of one connection.
+/// The exact bytes of both greetings. A proof is an HMAC over these bytes, its role and the
+/// verdict, so it is valid for only one step of one connection.
 pub(super) struct Transcript {
     pub(super) dialer: Vec<u8>,
     pub(super) acceptor: Vec<u8>,
-    /// With TLS the proofs also cover its session. So they cannot be passed on from one session to
-    /// another by someone who has a valid certificate, but not the secret.
+    /// The TLS channel binding, which prevents relaying a proof from one session to another.
     pub(super) binding: Option<[u8; 32]>,
 }
 
@@ -61,8 +60,8 @@ impl Transcript {
         })
     }
 
-    /// Checks the proof of `role` in constant time. Returns the key that was proved, or an error if
-    /// none of the accepted ones was. Without a secret every proof is accepted.
+    /// Verifies the proof of `role` in constant time, and returns the secret that matches. Without
+    /// a secret, every proof is accepted.
     pub(super) fn verify<'a>(
         &self,
         secret: Option<&'a Secret>,

@@ -94,8 +94,7 @@ pub(super) async fn run(
     }
 }
 
-/// Serves one stream. Returns the first request of the next one. A stream ends before the next
-/// begins, so that its last appends cannot interfere.
+/// Serves one append stream to its end. Returns the first request of the next stream.
 async fn serve_stream(
     from: NodeId,
     handler: &dyn PeerHandler,

@@ -68,8 +68,8 @@ impl From<AnswerError> for InboundError {
 }
 
 impl InboundConnection {
-    /// Serves the peer until the connection ends. Reading, handling and writing are one task. If it
-    /// is dropped, all requests of the peer are dropped too.
+    /// Serves the peer until the connection closes. Dropping the future cancels the peer's
+    /// requests.
     pub(super) async fn run(
         self,
         purpose: Purpose,
@@ -188,7 +188,7 @@ fn read_call(from: NodeId, body: &[u8]) -> Result<CallFrame, MessageError> {
     Ok(frame)
 }
 
-/// A peer that respects the limits never finds the queue full.
+/// Queues a request. Fails if the queue is full, which means that the peer exceeded its limit.
 fn enqueue<T>(queue: &mpsc::Sender<T>, item: T) -> Result<(), MessageError> {
     queue.try_send(item).map_err(|_| MessageError::TooMuch)
 }
@@ -217,8 +217,7 @@ struct Receiver {
 }
 
 impl Receiver {
-    /// Reads frames and hands them to `on_frame`. Never waits for the handler, so pings are
-    /// answered however busy that is.
+    /// Reads frames and passes them to `on_frame`. Answers pings even while the handler is busy.
     async fn run(
         mut self,
         on_frame: impl Fn(Kind, Bytes) -> Result<(), MessageError>,

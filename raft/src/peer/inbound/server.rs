@@ -33,9 +33,8 @@ pub struct PeerServer {
     _task: Task,
 }
 
-/// Serves peers from `listener` until the returned server is dropped. [`CONNECTIONS_MAX`]
-/// authenticated connections and [`UNAUTHENTICATED_CONNECTIONS_MAX`] others can be open; of the
-/// latter, a further one replaces the oldest.
+/// Serves peers from `listener` until the returned server is dropped. Allows [`CONNECTIONS_MAX`]
+/// authenticated connections, and [`UNAUTHENTICATED_CONNECTIONS_MAX`] in their handshake.
 ///
 /// # Panics
 /// Outside of a tokio runtime.
@@ -57,7 +56,7 @@ pub fn serve(
 struct Server {
     endpoint: Arc<PeerEndpoint>,
     handler: Arc<dyn PeerHandler>,
-    /// For authenticated connections.
+    /// Limits the number of authenticated connections.
     permits: Arc<Semaphore>,
 }
 

@@ -23,13 +23,11 @@ pub(super) struct UnauthenticatedConnections {
 #[derive(Debug, Default)]
 struct State {
     next: u64,
-    /// In the order of arrival.
     open: BTreeMap<u64, (IpAddr, CancellationToken)>,
-    /// The addresses from which peers have authenticated.
     peer_addresses: Vec<IpAddr>,
 }
 
-/// One connection, until this is dropped.
+/// A registered unauthenticated connection. Dropping it frees its slot.
 #[derive(Debug)]
 pub(super) struct UnauthenticatedConnection {
     all: Arc<UnauthenticatedConnections>,
@@ -48,7 +46,7 @@ impl UnauthenticatedConnections {
         }
     }
 
-    /// Adds a connection. Returns whether it replaced another one.
+    /// Registers a connection. Also returns `true` if it evicted another connection.
     pub(super) fn enter(self: &Arc<Self>, from: IpAddr) -> (UnauthenticatedConnection, bool) {
         let mut state = self.state.lock();
         let has_replaced = state.make_room(from, self.max, self.max_per_address);

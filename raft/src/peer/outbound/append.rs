@@ -18,8 +18,8 @@ use crate::peer::codec::messages::{AppendReply, AppendResult, Kind, MessageError
 use crate::peer::limits::{APPEND_BYTES_IN_FLIGHT_MAX, APPENDS_IN_FLIGHT_MAX};
 use crate::peer::purpose::Purpose;
 
-/// The sending side of an append connection. Its streams follow each other. If one is dropped, its
-/// remaining replies are ignored when they arrive.
+/// The sending side of an append connection. It carries one stream at a time, and ignores late
+/// replies to a dropped stream.
 pub(in crate::peer) struct Appends {
     requests: RequestSender,
     request_permits: Arc<Semaphore>,
@@ -145,11 +145,9 @@ struct Pipeline<S> {
     replies: mpsc::UnboundedReceiver<AppendResult>,
     /// `None` once the input is exhausted.
     input: Option<S>,
-    /// The remaining frames of a request that was split.
     unsent: VecDeque<Vec<u8>>,
     /// The right to send one frame.
     permit: Option<OwnedSemaphorePermit>,
-    /// The number of frames without a reply.
     outstanding: usize,
     /// When the last reply arrived, or the first outstanding frame was sent.
     progress_at: Instant,

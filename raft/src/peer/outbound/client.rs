@@ -82,12 +82,11 @@ impl PeerClient {
         failure.await.map_or(Ok(()), Err)
     }
 
-    /// Sends a command to the leader on the current connection. Does not wait for a connection,
-    /// because the command could expire meanwhile.
+    /// Sends a command to the leader without waiting for a connection. Calls `on_failure` if the
+    /// command was sent but not accepted.
     ///
     /// # Errors
-    /// If the command was not sent. If it was sent and not accepted, `on_failure` is called
-    /// instead.
+    /// If the command was not sent.
     pub fn forward_now(
         &self,
         node: NodeId,
@@ -147,7 +146,6 @@ impl PeerClient {
         }
     }
 
-    /// Starts to connect to a node, if that has not begun.
     pub(crate) fn connect(&self, node: NodeId) {
         self.peer(node);
     }
@@ -168,8 +166,7 @@ impl PeerClient {
         self.endpoint().last_heard(node)
     }
 
-    /// Resolves when an append connection to any peer has come up since this last resolved. One
-    /// caller at a time.
+    /// Waits until an append connection to any peer is established. Supports one caller at a time.
     pub async fn append_connected(&self) {
         self.endpoint().append_connected.notified().await;
     }

@@ -24,14 +24,13 @@ use crate::peer::endpoint::stats::PeerStats;
 use crate::peer::purpose::Purpose;
 use crate::peer::transport::PeerStream;
 
-/// The requests and replies of one purpose.
+/// The protocol of one kind of outbound connection.
 pub(in crate::peer) trait OutboundProtocol: Send + Sync + 'static {
     const PURPOSE: Purpose;
     const QUEUE_FRAMES: usize;
     fn open(requests: RequestSender) -> Self;
     /// Called after `open`. Frames sent here precede all others.
     fn on_open(&self, _endpoint: &PeerEndpoint, _peer: &Contact) {}
-    /// Returns `true` if a reply is outstanding.
     fn is_waiting(&self) -> bool;
     fn on_pong(&self, _body: &[u8]) -> Result<(), MessageError> {
         Ok(())
@@ -159,7 +158,6 @@ impl<P: OutboundProtocol> Drop for CloseOnDrop<P> {
     }
 }
 
-/// Reads frames, and notices a silent peer.
 struct Receiver<'a, R> {
     reader: FrameReader<R>,
     writer: FrameWriter,

@@ -16,7 +16,6 @@ use crate::peer::limits::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX};
 use crate::peer::purpose::Purpose;
 use crate::peer::transport::{PeerStream, Side};
 
-/// An authenticated stream, and the peer at its other end.
 type Authenticated = (
     FrameReader<ReadHalf<PeerStream>>,
     WriteHalf<PeerStream>,

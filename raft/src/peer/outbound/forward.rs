@@ -45,7 +45,7 @@ pub(super) struct Forwards {
     /// Unacknowledged commands by id. `None` once the connection has closed.
     in_flight: Mutex<Option<BTreeMap<u64, OnFailure>>>,
     next_id: AtomicU64,
-    /// The leader's newest reading of the connection's clock.
+    /// The newest reading of the leader's connection clock, in ms.
     heard_ms: AtomicU64,
 }
 

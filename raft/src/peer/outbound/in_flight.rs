@@ -68,8 +68,7 @@ impl<T> InFlight<T> {
     }
 }
 
-/// A request in flight. It counts until its reply arrives, even if this is dropped: the peer still
-/// has it in its queue.
+/// A request in flight. It counts towards the limit until its reply arrives, even if dropped.
 pub(super) struct InFlightRequest<T> {
     pub(super) id: u64,
     reply: oneshot::Receiver<T>,

@@ -32,7 +32,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum backoff. `node::tasks::backoff` resets it when the peer reconnects.
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
-/// Creates a network per peer. `S` is the type of its snapshots.
+/// Creates openraft's network client for each peer. `S` is the snapshot type.
 pub struct PeerNetworkFactory<S> {
     client: PeerClient,
     snapshots: PhantomData<fn() -> S>,
@@ -73,7 +73,7 @@ impl<S: SnapshotSource> RaftNetworkFactory<TypeConfig> for PeerNetworkFactory<S>
     }
 }
 
-/// One peer, as openraft sees it.
+/// openraft's network client for one peer.
 pub struct PeerNetwork<S> {
     client: PeerClient,
     peer: Arc<Peer>,
@@ -127,8 +127,8 @@ impl<S: SnapshotSource> PeerNetwork<S> {
         }
     }
 
-    /// Reports that the peer's log lacks an acknowledged entry. openraft must not see the conflict:
-    /// it would search for the last common entry, and the peer must not take part at all.
+    /// Reports that the peer's log lacks an acknowledged entry. Returns "unreachable", because
+    /// openraft would treat a conflict by replicating to the peer again.
     fn reverted(&self, acknowledged: u64) -> RPCError<TypeConfig> {
         let endpoint = self.client.endpoint();
         endpoint.admission.on_reverted(self.target, acknowledged);

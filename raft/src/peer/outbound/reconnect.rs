@@ -12,7 +12,7 @@ use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::purpose::Purpose;
 use crate::peer::task::Task;
 
-/// After a connection that lasted this long, the next attempt follows without a pause.
+/// If a connection lasted this long, the reconnect is attempted without delay.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Nodes do not start simultaneously, so an unreachable peer is not logged for this long.
@@ -21,7 +21,7 @@ const START_TOGETHER: Duration = Duration::from_secs(3);
 const UNREACHABLE: &str = "unreachable";
 
 enum State<P> {
-    /// The first attempt, or the one right after a stable connection was lost.
+    /// The first connection attempt, or the first reconnect after a stable connection.
     Connecting,
     Up(Arc<P>),
     /// The last attempt failed for this reason. Another one follows.
@@ -50,8 +50,8 @@ impl<P: OutboundProtocol> Reconnecting<P> {
         }
     }
 
-    /// Returns the connection, and waits up to `within` for the first attempt. While the peer
-    /// cannot be reached this fails at once, with the reason.
+    /// Returns the connection, waiting up to `within` for the first attempt. Fails immediately
+    /// while the peer is unreachable.
     pub(in crate::peer) async fn ready(&self, within: Duration) -> Result<Arc<P>, Arc<str>> {
         if let Some(protocol) = self.current() {
             return Ok(protocol);

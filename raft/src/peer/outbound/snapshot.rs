@@ -25,7 +25,7 @@ const REPLIES_MAX: usize = 64;
 
 /// A snapshot that can be sent.
 pub trait SnapshotSource: Send + Sync + 'static {
-    /// The length in bytes. It does not change.
+    /// Returns the size of the snapshot in bytes, which never changes.
     fn byte_len(&self) -> u64;
     /// Reads up to `max` bytes at an offset without blocking the thread. Returns an empty buffer
     /// only at the end.
@@ -49,7 +49,6 @@ pub(crate) enum SendError {
 struct Snapshots {
     requests: RequestSender,
     reply_sender: mpsc::Sender<SnapshotReply>,
-    /// Taken by the transfer.
     replies: Mutex<Option<mpsc::Receiver<SnapshotReply>>>,
 }
 
@@ -66,7 +65,7 @@ impl OutboundProtocol for Snapshots {
         }
     }
 
-    /// Always true, because the connection closes after the snapshot.
+    /// Always returns `true`: a reply is outstanding until the connection closes.
     fn is_waiting(&self) -> bool {
         true
     }
@@ -177,7 +176,6 @@ impl<S: SnapshotSource> Transfer<'_, S> {
     }
 }
 
-/// Returns the result of a transfer from its last reply.
 fn result(reply: SnapshotReply) -> Result<Vote, SendError> {
     match reply {
         SnapshotReply::Done(vote) => Ok(vote.into()),

@@ -27,7 +27,6 @@ pub(in crate::lock) struct Canary {
 }
 
 impl Canary {
-    /// Starts the canary in the process group of this process.
     pub(in crate::lock) fn start() -> io::Result<Self> {
         let (ours, theirs) = StdStream::pair()?;
         let mut command = super::this_program("canary");
@@ -65,7 +64,6 @@ impl Drop for Canary {
     }
 }
 
-/// Runs the canary until the guard closes the socket.
 pub(in crate::lock) fn run() -> Result<ExitCode, Failure> {
     super::set_name(c"evermind-canary");
     let failed = |error: io::Error| Failure::new(format!("cannot read signals: {error}"));

@@ -17,7 +17,7 @@ use crate::lock::run::leftovers::Leftovers;
 /// The times at which the command is terminated, unless the lock is extended first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::lock) struct KillSchedule {
-    /// Both times are measured since boot, the clock that the two processes share.
+    /// The time to send SIGTERM. Times count from boot, a clock that both processes share.
     term_at: Duration,
     kill_at: Duration,
 }
@@ -39,7 +39,7 @@ impl KillSchedule {
     }
 }
 
-/// From the guard to the watchdog.
+/// A message from the guard to the watchdog.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::lock) enum Request {
     /// Start the command. The first message, sent after the guard's stdin.
@@ -56,7 +56,7 @@ pub(in crate::lock) enum Request {
     Continue,
 }
 
-/// From the watchdog to the guard.
+/// A message from the watchdog to the guard.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::lock) enum Event {
     Started(i32),

@@ -187,7 +187,7 @@ impl Supervisor {
         TICK.min(next.since(now) + Duration::from_millis(1))
     }
 
-    /// Takes the steps that are due. Returns true when nothing is left to do.
+    /// Sends the signals that are due. Returns `true` when the watchdog can exit.
     fn advance(&mut self, now: Moment) -> bool {
         // 1. The lease was not extended in time: terminate every descendant.
         if !self.is_lost && now >= self.schedule.term_at() {
@@ -355,8 +355,8 @@ fn receive(mut socket: &UnixStream, received: &mut Vec<u8>) -> bool {
     }
 }
 
-/// Continues the guard after another process continued the command: the command must not run while
-/// the guard is stopped, because nothing extends the lock then.
+/// Sends SIGCONT to the guard when the command is resumed, because a stopped guard cannot extend
+/// the lock.
 fn continue_guard() {
     let guard = getppid();
     if is_stopped(guard) {

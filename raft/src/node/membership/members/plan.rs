@@ -13,15 +13,13 @@ use evermind_lock::member::{Member, Role};
 pub(super) struct View {
     pub(super) me: NodeId,
     pub(super) members: BTreeMap<NodeId, Member>,
-    /// The cluster version.
     pub(super) level: u8,
     /// True during joint consensus (Raft paper, section 6).
     pub(super) is_joint: bool,
     pub(super) voters: BTreeSet<NodeId>,
     pub(super) nodes: BTreeSet<NodeId>,
-    /// Nodes that respond.
     pub(super) live: BTreeSet<NodeId>,
-    /// The nodes that have kept up for long enough to vote.
+    /// Nodes that have kept up with the log for long enough to be promoted.
     pub(super) ready: BTreeSet<NodeId>,
     /// Nodes silent for so long that a new node at their address may replace them.
     pub(super) lost: BTreeSet<NodeId>,
@@ -33,19 +31,17 @@ pub(super) struct View {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Finish the change that another leader began.
+    /// Complete a joint consensus that a previous leader began.
     FinishJoint,
     AddLearners(BTreeSet<NodeId>),
     SetVoters(BTreeSet<NodeId>),
     /// Transfer leadership, because this node is leaving.
     HandOver(NodeId),
-    /// Stop replicating to these nodes.
     RemoveNodes(BTreeSet<NodeId>),
     /// Record that a member is leaving, because another replaces it.
     Change(ChangeMember),
-    /// Record that a new member leaves, because its address is in use.
+    /// Remove a new member, because its address is in use.
     Refuse(NodeId),
-    /// Forget a member that has left.
     Forget(NodeId),
 }
 
@@ -123,7 +119,6 @@ impl View {
             .map(Step::Forget)
     }
 
-    /// Returns `true` if every member has its target role.
     pub(super) fn is_settled(&self) -> bool {
         let is_settled = |member: &Member| {
             let is_voter = self.voters.contains(&member.node);
@@ -172,18 +167,17 @@ impl View {
         staying.chain(&joins).copied().collect()
     }
 
-    /// Returns `true` if a member is waiting for promotion to voter.
     fn is_joining(&self, member: &Member) -> bool {
         member.role == Role::Voter && !self.voters.contains(&member.node)
     }
 
-    /// Returns the members that replace `node` as voter: several if one failed before promotion.
+    /// Returns the members that replace `node`. There are several if a replacement failed.
     fn successors(&self, node: NodeId) -> BTreeSet<NodeId> {
         self.wanted(|member| member.replaces == Some(node) && self.is_joining(member))
     }
 
-    /// Returns the members, not yet leaving, whose address `member` took when it joined: several if
-    /// a disk was lost again before its node had caught up.
+    /// Returns the active members whose address `member` took over. There are several after
+    /// repeated disk losses.
     fn predecessors(&self, member: &Member) -> impl Iterator<Item = NodeId> {
         let is_joining = self.is_joining(member);
         let others = self.members.values().filter(move |old| {
@@ -205,8 +199,8 @@ impl View {
         old.find(|old| self.lost.contains(old))
     }
 
-    /// Returns a voter whose last replacement is leaving before promotion. It stays unless it is
-    /// lost.
+    /// Returns a departing voter that should stay, because it is not lost and its replacement
+    /// failed.
     fn deserted(&self) -> Option<NodeId> {
         let leaving = self.wanted(|member| member.role == Role::Leaving);
         let failed = leaving.difference(&self.voters);
@@ -257,7 +251,6 @@ impl View {
         (is_idle && self.has_majority(&self.voters)).then_some((*dead, spare))
     }
 
-    /// Returns `true` if a learner is available to replace a voter.
     pub(super) fn has_spare(&self) -> bool {
         !self.spares().is_empty()
     }

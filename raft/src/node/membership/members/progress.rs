@@ -8,8 +8,7 @@ use tokio::time::Instant;
 
 use super::Followed;
 
-/// A node keeps up if it lags by at most this many entries, or by the entries of the last
-/// [`RECENT`].
+/// A node counts as caught up if it lags by at most this many entries, or by at most [`RECENT`].
 const LAG_MAX: u64 = 1_000;
 const RECENT: Duration = Duration::from_millis(500);
 

@@ -12,23 +12,18 @@ use crate::node::writes::operations::Answer;
 
 /// Time after its arrival in which a request with an `Idempotency-Key` may be sent or resumed.
 ///
-/// The table recognises a repetition for [`IDEMPOTENCY_MS`] after the first decision. A client may
-/// repeat a request on another node as soon as it has sent it here, so this node's copy must reach
-/// the log before that decision can be dropped; otherwise it would take effect a second time. Of
-/// the 20 s that are left, 10 are for a body that arrives slowly: the limit counts from its end,
-/// and the repetition may be decided once its head was sent. The others cover the time between the
-/// last check of this limit (`Operations::send`) and the log:
+/// The table deduplicates for [`IDEMPOTENCY_MS`] after the first decision. A client may retry on
+/// another node at any time, so this node's copy must reach the log within that period, or it would
+/// take effect twice. This limit leaves a margin of 20 s: 10 s for a slow request body, and 10 s
+/// for the delays between `Operations::send` and the log:
 ///
-/// 1. *This machine is suspended.* The limit is on a clock that counts suspended time
-///    ([`Clocks::since_boot`](crate::node::Clocks::since_boot)), and is checked at every sending,
-///    not only at the first.
-/// 2. *The command is in the buffers of a connection*, because this machine is suspended, cut off
-///    from the leader, or on a slow link. The leader rejects a command that was in transit for more
-///    than 8 s ([`PeerConfig::forward_idle`](crate::peer::PeerConfig::forward_idle)).
-/// 3. *The command is in a leader that is suspended*, as its own or as another node's. The leader
-///    proposes it in its old term. If the others decided anything meanwhile, they did so in a newer
-///    term, and an entry of the old one can no longer be committed (Raft paper, section 5.4). If
-///    they did not, no repetition was decided either, and cluster time was stopped.
+/// 1. *This machine is suspended.* The limit is checked at every send, on a clock that counts
+///    suspended time ([`Clocks::since_boot`](crate::node::Clocks::since_boot)).
+/// 2. *The command is delayed in the network.* The leader rejects it after 8 s in transit
+///    ([`PeerConfig::forward_idle`](crate::peer::PeerConfig::forward_idle)).
+/// 3. *The leader is suspended.* If the other nodes decided anything meanwhile, they did so in a
+///    newer term, and the old term's entry cannot commit (Raft paper, section 5.4). Otherwise no
+///    retry was decided either, and cluster time stood still.
 pub(super) const SEND_IDEMPOTENT_WITHIN: Duration = Duration::from_millis(IDEMPOTENCY_MS - 20_000);
 
 /// The original request of a waiting acquire.
@@ -39,14 +34,11 @@ pub(super) struct Resumable {
 }
 
 impl Resumable {
-    /// Returns the command that resumes a wait for the rest of its window, and that rest. `waited`
-    /// is the time since the request came.
+    /// Returns the command that requeues a wait which was dropped because this node seemed dead,
+    /// and the remaining waiting window. `waited` is the time since the request arrived.
     ///
-    /// A node that is suspended or cut off for longer than a queue position is kept is considered
-    /// dead, and its waits end. The clients that are still connected to it resume theirs.
-    ///
-    /// `None` if `answer` is something else, if the window has passed, or if the request may have
-    /// taken effect already.
+    /// `None` for any other `answer`, after the window, or if the request may already have taken
+    /// effect.
     pub(super) fn resume(&self, answer: &Answer, waited: Duration) -> Option<(Resume, Duration)> {
         let window = Duration::from_millis(self.acquire.window_ms);
         let rest = window.checked_sub(waited).filter(|rest| !rest.is_zero())?;

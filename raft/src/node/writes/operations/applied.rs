@@ -123,7 +123,7 @@ impl Operations {
         }
     }
 
-    /// The cluster considered this node dead and detached one of its waits.
+    /// Reattaches a wait of this node that the cluster detached because the node seemed dead.
     pub(crate) fn detached(&mut self, operation: OpId, follow_ups: &mut FollowUps) {
         if self.is_own(operation)
             && let Some(wait) = self.waits.get(&operation.sequence)
@@ -132,7 +132,7 @@ impl Operations {
         }
     }
 
-    /// A snapshot replaced the table: the ends of waits may have been missed, and decisions too.
+    /// Marks every outcome as possibly missed, after a snapshot replaced the lock table.
     pub(crate) fn mark_all_unconfirmed(&mut self) {
         for wait in self.waits.values_mut() {
             wait.is_unconfirmed = true;
@@ -149,7 +149,7 @@ impl Operations {
         self.unconfirmed > 0
     }
 
-    /// Takes the waits whose end may have been missed, with their API keys. Each is returned once.
+    /// Returns the waits whose outcome may have been missed, with their API keys, and unmarks them.
     pub(crate) fn take_unconfirmed(&mut self) -> Vec<(Attachment, KeyId)> {
         self.unconfirmed = 0;
         let take = |wait: &mut Wait| {
@@ -159,7 +159,7 @@ impl Operations {
         self.waits.values_mut().filter_map(take).collect()
     }
 
-    /// Answers a caller whose wait ended unseen.
+    /// Sends `answer` to the caller of a wait whose outcome was missed.
     pub(crate) fn resolve(&mut self, sequence: u64, answer: Answer) {
         if let Some(wait) = self.waits.remove(&sequence) {
             // If the caller has disconnected, its acquisition has abandoned the wait already.
