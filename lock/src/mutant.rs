@@ -215,12 +215,6 @@ pub fn pick(mutant: Option<Mutant>) {
     );
 }
 
-/// Returns the bug that this process has.
-pub fn picked() -> Option<Mutant> {
-    let place = PICKED.load(Ordering::SeqCst).checked_sub(1)?;
-    Mutant::ALL.get(usize::from(place)).copied()
-}
-
 /// Returns `true` if this process has this bug.
 pub fn is(mutant: Mutant) -> bool {
     black_box(MARK);
