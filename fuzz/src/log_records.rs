@@ -157,9 +157,7 @@ async fn damage(steps: &[Step], end: &End, damages: &[Damage]) {
 
     // The log continues from there, durably.
     let next = entry(history.term + 1, found.next_index(), 300);
-    append_synced(&mut log, vec![next.clone()])
-        .await
-        .expect("no faults");
+    append_synced(&mut log, vec![next.clone()]).await;
     drop(log);
     let disk = disk.power_cut(7);
     let mut log = open(&disk).expect("a second start succeeds");

@@ -71,9 +71,7 @@ impl History {
         match step {
             Step::Append(lengths) => {
                 let batch = self.batch(lengths);
-                append_synced(&mut self.log, batch)
-                    .await
-                    .expect("no faults");
+                append_synced(&mut self.log, batch).await;
             }
             Step::Vote(node) => {
                 self.term += 1;

@@ -7,7 +7,7 @@ use evermind_storage::log::archive::{LogEvent, read, segments};
 use evermind_storage::testing::SimDisk;
 use openraft::storage::RaftLogStorage;
 
-use super::support::{append_synced, dir, entry, id, open, run};
+use super::support::{append_synced, dir, entry, id, open};
 
 fn indexes(disk: &SimDisk, paths: &[PathBuf]) -> Vec<u64> {
     let mut found = Vec::new();
@@ -30,67 +30,51 @@ fn keep(disk: &SimDisk, path: &std::path::Path) -> PathBuf {
     kept
 }
 
-#[test]
-fn purged_segments_are_read_together_with_current_ones() {
+#[tokio::test]
+async fn purged_segments_are_read_together_with_current_ones() {
     let disk = SimDisk::default();
-    run(async {
-        let mut log = open(&disk).unwrap();
-        for index in 0..200 {
-            append_synced(&mut log, vec![entry(1, index, 100)])
-                .await
-                .unwrap();
-        }
-        let before = segments(&disk, &dir()).unwrap();
-        assert!(before.len() > 3, "the log rolled over: {before:?}");
-        let kept: Vec<_> = before.iter().map(|path| keep(&disk, path)).collect();
-        log.purge(id(1, 150)).await.unwrap();
-        for index in 200..220 {
-            append_synced(&mut log, vec![entry(1, index, 100)])
-                .await
-                .unwrap();
-        }
-        let live = segments(&disk, &dir()).unwrap();
-        assert!(live.len() < before.len(), "the oldest are gone");
-        let both = [kept, live].concat();
-        assert_eq!(indexes(&disk, &both), (0..220).collect::<Vec<_>>());
-    });
+    let mut log = open(&disk).unwrap();
+    for index in 0..200 {
+        append_synced(&mut log, vec![entry(1, index, 100)]).await;
+    }
+    let before = segments(&disk, &dir()).unwrap();
+    assert!(before.len() > 3, "the log rolled over: {before:?}");
+    let kept: Vec<_> = before.iter().map(|path| keep(&disk, path)).collect();
+    log.purge(id(1, 150)).await.unwrap();
+    for index in 200..220 {
+        append_synced(&mut log, vec![entry(1, index, 100)]).await;
+    }
+    let live = segments(&disk, &dir()).unwrap();
+    assert!(live.len() < before.len(), "the oldest are gone");
+    let both = [kept, live].concat();
+    assert_eq!(indexes(&disk, &both), (0..220).collect::<Vec<_>>());
 }
 
-#[test]
-fn a_log_in_use_is_read_and_stays_unchanged() {
+#[tokio::test]
+async fn a_log_in_use_is_read_and_stays_unchanged() {
     let disk = SimDisk::default();
-    run(async {
-        let mut log = open(&disk).unwrap();
-        append_synced(&mut log, vec![entry(1, 0, 100), entry(1, 1, 100)])
-            .await
-            .unwrap();
-        log.truncate_after(Some(id(1, 0))).await.unwrap();
-        append_synced(&mut log, vec![entry(2, 1, 100)])
-            .await
-            .unwrap();
-        let paths = segments(&disk, &dir()).unwrap();
-        let before = disk.contents(&paths[0]);
-        let mut said = Vec::new();
-        let reach = read(&disk, &paths, |what| said.push(what)).unwrap();
-        assert_eq!(reach.last, Some(id(2, 1).into()));
-        assert_eq!(reach.stopped, None);
-        assert!(said.contains(&LogEvent::Truncated(Some(id(1, 0).into()))));
-        assert_eq!(disk.contents(&paths[0]), before);
-    });
+    let mut log = open(&disk).unwrap();
+    append_synced(&mut log, vec![entry(1, 0, 100), entry(1, 1, 100)]).await;
+    log.truncate_after(Some(id(1, 0))).await.unwrap();
+    append_synced(&mut log, vec![entry(2, 1, 100)]).await;
+    let paths = segments(&disk, &dir()).unwrap();
+    let before = disk.contents(&paths[0]);
+    let mut said = Vec::new();
+    let reach = read(&disk, &paths, |what| said.push(what)).unwrap();
+    assert_eq!(reach.last, Some(id(2, 1).into()));
+    assert_eq!(reach.stopped, None);
+    assert!(said.contains(&LogEvent::Truncated(Some(id(1, 0).into()))));
+    assert_eq!(disk.contents(&paths[0]), before);
 }
 
-#[test]
-fn a_missing_segment_is_reported() {
+#[tokio::test]
+async fn a_missing_segment_is_reported() {
     let disk = SimDisk::default();
-    run(async {
-        let mut log = open(&disk).unwrap();
-        for index in 0..200 {
-            append_synced(&mut log, vec![entry(1, index, 100)])
-                .await
-                .unwrap();
-        }
-        let mut paths = segments(&disk, &dir()).unwrap();
-        paths.remove(1);
-        assert!(read(&disk, &paths, |_| {}).is_err());
-    });
+    let mut log = open(&disk).unwrap();
+    for index in 0..200 {
+        append_synced(&mut log, vec![entry(1, index, 100)]).await;
+    }
+    let mut paths = segments(&disk, &dir()).unwrap();
+    paths.remove(1);
+    assert!(read(&disk, &paths, |_| {}).is_err());
 }

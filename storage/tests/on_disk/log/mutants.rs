@@ -33,10 +33,8 @@ async fn two_batches() -> SimDisk {
     let disk = SimDisk::default();
     let mut log = open(&disk).unwrap();
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
-    append_synced(&mut log, vec![entry(1, 0, 0)]).await.unwrap();
-    append_synced(&mut log, vec![entry(1, 1, 40)])
-        .await
-        .unwrap();
+    append_synced(&mut log, vec![entry(1, 0, 0)]).await;
+    append_synced(&mut log, vec![entry(1, 1, 40)]).await;
     log.shutdown().await;
     disk
 }

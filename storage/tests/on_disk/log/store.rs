@@ -30,251 +30,219 @@ fn count(disk: &SimDisk, op: Op) -> Arc<AtomicU64> {
 async fn filled(disk: &SimDisk, entries: u64) -> LogStore {
     let mut log = open(disk).unwrap();
     for index in 0..entries {
-        append_synced(&mut log, vec![entry(1, index, 700)])
-            .await
-            .unwrap();
+        append_synced(&mut log, vec![entry(1, index, 700)]).await;
     }
     log
 }
 
-#[test]
-fn queued_appends_share_one_write_and_one_sync() {
-    run(async {
-        let disk = SimDisk::default();
-        let options = LogOptions {
-            segment_bytes: 256 << 10,
-            ..LogOptions::default()
-        };
-        let mut log = open_with(&disk, options).unwrap();
+#[tokio::test]
+async fn queued_appends_share_one_write_and_one_sync() {
+    let disk = SimDisk::default();
+    let options = LogOptions {
+        segment_bytes: 256 << 10,
+        ..LogOptions::default()
+    };
+    let mut log = open_with(&disk, options).unwrap();
+    tokio::task::yield_now().await;
+    let (syncs, calls) = (count(&disk, Op::SyncData), disk.calls());
+    let mut waiting = Vec::new();
+    for index in 0..100 {
+        waiting.push(append(&mut log, vec![entry(1, index, 50)]).await.unwrap());
+    }
+    for ack in waiting {
+        ack.await.unwrap().unwrap();
+    }
+    assert_eq!(syncs.load(Ordering::Relaxed), 1);
+    assert_eq!(disk.calls() - calls, 2, "a write and a sync");
+}
+
+#[tokio::test]
+async fn the_commit_point_is_written_only_with_the_next_batch() {
+    let disk = SimDisk::default();
+    let mut log = filled(&disk, 3).await;
+    let calls = disk.calls();
+    log.save_committed(Some(id(1, 1))).await.unwrap();
+    for _ in 0..10 {
         tokio::task::yield_now().await;
-        let (syncs, calls) = (count(&disk, Op::SyncData), disk.calls());
-        let mut waiting = Vec::new();
-        for index in 0..100 {
-            waiting.push(append(&mut log, vec![entry(1, index, 50)]).await.unwrap());
-        }
-        for ack in waiting {
-            ack.await.unwrap().unwrap();
-        }
-        assert_eq!(syncs.load(Ordering::Relaxed), 1);
-        assert_eq!(disk.calls() - calls, 2, "a write and a sync");
-    });
+    }
+    assert_eq!(disk.calls(), calls);
+    assert_eq!(log.read_committed().await.unwrap(), Some(id(1, 1)));
+    append_synced(&mut log, vec![entry(1, 3, 0)]).await;
+    let mut log = open(&disk.power_cut(1)).unwrap();
+    assert_eq!(log.read_committed().await.unwrap(), Some(id(1, 1)));
 }
 
-#[test]
-fn the_commit_point_is_written_only_with_the_next_batch() {
-    run(async {
-        let disk = SimDisk::default();
-        let mut log = filled(&disk, 3).await;
-        let calls = disk.calls();
-        log.save_committed(Some(id(1, 1))).await.unwrap();
-        for _ in 0..10 {
-            tokio::task::yield_now().await;
-        }
-        assert_eq!(disk.calls(), calls);
-        assert_eq!(log.read_committed().await.unwrap(), Some(id(1, 1)));
-        append_synced(&mut log, vec![entry(1, 3, 0)]).await.unwrap();
-        let mut log = open(&disk.power_cut(1)).unwrap();
-        assert_eq!(log.read_committed().await.unwrap(), Some(id(1, 1)));
-    });
+#[tokio::test]
+async fn a_purge_deletes_whole_segments_and_survives_a_restart() {
+    let disk = SimDisk::default();
+    let mut log = filled(&disk, 60).await;
+    let (before, bytes) = (segments(&disk), log.bytes_on_disk());
+    log.purge(id(1, 40)).await.unwrap();
+    append_synced(&mut log, vec![entry(1, 60, 0)]).await;
+    log.shutdown().await;
+    let after = segments(&disk);
+    assert!(after.len() < before.len() && before.ends_with(&after));
+    assert!(log.bytes_on_disk() < bytes);
+
+    let mut log = open(&disk.power_cut(3)).unwrap();
+    assert_eq!(log.recovered().purged, Some(id(1, 40)));
+    let kept = entries(&mut log).await.unwrap();
+    assert_eq!(kept.first().unwrap().log_id, id(1, 41));
+    assert_eq!(kept.last().unwrap().log_id, id(1, 60));
 }
 
-#[test]
-fn a_purge_deletes_whole_segments_and_survives_a_restart() {
-    run(async {
+#[tokio::test]
+async fn after_a_purge_past_the_end_the_log_is_empty_and_continues_there() {
+    let disk = SimDisk::default();
+    let mut log = filled(&disk, 20).await;
+    log.purge(id(3, 99)).await.unwrap();
+    let ack = append(&mut log, vec![entry(3, 50, 0)]).await;
+    assert_eq!(ack.unwrap_err().kind(), io::ErrorKind::InvalidInput);
+    append_synced(&mut log, vec![entry(3, 100, 0)]).await;
+    log.shutdown().await;
+    assert_eq!(segments(&disk).len(), 1);
+    let mut log = open(&disk.kill()).unwrap();
+    assert_eq!(log.recovered().last, Some(id(3, 100)));
+    assert_eq!(entries(&mut log).await.unwrap(), [entry(3, 100, 0)]);
+}
+
+#[tokio::test]
+async fn a_truncation_is_on_disk_when_it_returns_even_across_segments() {
+    for after in [None, Some(0), Some(5), Some(38)] {
         let disk = SimDisk::default();
-        let mut log = filled(&disk, 60).await;
-        let (before, bytes) = (segments(&disk), log.bytes_on_disk());
-        log.purge(id(1, 40)).await.unwrap();
-        append_synced(&mut log, vec![entry(1, 60, 0)])
+        let mut log = filled(&disk, 40).await;
+        log.truncate_after(after.map(|index| id(1, index)))
             .await
             .unwrap();
-        log.shutdown().await;
-        let after = segments(&disk);
-        assert!(after.len() < before.len() && before.ends_with(&after));
-        assert!(log.bytes_on_disk() < bytes);
+        let mut log = open(&disk.power_cut(5)).unwrap();
+        let next = after.map_or(0, |index| index + 1);
+        assert_eq!(log.recovered().last, after.map(|index| id(1, index)));
+        append_synced(&mut log, vec![entry(2, next, 0)]).await;
 
-        let mut log = open(&disk.power_cut(3)).unwrap();
-        assert_eq!(log.recovered().purged, Some(id(1, 40)));
+        let mut log = open(&disk.power_cut(6).kill()).unwrap();
         let kept = entries(&mut log).await.unwrap();
-        assert_eq!(kept.first().unwrap().log_id, id(1, 41));
-        assert_eq!(kept.last().unwrap().log_id, id(1, 60));
-    });
+        assert_eq!(kept.len() as u64, next + 1);
+        assert_eq!(kept.last().unwrap().log_id, id(2, next));
+    }
 }
 
-#[test]
-fn after_a_purge_past_the_end_the_log_is_empty_and_continues_there() {
-    run(async {
-        let disk = SimDisk::default();
-        let mut log = filled(&disk, 20).await;
-        log.purge(id(3, 99)).await.unwrap();
-        let ack = append(&mut log, vec![entry(3, 50, 0)]).await;
-        assert_eq!(ack.unwrap_err().kind(), io::ErrorKind::InvalidInput);
-        append_synced(&mut log, vec![entry(3, 100, 0)])
-            .await
-            .unwrap();
-        log.shutdown().await;
-        assert_eq!(segments(&disk).len(), 1);
-        let mut log = open(&disk.kill()).unwrap();
-        assert_eq!(log.recovered().last, Some(id(3, 100)));
-        assert_eq!(entries(&mut log).await.unwrap(), [entry(3, 100, 0)]);
-    });
+#[tokio::test]
+async fn a_vote_is_on_disk_when_it_returns() {
+    let mut disk = SimDisk::default();
+    for term in 1..20 {
+        let mut log = open(&disk).unwrap();
+        log.save_vote(&Vote::new_committed(term, 2)).await.unwrap();
+        disk = disk.power_cut(term);
+        let mut reader = open(&disk).unwrap().get_log_reader().await;
+        let vote = reader.read_vote().await.unwrap();
+        assert_eq!(vote, Some(Vote::new_committed(term, 2)));
+        disk = disk.kill();
+    }
 }
 
-#[test]
-fn a_truncation_is_on_disk_when_it_returns_even_across_segments() {
-    run(async {
-        for after in [None, Some(0), Some(5), Some(38)] {
-            let disk = SimDisk::default();
-            let mut log = filled(&disk, 40).await;
-            log.truncate_after(after.map(|index| id(1, index)))
-                .await
-                .unwrap();
-            let mut log = open(&disk.power_cut(5)).unwrap();
-            let next = after.map_or(0, |index| index + 1);
-            assert_eq!(log.recovered().last, after.map(|index| id(1, index)));
-            append_synced(&mut log, vec![entry(2, next, 0)])
-                .await
-                .unwrap();
+#[tokio::test]
+async fn old_entries_are_read_from_disk_in_bounded_steps() {
+    let disk = SimDisk::default();
+    let options = LogOptions {
+        segment_bytes: 1 << 20,
+        ..small()
+    };
+    let mut log = open_with(&disk, options).unwrap();
+    let all: Vec<_> = (0..1500).map(|index| entry(1, index, 2900)).collect();
+    for batch in all.chunks(100) {
+        append_synced(&mut log, batch.to_vec()).await;
+    }
+    log.shutdown().await;
+    let mut log = open_with(&disk.kill(), options).unwrap();
+    let mut reader = log.get_log_reader().await;
+    let limited = reader.limited_get_log_entries(0, 1500).await.unwrap();
+    assert!(limited.len() < 1500 && limited == all[..limited.len()]);
+    let stream = reader.entries_stream(0..1500).await;
+    let read: Vec<_> = stream.map(Result::unwrap).collect().await;
+    assert!(read == all);
+    assert!(entries(&mut log).await.unwrap() == all);
+}
 
-            let mut log = open(&disk.power_cut(6).kill()).unwrap();
-            let kept = entries(&mut log).await.unwrap();
-            assert_eq!(kept.len() as u64, next + 1);
-            assert_eq!(kept.last().unwrap().log_id, id(2, next));
+#[tokio::test]
+async fn last_synced_follows_the_disk_and_not_the_queue() {
+    let disk = SimDisk::default();
+    let mut log = filled(&disk, 1).await;
+    let mut watch = log.watch_synced();
+    watch.mark_unchanged();
+    let ack = append(&mut log, vec![entry(1, 1, 0)]).await.unwrap();
+    assert_eq!(
+        log.get_log_state().await.unwrap().last_log_id,
+        Some(id(1, 1))
+    );
+    assert_eq!(log.last_synced(), Some(id(1, 0)));
+    ack.await.unwrap().unwrap();
+    assert!(watch.has_changed().unwrap());
+    assert_eq!(log.last_synced(), Some(id(1, 1)));
+    drop(log);
+    assert_eq!(open(&disk.kill()).unwrap().last_synced(), Some(id(1, 1)));
+}
+
+#[tokio::test]
+async fn bytes_since_counts_the_frames_above_an_index() {
+    let disk = SimDisk::default();
+    let log = filled(&disk, 30).await;
+    assert_eq!(log.bytes_since(29), 0);
+    // An entry of 700 bytes takes a frame of two sectors.
+    assert_eq!(log.bytes_since(28), 1024);
+    let counted = (0..30)
+        .map(|index| log.bytes_since(index))
+        .collect::<Vec<_>>();
+    assert!(counted.is_sorted_by(|a, b| a > b));
+    drop(log);
+    let log = open(&disk.kill()).unwrap();
+    assert_eq!(
+        (0..30).map(|i| log.bytes_since(i)).collect::<Vec<_>>(),
+        counted
+    );
+}
+
+#[tokio::test]
+async fn an_invalid_append_is_refused_and_changes_nothing() {
+    let disk = SimDisk::default();
+    let mut log = filled(&disk, 2).await;
+    for wrong in [entry(1, 3, 0), entry(1, 1, 0), entry(1, 2, 4000)] {
+        let batch = vec![wrong];
+        let error = append(&mut log, batch).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
+    }
+    append_synced(&mut log, vec![entry(1, 2, 0)]).await;
+    assert!(log.failed().now_or_never().is_none());
+}
+
+#[tokio::test]
+async fn after_shutdown_everything_is_on_disk_and_writes_fail() {
+    let disk = SimDisk::default();
+    let mut log = filled(&disk, 2).await;
+    let ack = append(&mut log, vec![entry(1, 2, 0)]).await.unwrap();
+    log.shutdown().await;
+    ack.await.unwrap().unwrap();
+    assert!(append(&mut log, vec![entry(1, 3, 0)]).await.is_err());
+    let mut log = open(&disk.power_cut(9)).unwrap();
+    assert_eq!(entries(&mut log).await.unwrap().len(), 3);
+}
+
+#[tokio::test]
+async fn segments_are_prepared_in_the_background() {
+    let disk = SimDisk::default();
+    let log = open(&disk).unwrap();
+    tokio::task::yield_now().await;
+    let late = Arc::new(AtomicU64::new(0));
+    let seen = Arc::clone(&late);
+    disk.on_call(move |call| {
+        if call.op == Op::Create && call.path == dir().join("fresh.tmp") {
+            seen.fetch_add(1, Ordering::Relaxed);
         }
     });
-}
-
-#[test]
-fn a_vote_is_on_disk_when_it_returns() {
-    run(async {
-        let mut disk = SimDisk::default();
-        for term in 1..20 {
-            let mut log = open(&disk).unwrap();
-            log.save_vote(&Vote::new_committed(term, 2)).await.unwrap();
-            disk = disk.power_cut(term);
-            let mut reader = open(&disk).unwrap().get_log_reader().await;
-            let vote = reader.read_vote().await.unwrap();
-            assert_eq!(vote, Some(Vote::new_committed(term, 2)));
-            disk = disk.kill();
-        }
-    });
-}
-
-#[test]
-fn old_entries_are_read_from_disk_in_bounded_steps() {
-    run(async {
-        let disk = SimDisk::default();
-        let options = LogOptions {
-            segment_bytes: 1 << 20,
-            ..small()
-        };
-        let mut log = open_with(&disk, options).unwrap();
-        let all: Vec<_> = (0..1500).map(|index| entry(1, index, 2900)).collect();
-        for batch in all.chunks(100) {
-            append_synced(&mut log, batch.to_vec()).await.unwrap();
-        }
-        log.shutdown().await;
-        let mut log = open_with(&disk.kill(), options).unwrap();
-        let mut reader = log.get_log_reader().await;
-        let limited = reader.limited_get_log_entries(0, 1500).await.unwrap();
-        assert!(limited.len() < 1500 && limited == all[..limited.len()]);
-        let stream = reader.entries_stream(0..1500).await;
-        let read: Vec<_> = stream.map(Result::unwrap).collect().await;
-        assert!(read == all);
-        assert!(entries(&mut log).await.unwrap() == all);
-    });
-}
-
-#[test]
-fn last_synced_follows_the_disk_and_not_the_queue() {
-    run(async {
-        let disk = SimDisk::default();
-        let mut log = filled(&disk, 1).await;
-        let mut watch = log.watch_synced();
-        watch.mark_unchanged();
-        let ack = append(&mut log, vec![entry(1, 1, 0)]).await.unwrap();
-        assert_eq!(
-            log.get_log_state().await.unwrap().last_log_id,
-            Some(id(1, 1))
-        );
-        assert_eq!(log.last_synced(), Some(id(1, 0)));
-        ack.await.unwrap().unwrap();
-        assert!(watch.has_changed().unwrap());
-        assert_eq!(log.last_synced(), Some(id(1, 1)));
-        drop(log);
-        assert_eq!(open(&disk.kill()).unwrap().last_synced(), Some(id(1, 1)));
-    });
-}
-
-#[test]
-fn bytes_since_counts_the_frames_above_an_index() {
-    run(async {
-        let disk = SimDisk::default();
-        let log = filled(&disk, 30).await;
-        assert_eq!(log.bytes_since(29), 0);
-        // An entry of 700 bytes takes a frame of two sectors.
-        assert_eq!(log.bytes_since(28), 1024);
-        let counted = (0..30)
-            .map(|index| log.bytes_since(index))
-            .collect::<Vec<_>>();
-        assert!(counted.is_sorted_by(|a, b| a > b));
-        drop(log);
-        let log = open(&disk.kill()).unwrap();
-        assert_eq!(
-            (0..30).map(|i| log.bytes_since(i)).collect::<Vec<_>>(),
-            counted
-        );
-    });
-}
-
-#[test]
-fn an_invalid_append_is_refused_and_changes_nothing() {
-    run(async {
-        let disk = SimDisk::default();
-        let mut log = filled(&disk, 2).await;
-        for wrong in [entry(1, 3, 0), entry(1, 1, 0), entry(1, 2, 4000)] {
-            let batch = vec![wrong];
-            let error = append(&mut log, batch).await.unwrap_err();
-            assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
-        }
-        append_synced(&mut log, vec![entry(1, 2, 0)]).await.unwrap();
-        assert!(log.failed().now_or_never().is_none());
-    });
-}
-
-#[test]
-fn after_shutdown_everything_is_on_disk_and_writes_fail() {
-    run(async {
-        let disk = SimDisk::default();
-        let mut log = filled(&disk, 2).await;
-        let ack = append(&mut log, vec![entry(1, 2, 0)]).await.unwrap();
-        log.shutdown().await;
-        ack.await.unwrap().unwrap();
-        assert!(append(&mut log, vec![entry(1, 3, 0)]).await.is_err());
-        let mut log = open(&disk.power_cut(9)).unwrap();
-        assert_eq!(entries(&mut log).await.unwrap().len(), 3);
-    });
-}
-
-#[test]
-fn segments_are_prepared_in_the_background() {
-    run(async {
-        let disk = SimDisk::default();
-        let log = open(&disk).unwrap();
-        tokio::task::yield_now().await;
-        let late = Arc::new(AtomicU64::new(0));
-        let seen = Arc::clone(&late);
-        disk.on_call(move |call| {
-            if call.op == Op::Create && call.path == dir().join("fresh.tmp") {
-                seen.fetch_add(1, Ordering::Relaxed);
-            }
-        });
-        drop(log);
-        let log = filled(&disk, 60).await;
-        log.shutdown().await;
-        assert!(segments(&disk).len() > 5);
-        assert_eq!(late.load(Ordering::Relaxed), 0);
-    });
+    drop(log);
+    let log = filled(&disk, 60).await;
+    log.shutdown().await;
+    assert!(segments(&disk).len() > 5);
+    assert_eq!(late.load(Ordering::Relaxed), 0);
 }
 
 /// With threads, as in production: a stalled disk delays the acknowledgement and nothing else.

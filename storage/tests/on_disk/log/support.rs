@@ -86,8 +86,10 @@ pub(crate) async fn append(
     Ok(ack)
 }
 
-pub(crate) async fn append_synced(log: &mut LogStore, entries: Vec<Entry>) -> std::io::Result<()> {
-    append(log, entries).await?.await.unwrap()
+/// Appends entries, and panics unless they reach the disk.
+pub(crate) async fn append_synced(log: &mut LogStore, entries: Vec<Entry>) {
+    let ack = append(log, entries).await.unwrap();
+    ack.await.unwrap().unwrap();
 }
 
 pub(crate) async fn entries(log: &mut LogStore) -> std::io::Result<Vec<Entry>> {

@@ -11,7 +11,8 @@ use super::support::{Log, Node, Place, model};
 
 /// Creates a snapshot at 300 and a checkpoint at 500, of a log with 600 entries that was purged up
 /// to 250.
-async fn lived_in(place: &Place) {
+async fn lived_in() -> Place {
+    let place = Place::real();
     let mut log = Log::new(9);
     let mut node = place.start(0, 0).unwrap();
     node.apply(log.take(300)).await;
@@ -22,6 +23,7 @@ async fn lived_in(place: &Place) {
         CheckpointStep::Written { .. }
     ));
     node.apply(log.take(100)).await;
+    place
 }
 
 /// Opens the checkpoint of a stopped node, to change it.
@@ -55,8 +57,7 @@ async fn check_rebuilt_from_the_snapshot(place: &Place) {
 
 #[tokio::test]
 async fn the_newer_of_checkpoint_and_snapshot_is_used() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     let mut node = place.start(600, 250).unwrap();
     assert_eq!(node.applied().await, 500);
     catch_up(&mut node).await;
@@ -69,8 +70,7 @@ async fn the_newer_of_checkpoint_and_snapshot_is_used() {
 
 #[tokio::test]
 async fn a_deleted_table_is_rebuilt() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     std::fs::remove_dir_all(place.table()).unwrap();
     check_rebuilt_from_the_snapshot(&place).await;
 }
@@ -79,8 +79,7 @@ async fn a_deleted_table_is_rebuilt() {
 /// tests the panic unwinds, and leaves the same marker.
 #[tokio::test]
 async fn a_table_full_of_garbage_is_rebuilt() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     fill_with_garbage(&place.table());
     let first = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         place.start(600, 250).map(drop)
@@ -106,8 +105,7 @@ fn fill_with_garbage(dir: &Path) {
 
 #[tokio::test]
 async fn a_table_with_an_opening_marker_is_set_aside_unopened() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     std::fs::write(place.path.join("table.opening"), b"").unwrap();
     check_rebuilt_from_the_snapshot(&place).await;
     assert!(place.path.join("table.broken-1").exists());
@@ -124,8 +122,7 @@ async fn a_table_with_an_opening_marker_is_set_aside_unopened() {
 
 #[tokio::test]
 async fn the_digest_detects_a_changed_record() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     let db = sled::open(place.table()).unwrap();
     let (key, value) = db.iter().last().unwrap().unwrap();
     let mut value = value.to_vec();
@@ -137,8 +134,7 @@ async fn the_digest_detects_a_changed_record() {
 
 #[tokio::test]
 async fn the_digest_detects_a_lost_record() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     let db = sled::open(place.table()).unwrap();
     db.pop_max().unwrap().unwrap();
     drop(db);
@@ -147,8 +143,7 @@ async fn the_digest_detects_a_lost_record() {
 
 #[tokio::test]
 async fn a_checkpoint_beyond_the_log_is_refused_every_time() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     for _ in 0..2 {
         let refused = place.start(450, 250).map(drop).unwrap_err();
         assert!(
@@ -163,8 +158,7 @@ async fn a_checkpoint_beyond_the_log_is_refused_every_time() {
 
 #[tokio::test]
 async fn a_built_snapshot_beyond_the_log_is_refused_even_when_damaged() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     std::fs::remove_dir_all(place.table()).unwrap();
     let path = place.the_snapshot();
     let refused = place.start(299, 250).map(drop).unwrap_err();
@@ -178,8 +172,7 @@ async fn a_built_snapshot_beyond_the_log_is_refused_even_when_damaged() {
 
 #[tokio::test]
 async fn a_state_that_does_not_reach_the_log_is_refused() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     std::fs::remove_dir_all(place.table()).unwrap();
     let refused = place.start(600, 301).map(drop).unwrap_err();
     assert!(matches!(refused, StateOpenError::StateVanished { .. }));
@@ -196,8 +189,7 @@ async fn a_state_that_does_not_reach_the_log_is_refused() {
 /// installed snapshot proves that this is correct.
 #[tokio::test]
 async fn an_installed_snapshot_justifies_a_checkpoint_beyond_the_log() {
-    let leader = Place::real();
-    lived_in(&leader).await;
+    let leader = lived_in().await;
     let mut leader = leader.start(600, 250).unwrap();
     let snapshot = leader.build_snapshot().await;
     let upto = snapshot.snapshot_meta().last_log_id.unwrap().index;
@@ -221,8 +213,7 @@ async fn an_installed_snapshot_justifies_a_checkpoint_beyond_the_log() {
 /// An interrupted rewrite leaves a checkpoint that is marked as unfinished.
 #[tokio::test]
 async fn an_unfinished_rewrite_of_the_table_is_not_used() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     let mut store = kept_table(&place);
     let mut batch = evermind_storage::state_machine::WriteBatch::default();
     batch.delete(b"\0checkpoint".to_vec());
@@ -235,8 +226,7 @@ async fn an_unfinished_rewrite_of_the_table_is_not_used() {
 /// Many changes are not written atomically. A crash in between leaves records of two states.
 #[tokio::test]
 async fn a_table_between_two_states_is_not_used_but_still_proves_the_length_of_the_log() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     let mut store = kept_table(&place);
     let covered = store.get(b"\0checkpoint").unwrap();
     assert!(covered.is_some());
@@ -257,8 +247,7 @@ async fn a_table_between_two_states_is_not_used_but_still_proves_the_length_of_t
 /// A checkpoint that another process has open is intact: it is neither used nor set aside.
 #[tokio::test]
 async fn a_table_in_use_is_refused_and_stays_unchanged() {
-    let place = Place::real();
-    lived_in(&place).await;
+    let place = lived_in().await;
     let node = place.start(600, 250).unwrap();
     let refused = place.start(600, 250).map(drop).unwrap_err();
     assert!(matches!(refused, StateOpenError::Table { .. }), "{refused}");
