@@ -78,11 +78,6 @@ impl Health {
     pub fn notifies_within_ms(&self, overdue: u64) -> u64 {
         self.notifies_ms + EXPIRY_INTERVAL_MS * overdue.div_ceil(self.ends_at_once)
     }
-
-    /// The healthy period that contains `moment`, if any.
-    pub fn period_at(&self, moment: Moment) -> Option<&HealthyPeriod> {
-        self.periods.iter().find(|period| period.contains(moment))
-    }
 }
 
 pub(crate) fn later(moment: Moment, ms: u64) -> Moment {
@@ -255,12 +250,7 @@ mod tests {
     }
 
     fn refused(status: u16, code: &str) -> Reply {
-        Reply::Refused {
-            status,
-            code: code.into(),
-            attempts: 1,
-            explanation: None,
-        }
+        Reply::refused(status, code, 1)
     }
 
     #[test]

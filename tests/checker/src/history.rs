@@ -160,6 +160,16 @@ fn lock_view(body: &Value) -> LockView {
 }
 
 impl Reply {
+    /// Returns a refusal without an explanation.
+    pub fn refused(status: u16, code: &str, attempts: u32) -> Self {
+        Self::Refused {
+            status,
+            code: code.into(),
+            attempts,
+            explanation: None,
+        }
+    }
+
     /// Parses the HTTP response to `op`.
     pub fn of(op: &Op, status: u16, retry_after_s: Option<u64>, body: &Value) -> Self {
         let number = |field: &str| body[field].as_u64().unwrap_or_default();

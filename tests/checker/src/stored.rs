@@ -12,7 +12,7 @@ use evermind_storage::blocking::BlockingExecutor;
 use evermind_storage::disk::Disk;
 use evermind_storage::log::archive;
 use evermind_storage::state_machine::{
-    LogExtent, NoopObserver, StateMachine, StateMachineHandle, StateMachineOptions, TableEngine,
+    LogExtent, NoopObserver, StateMachine, StateMachineOptions, TableEngine,
 };
 use tokio::sync::watch;
 
@@ -100,12 +100,6 @@ impl TableState {
                 events.clear();
             }
         }
-    }
-
-    /// Captures the table of a running state machine.
-    pub fn of_machine(machine: &StateMachineHandle) -> Self {
-        let applied = machine.progress().last_applied.map_or(0, |id| id.index);
-        machine.read(|table| Self::of(table, applied))
     }
 }
 

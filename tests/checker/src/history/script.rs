@@ -36,12 +36,7 @@ pub(crate) fn granted(token: u64, expires_in_ms: u64, waited_ms: u64) -> Reply {
 }
 
 pub(crate) fn refused(status: u16, code: &str) -> Reply {
-    Reply::Refused {
-        status,
-        code: code.to_owned(),
-        attempts: 0,
-        explanation: None,
-    }
+    Reply::refused(status, code, 0)
 }
 
 impl Script {

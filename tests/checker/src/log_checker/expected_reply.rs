@@ -72,12 +72,7 @@ fn refused(refusal: &Refusal) -> Reply {
             attempts,
         } => (403, "licence_inactive", *attempts),
     };
-    Reply::Refused {
-        status,
-        code: code.into(),
-        attempts,
-        explanation: None,
-    }
+    Reply::refused(status, code, attempts)
 }
 
 /// Compares replies, ignoring their explanations. Only an acquire reports charged attempts.

@@ -117,15 +117,6 @@ pub(super) struct Server {
     pub(super) answers: Vec<(usize, Reply, u64)>,
 }
 
-fn refused(status: u16, code: &str) -> Reply {
-    Reply::Refused {
-        status,
-        code: code.to_owned(),
-        attempts: 1,
-        explanation: None,
-    }
-}
-
 impl Server {
     pub(super) fn new(bug: Option<Bug>) -> Self {
         Self {
@@ -184,7 +175,7 @@ impl Server {
                 lock.line = line;
                 let over: Vec<Waiter> = over;
                 for (number, _) in over.into_iter().flat_map(|waiter| waiter.requests) {
-                    server.answer(number, refused(423, "lock_held"));
+                    server.answer(number, Reply::refused(423, "lock_held", 1));
                 }
             });
         }
@@ -290,7 +281,7 @@ impl Server {
         } = &mut reply
         {
             let Some(hold) = hold.filter(|hold| hold.token == *token) else {
-                return refused(409, "grant_ended");
+                return Reply::refused(409, "grant_ended", 1);
             };
             *expires_in_ms = hold.told_ends_ms - now_ms;
             *waited_ms = 0;
@@ -301,7 +292,7 @@ impl Server {
         } = &mut reply
         {
             let Some(hold) = hold.filter(|hold| hold.token == *token) else {
-                return refused(409, "grant_ended");
+                return Reply::refused(409, "grant_ended", 1);
             };
             *expires_in_ms = hold.told_ends_ms - now_ms;
         }
@@ -324,7 +315,7 @@ impl Server {
         } else if lock.hold.is_none() || (self.is(Bug::GrantsTwice) && entry.is_multiple_of(10)) {
             self.grant(lock, &waiter, now_ms);
         } else if waiter.ends_ms == now_ms {
-            self.answer(waiter.requests[0].0, refused(423, "lock_held"));
+            self.answer(waiter.requests[0].0, Reply::refused(423, "lock_held", 1));
         } else {
             lock.line.push(waiter);
         }
@@ -332,8 +323,8 @@ impl Server {
 
     fn not_held(lock: &Lock) -> Reply {
         match lock.hold {
-            Some(_) => refused(409, "not_owner"),
-            None => refused(404, "lock_not_found"),
+            Some(_) => Reply::refused(409, "not_owner", 1),
+            None => Reply::refused(404, "lock_not_found", 1),
         }
     }
 
@@ -363,7 +354,7 @@ impl Server {
             self.serve(lock, now_ms);
         } else if let Some(at) = lock.line.iter().position(|waiter| waiter.uuid == uuid) {
             for (request, _) in lock.line.remove(at).requests {
-                self.answer(request, refused(423, "lock_held"));
+                self.answer(request, Reply::refused(423, "lock_held", 1));
             }
             self.answer(number, Reply::Released);
         } else {

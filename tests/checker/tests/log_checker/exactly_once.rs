@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
+use evermind_checker::Check;
 use evermind_checker::history::Reply;
-use evermind_checker::log_checker::check_log;
-use evermind_checker::{Check, ClockBound};
 use evermind_lock::command::Action;
 use evermind_lock::names::Holder;
 
@@ -42,12 +41,7 @@ fn an_operation_that_no_client_sent() {
     record.uuid = "d".into();
     record.op = acquire(1_000);
     record.log_index = None;
-    record.reply = Reply::Refused {
-        status: 503,
-        code: "no_leader".into(),
-        attempts: 0,
-        explanation: None,
-    };
+    record.reply = Reply::refused(503, "no_leader", 0);
     scenario.history.records.push(record);
     scenario.breaks(&[Check::ExactlyOnce]);
 }
@@ -74,12 +68,7 @@ fn usage_is_charged_twice() {
     for used in ends.used.get_mut(&2).unwrap().values_mut() {
         *used += 1;
     }
-    let verdict = check_log(
-        &scenario.history,
-        &scenario.committed(),
-        ClockBound::EXACT,
-        &ends,
-    );
+    let verdict = scenario.check_with(&ends);
     assert_eq!(verdict.count(Check::ExactlyOnce), 1, "{verdict}");
     assert_eq!(verdict.violations.len(), 1, "{verdict}");
 }

@@ -81,12 +81,7 @@ fn a_holder_is_refused_during_its_lease() {
     let mut scenario = queue_of_three();
     let extend = |reply: &Reply| matches!(reply, Reply::Extended { .. });
     let mut records = scenario.history.records.iter_mut();
-    records.find(|r| extend(&r.reply)).unwrap().reply = Reply::Refused {
-        status: 404,
-        code: "lock_not_found".into(),
-        attempts: 0,
-        explanation: None,
-    };
+    records.find(|r| extend(&r.reply)).unwrap().reply = Reply::refused(404, "lock_not_found", 0);
     scenario.breaks(&[Check::FullLease]);
 }
 

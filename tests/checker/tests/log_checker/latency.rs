@@ -1,9 +1,8 @@
 //! T2, T3 and T5 accept timely answers and report late ones.
 
-use crate::scenario::{Scenario, acquire};
+use crate::scenario::{MINUTE_LONG, Scenario, acquire};
 use evermind_checker::history::{Moment, NoReply, Op};
-use evermind_checker::log_checker::check_log;
-use evermind_checker::{Check, ClockBound, Health, HealthyPeriod};
+use evermind_checker::{Check, Health, HealthyPeriod};
 
 const MS: u64 = 1_000_000;
 
@@ -17,12 +16,7 @@ fn broken(scenario: &Scenario) -> Vec<Check> {
     };
     let mut ends = scenario.ends();
     ends.health = Some(Health::new(vec![all], 0, 1_000));
-    let verdict = check_log(
-        &scenario.history,
-        &scenario.committed(),
-        ClockBound::EXACT,
-        &ends,
-    );
+    let verdict = scenario.check_with(&ends);
     verdict.violations.iter().map(|v| v.check).collect()
 }
 
@@ -73,17 +67,7 @@ fn t5_a_disconnect_is_in_the_log_within_a_second() {
     for (late_ms, found) in [(500, vec![]), (1_100, vec![Check::DisconnectLatency])] {
         let mut scenario = Scenario::new();
         scenario.request("k", "a", acquire(60_000));
-        let waits = scenario.request(
-            "k",
-            "b",
-            Op::Acquire {
-                lease_ms: 5_000,
-                retry_attempts: 60,
-                retry_delay_ms: 1_000,
-                retry_jitter_ms: 0,
-                fifo: true,
-            },
-        );
+        let waits = scenario.request("k", "b", MINUTE_LONG);
         passes(&mut scenario, late_ms);
         scenario.disconnect(waits, "k", "b");
         let left = scenario.record("b");
@@ -99,17 +83,7 @@ fn t5_a_disconnect_is_in_the_log_within_a_second() {
 fn t3_a_node_that_returns_has_its_clients_in_the_queue() {
     let mut scenario = Scenario::new();
     scenario.request("k", "a", acquire(60_000));
-    let waits = scenario.request(
-        "k",
-        "b",
-        Op::Acquire {
-            lease_ms: 5_000,
-            retry_attempts: 60,
-            retry_delay_ms: 1_000,
-            retry_jitter_ms: 0,
-            fifo: true,
-        },
-    );
+    let waits = scenario.request("k", "b", MINUTE_LONG);
     passes(&mut scenario, 500);
     // The cluster is healthy, and still the position in the queue was dropped.
     let missed = scenario.miss_end_of_wait(waits);

@@ -1,9 +1,9 @@
 //! W5: tables, on disk or in memory, that differ from the replayed log.
 
+use evermind_checker::Check;
 use evermind_checker::history::LockView;
 use evermind_checker::history::Op;
-use evermind_checker::log_checker::{FinalState, check_log};
-use evermind_checker::{Check, ClockBound};
+use evermind_checker::log_checker::FinalState;
 
 use crate::scenario::{Scenario, acquire, queue_of_three};
 
@@ -12,12 +12,7 @@ fn a_stored_table_differs() {
     let scenario = queue_of_three();
     let mut ends = scenario.ends();
     ends.tables.get_mut(&3).unwrap().records.pop_last();
-    let verdict = check_log(
-        &scenario.history,
-        &scenario.committed(),
-        ClockBound::EXACT,
-        &ends,
-    );
+    let verdict = scenario.check_with(&ends);
     assert_eq!(verdict.count(Check::ReplicaAgreement), 1, "{verdict}");
 }
 
@@ -38,19 +33,10 @@ fn scenario_with_live_tables() -> (Scenario, FinalState) {
     (scenario, ends)
 }
 
-fn check(scenario: &Scenario, ends: &FinalState) -> evermind_checker::Verdict {
-    check_log(
-        &scenario.history,
-        &scenario.committed(),
-        ClockBound::EXACT,
-        ends,
-    )
-}
-
 #[test]
 fn correct_live_tables_pass() {
     let (scenario, mut ends) = scenario_with_live_tables();
-    let verdict = check(&scenario, &ends);
+    let verdict = scenario.check_with(&ends);
     verdict.assert_clean();
     assert_eq!(verdict.live_views, 6);
     // The time of the view is not exact: it is the state at one of these entries.
@@ -58,7 +44,7 @@ fn correct_live_tables_pass() {
     for view in &mut ends.live {
         (view.from, view.until) = (0, last);
     }
-    check(&scenario, &ends).assert_clean();
+    scenario.check_with(&ends).assert_clean();
 }
 
 /// A wrong table in memory, over a correct one on disk.
@@ -69,7 +55,7 @@ fn a_live_table_differs_from_a_correct_stored_one() {
         let views = ends.live.iter_mut();
         let view = views.rev().find(|view| view.held.len() == 1).unwrap();
         change(view.held.get_mut("k").unwrap());
-        let verdict = check(&scenario, &ends);
+        let verdict = scenario.check_with(&ends);
         assert_eq!(verdict.count(Check::ReplicaAgreement), 1, "{verdict}");
         assert_eq!(verdict.violations.len(), 1, "{verdict}");
     };
@@ -87,11 +73,11 @@ fn only_the_listed_page_is_compared() {
     scenario.end();
     let mut ends = scenario.ends();
     ends.live[0].held.remove("l");
-    assert_eq!(check(&scenario, &ends).count(Check::ReplicaAgreement), 1);
+    assert_eq!(scenario.check_with(&ends).count(Check::ReplicaAgreement), 1);
     ends.live[0].through = Some("k".to_owned());
-    check(&scenario, &ends).assert_clean();
+    scenario.check_with(&ends).assert_clean();
     ends.live[0].held.remove("k");
-    assert_eq!(check(&scenario, &ends).count(Check::ReplicaAgreement), 1);
+    assert_eq!(scenario.check_with(&ends).count(Check::ReplicaAgreement), 1);
 }
 
 #[test]
@@ -99,7 +85,7 @@ fn a_live_table_has_wrong_locks_usage_or_log_index() {
     let wrong = |change: fn(&mut FinalState)| {
         let (scenario, mut ends) = scenario_with_live_tables();
         change(&mut ends);
-        let verdict = check(&scenario, &ends);
+        let verdict = scenario.check_with(&ends);
         assert_eq!(verdict.count(Check::ReplicaAgreement), 1, "{verdict}");
     };
     wrong(|ends| ends.live[4].held.clear());

@@ -1,17 +1,8 @@
 //! A wait that its node resumes is one request in two operations, and only that node may resume it.
 
-use crate::scenario::Scenario;
+use crate::scenario::{MINUTE_LONG, Scenario};
 use evermind_checker::Check;
 use evermind_checker::history::{Op, Record, Reply};
-
-/// An acquire that waits for up to a minute.
-const MINUTE_LONG: Op = Op::Acquire {
-    lease_ms: 5_000,
-    retry_attempts: 60,
-    retry_delay_ms: 1_000,
-    retry_jitter_ms: 0,
-    fifo: true,
-};
 
 /// A holds the lock, and B waits. B's node misses the end of that wait.
 fn missed() -> (Scenario, Record) {

@@ -24,6 +24,15 @@ use crate::actions::{action, fingerprint, resource};
 pub(crate) const TERM: u64 = 2;
 const MS: u64 = 1_000_000;
 
+/// An acquire that waits for up to a minute.
+pub(crate) const MINUTE_LONG: Op = Op::Acquire {
+    lease_ms: 5_000,
+    retry_attempts: 60,
+    retry_delay_ms: 1_000,
+    retry_jitter_ms: 0,
+    fifo: true,
+};
+
 /// A scripted run of the server, with its log and its history.
 pub(crate) struct Scenario {
     pub(crate) entries: Vec<EntryRecord>,
@@ -157,12 +166,7 @@ impl Scenario {
                     Refusal::IdempotencyMismatch => (422, "idempotency_mismatch", 0),
                     other => panic!("unexpected refusal: {other:?}"),
                 };
-                Reply::Refused {
-                    status,
-                    code: code.into(),
-                    attempts,
-                    explanation: None,
-                }
+                Reply::refused(status, code, attempts)
             }
             other => panic!("no client gets this outcome: {other:?}"),
         };
@@ -352,8 +356,11 @@ impl Scenario {
     }
 
     pub(crate) fn check(&self) -> Verdict {
-        let ends = self.ends();
-        check_log(&self.history, &self.committed(), ClockBound::EXACT, &ends)
+        self.check_with(&self.ends())
+    }
+
+    pub(crate) fn check_with(&self, ends: &FinalState) -> Verdict {
+        check_log(&self.history, &self.committed(), ClockBound::EXACT, ends)
     }
 
     pub(crate) fn record(&mut self, uuid: &str) -> &mut Record {

@@ -32,15 +32,7 @@ fn a_wrong_refusal() {
     let mut records = scenario.history.records.iter_mut();
     let refused = records.find(|r| matches!(r.reply, Reply::Refused { .. }));
     let reply = &mut refused.unwrap().reply;
-    assert_eq!(
-        *reply,
-        Reply::Refused {
-            status: 404,
-            code: "lock_not_found".into(),
-            attempts: 0,
-            explanation: None,
-        }
-    );
+    assert_eq!(*reply, Reply::refused(404, "lock_not_found", 0));
     *reply = Reply::Released;
     scenario.breaks(&[Check::SpecifiedResult]);
 }
