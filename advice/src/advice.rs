@@ -19,8 +19,7 @@ pub enum Advice {
     /// A failed client blocks others far longer than the work takes. Contains the recommended
     /// lease, in ms.
     ShorterLease(u64),
-    /// Clients time out shortly before they would get the lock. Contains the recommended wait, in
-    /// ms.
+    /// Clients time out shortly before the lock is free. Contains the recommended wait, in ms.
     LongerWindow(u64),
     /// The lock is nearly always held and its queue is long: use a separate key for each resource.
     FinerKeys,

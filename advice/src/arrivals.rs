@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use evermind_lock::lock_event::AcquireParams;
 
 pub(super) const ARRIVALS_MAX: usize = 4_096;
-/// Number of low bits of an outcome that store its duration, up to 37 h.
+/// Number of low bits of `Record::outcome` that store the duration in ms (up to 37 h).
 const LASTED_BITS: u32 = 27;
 const LASTED_MAX: u32 = (1 << LASTED_BITS) - 1;
 /// An acquire within this time after a refusal counts as a retry.

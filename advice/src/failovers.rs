@@ -1,6 +1,6 @@
 //! Recent failover durations.
 
-/// On a local network the first grant after a failover comes within this time.
+/// Expected failover time on a local network, in ms.
 const EXPECTED_MS: u64 = 1_000;
 /// A longer gap is an outage or this node's own absence, and must not influence lease advice.
 const FAILOVER_MS_MAX: u64 = 30_000;

@@ -3,7 +3,7 @@
 /// Each power of two has 8 buckets, so the relative error is at most 12.5 %.
 const STEPS: u64 = 8;
 const STEPS_LOG2: u32 = STEPS.trailing_zeros();
-/// Up to 2^27 ms, 37 h.
+/// Enough buckets for durations up to 2^27 ms (37 h).
 const BUCKETS: usize = 200;
 
 /// Counts of durations in ms. Allocates on the first sample.

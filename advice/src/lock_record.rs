@@ -216,8 +216,8 @@ impl LockRecord {
         }
     }
 
-    /// Records that a client outlived its lease. It is unknown which client, but the total hold
-    /// time is correct either way.
+    /// Records that a client kept working after its lease expired. Which client is unknown, but
+    /// this does not affect the total hold time.
     fn came_too_late(&mut self, now_ms: u64) {
         let lease_ms = u64::from(self.asked.lease_ms);
         while let Some(open) = self.expired.pop_front() {

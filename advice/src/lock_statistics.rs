@@ -24,11 +24,9 @@ const SEARCH_EVERY: u32 = 64;
 
 #[derive(Debug, Clone, Copy)]
 struct Usage {
-    /// Hash of the lock's name.
     lock: u64,
-    /// Hash of the lock's identity.
     identity: u64,
-    /// Halved in each period.
+    /// Use count, halved at the start of each period.
     uses: u32,
 }
 
@@ -61,7 +59,7 @@ pub struct LockStatistics {
     /// Index into `records`, by hash of the lock's name.
     slots: HashMap<u64, usize, BuildHasherDefault<HashedAlready>>,
     records: Vec<LockRecord>,
-    /// In the order of `records`.
+    /// Usage of each record, indexed like `records`.
     uses: Vec<Usage>,
     /// The number of records, by the hash of their identity.
     shares: BTreeMap<u64, usize>,

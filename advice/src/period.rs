@@ -9,11 +9,11 @@ pub(super) struct Period {
     pub(super) counts: Counts,
     /// Hold times of grants that were released without an extension.
     pub(super) holds: Histogram,
-    /// From the first request to the grant; 0 if it was granted at once.
+    /// Times from the first request to the grant; 0 for an immediate grant.
     pub(super) waits: Histogram,
     /// Waits that finished without a grant.
     pub(super) cut_waits: Histogram,
-    /// From a grant or an extension to the next extension, and from the last one to the release.
+    /// Intervals between a holder's consecutive requests: grant, extensions and release.
     pub(super) gaps: Histogram,
 }
 

@@ -20,10 +20,10 @@ pub const ARRIVALS_MIN: usize = 1_000;
 const STRIDE: usize = 7_919;
 /// Number of outcomes that the table keeps: enough that debug builds skip the full invariant check.
 const UNANSWERED: u64 = 1_024;
-/// Longer than any replay. A client that failed never releases.
+/// Hold time of a crashed client, which never releases: longer than any replay.
 const NEVER_MS: u64 = u64::MAX / 4;
 
-/// One client's need for the lock: arrival time, hold time and retry behaviour.
+/// A simulated client request: arrival time, hold time and retry behaviour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Job {
     /// Time of the first acquire, in ms.

@@ -17,9 +17,9 @@ use self::by_prefix::CostsByPrefix;
 use self::settings::advised_attempts;
 pub use self::settings::{Cost, RetrySettings};
 
-/// The counts cover one to two periods.
+/// Length of a counting period. Reports cover the current and the previous period.
 const PERIOD: Duration = Duration::from_hours(1);
-/// Further identities are not counted until the next period.
+/// Maximum identities counted per period.
 const IDENTITIES_MAX: usize = 1_024;
 
 /// A finished wait.
@@ -34,7 +34,7 @@ pub struct Wait<'a> {
     pub settings: RetrySettings,
     /// Maximum wait that the settings allowed, in ms.
     pub window_ms: u64,
-    /// `None` if the lock was not granted within the window.
+    /// The wait time in ms; `None` if the wait timed out.
     pub waited_ms: Option<u64>,
     /// Attempts that were billed.
     pub attempts: u32,

@@ -50,8 +50,7 @@ pub struct LockSummary {
     pub holds: Times,
     /// Wait times; 0 if the lock was free. A refused acquire contributes only a lower bound.
     pub waits: Times,
-    /// The time from a grant or an extension to the next extension, and from the last one to the
-    /// release.
+    /// Intervals between a holder's consecutive requests: grant, extensions and release.
     pub gaps: Times,
 }
 

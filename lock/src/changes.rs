@@ -1,4 +1,4 @@
-//! The records that changed since a copy of the table was last brought up to date.
+//! Change tracking for incremental checkpoints.
 
 use crate::description::ClaimId;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};

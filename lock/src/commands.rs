@@ -1,6 +1,6 @@
-//! Applies the actions. `t` is the [`Transition`] of the current entry.
+//! The handlers of actions. `t` is the [`Transition`] of the current entry.
 //!
-//! Inside a command a refusal is an error, so that `?` can return it. Outside it is an outcome.
+//! Handlers return refusals as `Err`, so that `?` works. The dispatcher converts them to outcomes.
 
 use crate::command::Action;
 use crate::ids::{NodeId, OpId};

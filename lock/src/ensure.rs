@@ -1,6 +1,6 @@
 //! Checks of invariants.
 
-/// Returns `Err` with the text unless the condition holds.
+/// Returns `Err` with the given message if the condition is false.
 macro_rules! ensure {
     ($condition:expr, $($text:tt)+) => {
         if !$condition {

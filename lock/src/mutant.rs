@@ -166,7 +166,7 @@ mutants! {
 }
 
 impl Mutant {
-    /// Returns the name it is picked by.
+    /// Returns the name by which the bug is selected.
     pub fn name(self) -> &'static str {
         self.described().0
     }
@@ -207,7 +207,7 @@ impl FromStr for Mutant {
     }
 }
 
-/// Gives this process this bug from now on, or none.
+/// Enables a seeded bug for this process; `None` disables it.
 pub fn pick(mutant: Option<Mutant>) {
     PICKED.store(
         mutant.map_or(0, |mutant| mutant as u8 + 1),
@@ -215,13 +215,13 @@ pub fn pick(mutant: Option<Mutant>) {
     );
 }
 
-/// Returns `true` if this process has this bug.
+/// Returns `true` if this seeded bug is enabled.
 pub fn is(mutant: Mutant) -> bool {
     black_box(MARK);
     PICKED.load(Ordering::Relaxed) == mutant as u8 + 1
 }
 
-/// Returns `true` if this process has this bug, and this call is one in `one_in`.
+/// Returns `true` on one in `one_in` calls, if this seeded bug is enabled.
 pub fn is_turn(mutant: Mutant, one_in: u64) -> bool {
     static TURNS: AtomicU64 = AtomicU64::new(0);
     is(mutant) && TURNS.fetch_add(1, Ordering::Relaxed) % one_in == one_in - 1

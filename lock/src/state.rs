@@ -1,8 +1,8 @@
-//! The state of the lock table, in stores.
+//! The state of the lock table, divided into stores.
 //!
-//! Each store keeps its records, what it derives from them, and the keys of those that changed
-//! since the last [`crate::table::LockTable::take_changes`]. None sees another's fields:
-//! [`crate::transition`] brings them together.
+//! Each store keeps its records, its indexes, and the keys changed since the last
+//! [`crate::table::LockTable::take_changes`]. Stores do not access each other:
+//! [`crate::transition`] coordinates them.
 
 use accounts::Accounts;
 use accounts::revocations::Revocations;
@@ -38,7 +38,7 @@ pub(crate) mod locks;
 pub(crate) mod sessions;
 mod shares;
 
-/// Every store, and the time.
+/// All stores of the lock table, and the current time.
 #[derive(Debug)]
 pub(crate) struct State {
     /// Cluster time, in ms. Never decreases.
@@ -119,7 +119,7 @@ impl State {
         }
     }
 
-    /// Removes a session that has ended and has nothing left.
+    /// Removes an expired or closed session that has no locks or waits left.
     pub(crate) fn remove_session(&mut self, id: SessionId) {
         let Some(session) = self.sessions.remove(id) else {
             return;
@@ -153,7 +153,7 @@ impl State {
         }
     }
 
-    /// The lock and the grant of a holder, or why it has none.
+    /// Returns a holder's lock and grant, or the refusal if it does not hold the lock.
     pub(crate) fn held_by(
         &self,
         resource: &Resource,
@@ -202,12 +202,12 @@ impl State {
         })
     }
 
-    /// The last ms of a grant, in cluster time.
+    /// Returns the cluster time after which a grant expires, in ms.
     pub(crate) fn end_ms(&self, lock: &Lock, grant: &Grant) -> u64 {
         self.sessions.end_ms(&lock.grants, grant)
     }
 
-    /// The remaining grant with this token; `None` if it has ended.
+    /// Returns the remaining time of a grant, in ms; `None` if it is no longer held.
     pub(crate) fn left_ms(&self, resource: &Resource, fencing_token: u64) -> Option<u64> {
         let lock = self.locks.get(resource)?;
         let grant = lock.grants.with_token(fencing_token)?;
@@ -222,7 +222,7 @@ impl State {
         Some((token, end_ms - self.now_ms))
     }
 
-    /// Returns `true` if anything must be ended or granted for another reason than a deadline.
+    /// Returns `true` if cleanup or grants are pending that no deadline triggers.
     pub(crate) fn has_follow_ups(&self) -> bool {
         self.locks.first_grantable().is_some()
             || self.attachments.has_stale()
@@ -239,20 +239,18 @@ impl State {
         first_ms.into_iter().chain(last_ms).min()
     }
 
-    /// Returns `true` if a session has ended that still has locks or waits.
+    /// Returns `true` if an expired or closed session still has locks or waits.
     pub(crate) fn has_over_session(&self) -> bool {
         self.sessions.first_over(self.now_ms).is_some()
     }
 
-    /// A lock that others wait for, with its fencing token, if its session is the first that has
-    /// ended.
+    /// Returns a contended lock of the earliest expired or closed session, with its fencing token.
     pub(crate) fn contended_of_session(&self) -> Option<(&Resource, u64)> {
         let session = self.sessions.first_over(self.now_ms)?;
         self.locks.contended_of(session)
     }
 
-    /// Returns `true` if any lease or wait has expired and is not removed yet, or any free lock is
-    /// not granted yet.
+    /// Returns `true` if any expiry or grant is overdue.
     pub(crate) fn is_behind(&self) -> bool {
         self.has_follow_ups() || self.first_deadline_ms().is_some_and(|ms| ms < self.now_ms)
     }

@@ -1,4 +1,4 @@
-//! Every lock of the cluster, and the only way to change them.
+//! The lock table, and the function that applies log entries to it.
 
 use crate::collections::HashKey;
 use crate::command::{Action, Command, Operation, Stamp};
@@ -33,16 +33,15 @@ pub struct EntryContext {
     pub stamp: Option<Stamp>,
 }
 
-/// The maximum number of removals, grants and detachments by one entry.
+/// The maximum number of removals, grants and detachments per log entry.
 ///
-/// This bounds the time of an entry and changes no outcome: an expired lease or wait has ended for
-/// every command and every read, even if no entry has removed it yet. It is part of the rules: all
-/// nodes of a cluster must have the same.
+/// This bounds the time to apply an entry. Commands and reads treat a lease or wait as expired even
+/// before it is removed. All nodes of a cluster must use the same budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApplyBudget {
     /// The budget of an [`Action::Expire`].
     pub expire: u32,
-    /// The budget of any other command, applied once before it and once with it.
+    /// The budget of any other command: available once before the command and once during it.
     pub command: u32,
 }
 
@@ -71,12 +70,12 @@ impl Default for ApplyBudget {
 #[derive(Debug)]
 pub struct LockTable {
     state: State,
-    /// Cluster time and the counters change with nearly every entry.
+    /// True if cluster time or a counter has changed since the last checkpoint.
     is_meta_changed: bool,
     apply_budget: ApplyBudget,
 }
 
-/// Compares the records. Everything else follows from them.
+/// Compares only the records, as all other state is derived from them.
 impl PartialEq for LockTable {
     fn eq(&self, other: &Self) -> bool {
         self.freeze() == other.freeze()
@@ -92,7 +91,7 @@ impl Default for LockTable {
 }
 
 impl LockTable {
-    /// Returns an empty table at cluster time 0, for tests: its hash key is known.
+    /// Returns an empty table at cluster time 0 with a fixed hash key, for tests.
     pub fn new() -> Self {
         Self::with_hash_key(HashKey::default())
     }
@@ -117,12 +116,12 @@ impl LockTable {
         self
     }
 
-    /// Applies one entry. Returns the decision, and adds what happened to waits to `events`, in
-    /// order.
+    /// Applies one log entry and returns its decision. Appends its effects on waiting requests to
+    /// `events`, in order.
     ///
     /// # Panics
-    /// If the fencing tokens are used up (2^53), or an invariant is broken: two clients might hold
-    /// one lock if the table continued.
+    /// If the fencing tokens are exhausted (2^53), or an invariant is broken: continuing could give
+    /// one lock to two clients.
     pub fn apply(
         &mut self,
         at: EntryContext,
@@ -166,7 +165,7 @@ impl LockTable {
         decision
     }
 
-    /// Takes the lock events of the last entry, in order. The next entry drops what was not taken.
+    /// Takes the lock events of the last entry, in order. The next entry discards any left.
     pub fn take_lock_events(&mut self) -> impl Iterator<Item = LockEvent> {
         self.state.lock_events.drain(..)
     }
@@ -203,7 +202,7 @@ fn run(t: &mut Transition<'_>, command: Command) -> Decision {
     decision
 }
 
-/// Applies a duplicate of an acquire. One that waits is left alone: its wait would count it twice.
+/// Seeded bug: applies a duplicate acquire again, unless the original is still waiting.
 #[cfg(evermind_mutants)]
 fn zombie(t: &mut Transition<'_>, operation: Operation, action: &Action) -> Option<Decision> {
     let is_acquire = matches!(action, Action::Acquire(acquire) if acquire.claim.is_plain());

@@ -1,4 +1,4 @@
-//! One log entry being applied: the state, the events, and what the entry may still do.
+//! The application of one log entry: the state, the emitted events and the remaining budget.
 //!
 //! The files build on each other in this order: [`waits`], [`overdue`], [`grants`], [`expire_due`].
 //! The commands use them all.
@@ -29,8 +29,8 @@ pub(crate) struct Transition<'a> {
     pub(crate) events: &'a mut Vec<Event>,
     /// Removals, grants and detachments that the entry may still make.
     pub(crate) budget: u32,
-    /// Shared grants that do not count against the budget, so that one release hands a lock to all
-    /// readers of a usual queue.
+    /// Shared grants exempt from the budget, so that one release can wake all readers of a typical
+    /// queue.
     pub(crate) free_readers: u32,
 }
 
@@ -43,12 +43,12 @@ impl Transition<'_> {
         self.spend_keys(1);
     }
 
-    /// Spends for a change of a claim, which is made on each of its keys.
+    /// Deducts the budget for changing a claim with `count` keys.
     fn spend_keys(&mut self, count: u32) {
         self.budget = self.budget.saturating_sub(count);
     }
 
-    /// Ends the wait of one request. Its answer costs its node more than anything here.
+    /// Emits the response to a waiting request, and deducts its cost from the budget.
     fn end_wait(&mut self, resource: &Resource, operation: OpId, outcome: Outcome) {
         self.budget = self.budget.saturating_sub(ANSWER_COST);
         self.events.push(Event::WaitEnded {
@@ -58,8 +58,7 @@ impl Transition<'_> {
         });
     }
 
-    /// Decides whether an operation is applied. Returns `None` if it is, and otherwise the answer
-    /// for its node.
+    /// Returns `None` if the operation should be applied, and otherwise the decision for its node.
     pub(crate) fn admit(&mut self, operation: Operation) -> Option<Decision> {
         let state = &mut *self.state;
         if state.cluster.is_removed(operation.id.node) {

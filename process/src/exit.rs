@@ -8,13 +8,13 @@ use crate::say;
 pub const OTHER: u8 = 1;
 /// Invalid arguments; clap uses the same code.
 pub const USAGE: u8 = 2;
-/// The lock is not held, or not by this uuid.
+/// The lock is not held, or is held by another uuid.
 pub const NOT_HELD: u8 = 3;
 /// No such licence or API key.
 pub const NO_SUCH: u8 = 3;
 /// `EX_UNAVAILABLE`: no reachable node, no leader, or an unknown outcome.
 pub const UNAVAILABLE: u8 = 69;
-/// `EX_TEMPFAIL`: still held by another client after the wait, or a limit was reached.
+/// `EX_TEMPFAIL`: the wait for the lock timed out, or a limit was reached.
 pub const NOT_ACQUIRED: u8 = 75;
 /// The lock was lost while the command ran.
 pub const LOST: u8 = 76;

@@ -141,8 +141,8 @@ impl DataDir {
         Ok(node_file.and_then(|file| file.enrolment.settled()))
     }
 
-    /// Records durably that the log was created. From now on a missing log is a lost log. Does
-    /// nothing after the first call. Blocks.
+    /// Durably records that the log was created, so that a missing log is later reported as data
+    /// loss. Idempotent. Blocks.
     pub fn mark_initialized(&mut self, disk: &dyn Disk) -> Result<(), DataDirError> {
         self.update(
             disk,
@@ -156,7 +156,7 @@ impl DataDir {
     /// Durably records the directory's cluster and node id. Blocks.
     ///
     /// # Panics
-    /// If it would leave a cluster: its votes count there.
+    /// If the call would change the cluster or the node id once the cluster is confirmed.
     pub fn enrol(
         &mut self,
         disk: &dyn Disk,

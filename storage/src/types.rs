@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 pub struct Proposal {
     /// The time of the proposal, set by the leader.
     pub stamp: Stamp,
-    /// Shared, because an entry is copied for each follower, for the log and for the table, and
-    /// passes through several queues.
+    /// The command. In an `Arc`, because entries are cloned for each follower, the log and the
+    /// table.
     #[serde(deserialize_with = "shared")]
     pub command: Arc<Command>,
 }

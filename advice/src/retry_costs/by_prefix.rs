@@ -2,10 +2,9 @@
 
 use super::settings::{Cost, RetrySettings};
 
-/// Above this limit, the two most similar rows are merged.
+/// Maximum rows per identity. Above this, the two most similar rows are merged.
 const ROWS_MAX: usize = 32;
-/// Fewer than rows, so that there are always two rows to merge. Waits with other settings are not
-/// counted.
+/// Maximum distinct retry settings counted. Below `ROWS_MAX`, so two rows can always be merged.
 const SETTINGS_MAX: usize = 16;
 
 /// Waits with equal settings, for locks with a common key prefix.
@@ -27,8 +26,7 @@ impl Row {
     }
 }
 
-/// Rows ordered by settings and prefix. `jobs/1` to `jobs/9999` share a few, and `mail` keeps its
-/// own.
+/// Wait costs, ordered by retry settings and key prefix. Similar keys are merged into one row.
 #[derive(Default)]
 pub(super) struct CostsByPrefix(Vec<Row>);
 

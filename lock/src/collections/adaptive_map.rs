@@ -20,7 +20,6 @@ pub(crate) enum AdaptiveMap<K, V> {
     Tree(BTreeMap<K, V>),
 }
 
-/// Entries in the keys' order.
 pub(crate) enum Entries<'a, K, V> {
     List(slice::Iter<'a, (K, V)>),
     Tree(btree_map::Iter<'a, K, V>),
@@ -54,7 +53,7 @@ impl<K: Clone, V: Clone> Clone for AdaptiveMap<K, V> {
     }
 }
 
-/// Compares the entries: the form depends on earlier ones.
+/// Compares only the entries, because equal maps can differ in representation (list or tree).
 impl<K: PartialEq, V: PartialEq> PartialEq for AdaptiveMap<K, V> {
     fn eq(&self, other: &Self) -> bool {
         self.len() == other.len() && self.iter().eq(other.iter())
@@ -146,9 +145,8 @@ impl<K: Ord, V> AdaptiveMap<K, V> {
         }
     }
 
-    /// Changes the value of a key. `change` gets a default value if there is none, and returns
-    /// whether the value is kept. Also returns whether there was a value before, and whether there
-    /// is one now.
+    /// Updates a key's value, starting from the default if absent. `change` returns whether to keep
+    /// it. Also returns whether the key existed before, and whether it exists afterwards.
     pub(crate) fn alter<T>(
         &mut self,
         key: &K,
@@ -185,7 +183,6 @@ impl<K: Ord, V> AdaptiveMap<K, V> {
         }
     }
 
-    /// Adds an entry to a list at its position.
     fn add(&mut self, at: usize, key: K, value: V) {
         let AdaptiveMap::List(list) = self else {
             return;
@@ -202,7 +199,6 @@ impl<K: Ord, V> AdaptiveMap<K, V> {
         list.insert(at, (key, value));
     }
 
-    /// Makes an empty tree a list again.
     fn reset_if_empty(&mut self) {
         if self.is_empty() {
             *self = Self::default();

@@ -1,20 +1,19 @@
 //! An ordered map stored as a sequence of sorted chunks, for deadlines.
 //!
-//! Most entries are added at the end, because leases are alike. A tree that grows at its end leaves
-//! each node half empty. Here each chunk is filled before the next is begun.
+//! Most deadlines are appended, because leases have similar lengths. Appending leaves B-tree nodes
+//! half empty, whereas this map fills each chunk completely.
 
 use std::collections::BTreeMap;
 
-/// A time, and the order of entries with the same time.
+/// A deadline and a tie-breaker for equal deadlines.
 pub(crate) type At = (u64, u64);
 
-/// Entries of a chunk.
 const CHUNK_LEN: usize = 64;
 
 /// Chunks grow by this many entries, and shrink once twice as many are unused.
 const ROOM: usize = 4;
 
-/// The map. Adding and removing cost a search, and a move within one chunk.
+/// A map ordered by deadline. An insert or a removal costs a search and a shift within one chunk.
 #[derive(Debug)]
 pub(crate) struct ChunkedMap<V> {
     /// Non-empty chunks, keyed by a lower bound of their entries that is above the previous chunk.
@@ -29,7 +28,7 @@ impl<V> Default for ChunkedMap<V> {
     }
 }
 
-/// Compares the entries: their division into chunks depends on the order in which they were added.
+/// Compares only the entries, because chunk boundaries depend on insertion order.
 impl<V: PartialEq> PartialEq for ChunkedMap<V> {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
@@ -43,7 +42,6 @@ impl<V> ChunkedMap<V> {
         self.chunks.values().flatten()
     }
 
-    /// The first entry.
     pub(crate) fn first(&self) -> Option<(At, &V)> {
         let (_, chunk) = self.chunks.first_key_value()?;
         chunk.first().map(|(at, value)| (*at, value))
@@ -77,7 +75,7 @@ impl<V> ChunkedMap<V> {
         }
     }
 
-    /// Adds an entry between two chunks, of which the first is full or does not exist.
+    /// Inserts an entry at a chunk boundary, when the preceding chunk is full or absent.
     fn insert_between(&mut self, at: At, value: V) {
         let next = self.chunks.range(at..).next();
         let next = next.map(|(key, chunk)| (*key, chunk.len() < CHUNK_LEN));
@@ -92,7 +90,6 @@ impl<V> ChunkedMap<V> {
         self.chunks.insert(at, chunk);
     }
 
-    /// Removes the entry at this time.
     pub(crate) fn remove(&mut self, at: &At) -> Option<V> {
         let (key, chunk) = self.chunks.range_mut(..=*at).next_back()?;
         let place = chunk.binary_search_by_key(at, |(at, _)| *at).ok()?;

@@ -1,5 +1,5 @@
-//! A large map in a fixed number of shards, in groups. Freezing it costs the number of groups. A
-//! write after that copies the pointers of one group and one shard.
+//! A sharded copy-on-write map. A clone copies one pointer per group of shards. The next write
+//! copies one group's pointers and one shard.
 
 use std::hash::{BuildHasher as _, Hasher as _};
 use std::ops::RangeBounds;
@@ -13,8 +13,8 @@ const GROUPS: usize = 128;
 
 const SHARDS_PER_GROUP: usize = 128;
 
-/// Shards of a map. With 1,000,000 entries each has about 60. Copying one takes some 10 us, as its
-/// entries are spread over the memory, and a batch of 64 log entries may have to copy 64.
+/// Number of shards: about 60 entries each at 1,000,000 entries. Shards must be small, because
+/// copying one takes about 10 us and a batch of 64 log entries may copy 64 shards.
 pub(crate) const SHARDS: usize = GROUPS * SHARDS_PER_GROUP;
 
 /// The secret seed that maps keys to shards. Each node generates it at startup, so that clients
@@ -36,7 +36,6 @@ impl HashKey {
     }
 }
 
-/// A key of a [`CowMap`].
 pub(crate) trait ShardKey: Ord + Clone {
     fn shard_hash(&self, key: HashKey) -> u64;
 }
@@ -56,7 +55,7 @@ impl<K, V> Group<K, V> {
     }
 }
 
-/// The map. A clone shares everything with the original until one of them writes.
+/// A sharded copy-on-write map. Clones share memory until one of them is modified.
 #[derive(Debug, Clone)]
 pub(crate) struct CowMap<K, V> {
     hash_key: HashKey,
@@ -64,7 +63,7 @@ pub(crate) struct CowMap<K, V> {
     len: usize,
 }
 
-/// Compares the entries: their shards depend on the hash key.
+/// Compares only the entries, because their assignment to shards depends on the hash key.
 impl<K: ShardKey, V: Clone + PartialEq> PartialEq for CowMap<K, V> {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len
@@ -76,7 +75,6 @@ impl<K: ShardKey, V: Clone + PartialEq> PartialEq for CowMap<K, V> {
 
 impl<K: ShardKey, V: Clone + Eq> Eq for CowMap<K, V> {}
 
-/// The position of a key's shard.
 struct At {
     group: usize,
     shard: usize,
@@ -130,7 +128,7 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         changed
     }
 
-    /// Copies the shard if it is shared, and only if the key is there.
+    /// Returns a key's value for modification. Copies a shared shard only if the key exists.
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let at = At::of(key, self.hash_key);
         let group = &self.groups[at.group];
@@ -166,14 +164,13 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         })
     }
 
-    /// Copies the shard if it is shared, and only if the key is there.
+    /// Removes a key. Copies a shared shard only if the key exists.
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
         let at = At::of(key, self.hash_key);
         self.groups[at.group].shards[at.shard].get(key)?;
         self.change(&at, |shard| (shard.remove(key), -1))
     }
 
-    /// Every shard that is not empty.
     fn shards(&self) -> impl Iterator<Item = &AdaptiveMap<K, V>> {
         let groups = self.groups.iter().filter(|group| group.len > 0);
         groups.flat_map(|group| group.shards())
@@ -184,8 +181,7 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         self.shards().flat_map(AdaptiveMap::iter)
     }
 
-    /// Every entry. Each shard is dropped before the next is read, so that a table that shares it
-    /// need not copy it any more.
+    /// Consumes the map, dropping each shard once read so that other clones can avoid copying it.
     pub(crate) fn into_entries(self) -> impl Iterator<Item = (K, V)> {
         let groups = self.groups.into_iter().filter(|group| group.len > 0);
         let shards = groups.flat_map(|group| Arc::unwrap_or_clone(group).shards);
@@ -197,7 +193,7 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         })
     }
 
-    /// The range in each shard, each in the order of the keys.
+    /// Returns one iterator per shard over the entries in `range`, each in key order.
     pub(crate) fn ranges<R: RangeBounds<K> + Clone>(
         &self,
         range: &R,
@@ -205,7 +201,6 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         self.shards().map(|shard| shard.range(range))
     }
 
-    /// Entries in the largest shard.
     #[cfg(test)]
     pub(crate) fn shard_len_max(&self) -> usize {
         self.shards().map(AdaptiveMap::len).max().unwrap_or(0)

@@ -1,4 +1,4 @@
-//! The client of an acquire disconnected before its answer was written to a socket.
+//! Cleans up an acquire whose client disconnected before the response was sent.
 
 use crate::command::Attachment;
 use crate::limits::DETACHED_MS;

@@ -47,7 +47,6 @@ pub(super) fn delete_by_id(t: &mut Transition<'_>, licence: LicenceId, key: KeyI
     Ok(())
 }
 
-/// Ends the waits of a deleted key, if there is one.
 fn end_waits(t: &mut Transition<'_>, deleted: Option<KeyId>) {
     if let Some(key) = deleted {
         t.revoke(key, RevokeReason::KeyDeleted);

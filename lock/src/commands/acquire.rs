@@ -100,8 +100,7 @@ pub(super) fn run(
     outcome
 }
 
-/// Looks up an acquire. If the original request still waits, the expired parts of that wait are
-/// removed first.
+/// Looks up an acquire's deduplication record, after applying any overdue expiry to its wait.
 fn look_up_current(t: &mut Transition<'_>, acquire: &Acquire) -> Result<(Caller, Lookup), Refusal> {
     let find = |t: &mut Transition<'_>| {
         let (key, idempotency) = (acquire.claim.keys.first(), acquire.idempotency.clone());
@@ -118,7 +117,7 @@ fn look_up_current(t: &mut Transition<'_>, acquire: &Acquire) -> Result<(Caller,
     }
 }
 
-/// Answers a holder with its current grant, at the cost of one poll.
+/// Returns the existing grant to a client that already holds the lock. Charges one poll.
 fn confirm(
     t: &mut Transition<'_>,
     request: &Request<'_>,
@@ -169,7 +168,7 @@ fn wait(
 }
 
 /// Checks the session and the quota of a new claim. Returns its lease in ms and its description,
-/// for both of which a session supplies values.
+/// taking the session's values into account.
 #[inline]
 fn admit(state: &State, request: &Request<'_>) -> Result<(u64, Description), Refusal> {
     let claim = &request.acquire.claim;
@@ -210,7 +209,7 @@ fn begin(
     Ok(())
 }
 
-/// A retry changes nothing, and is answered with the lease as it is now.
+/// Responds to a retried acquire with the current state of its lease. Changes nothing.
 fn replay(
     t: &mut Transition<'_>,
     resource: &Resource,

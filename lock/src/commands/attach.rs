@@ -1,4 +1,4 @@
-//! An acquire of a holder that waits already.
+//! Handles an acquire whose uuid is already in the wait queue.
 
 use super::request::Request;
 use crate::command::Acquire;
@@ -69,7 +69,7 @@ pub(super) fn attach(
     Ok(Outcome::Queued)
 }
 
-/// From now on the wait has the terms of a new request. Attempts that were made stay.
+/// Replaces a waiter's lease, window and retries with a new request's. Keeps its attempt count.
 fn renew(waiter: &mut Waiter, acquire: &Acquire, now_ms: u64) {
     waiter.polled = waiter.polls(now_ms);
     waiter.window_ms = (now_ms - waiter.joined_ms) + acquire.window_ms;

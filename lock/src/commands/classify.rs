@@ -1,4 +1,4 @@
-//! Decides which case of an acquire applies. Changes nothing.
+//! Classifies an acquire by the current state of its locks. Read-only.
 
 use super::request::Request;
 use crate::claim::LockMode;

@@ -1,9 +1,9 @@
-//! A node is unresponsive: its waiting requests are detached, all at once.
+//! Detaches all waiting requests of an unresponsive node.
 
 use crate::ids::NodeId;
 use crate::transition::Transition;
 
-/// Constant time: the waiters are updated lazily.
+/// Detaches the node's requests in constant time: the waiters are updated lazily.
 pub(super) fn run(t: &mut Transition<'_>, node: NodeId, incarnation: u64) {
     let state = &mut *t.state;
     let Some(record) = state.node_records.get(node) else {

@@ -54,7 +54,6 @@ pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Out
     Ok(Outcome::ForceReleased(owner))
 }
 
-/// Ends one wait.
 pub(super) fn evict(t: &mut Transition<'_>, evict: EvictWaiter) -> Result<(), Refusal> {
     let (resource, ticket) = (authorized(t, evict.caller, evict.resource)?, evict.ticket);
     if t.state.is_behind() && t.state.locks.waiter(&resource, ticket).is_some() {
@@ -67,8 +66,7 @@ pub(super) fn evict(t: &mut Transition<'_>, evict: EvictWaiter) -> Result<(), Re
     Ok(())
 }
 
-/// Sets the limit of a semaphore. Holders keep their permits; requests that wait for more than the
-/// limit end.
+/// Sets a semaphore's limit. Holders keep their permits; waits that exceed the limit are refused.
 pub(super) fn set_limit(t: &mut Transition<'_>, set: SetLimit) -> Result<Outcome, Refusal> {
     let resource = authorized(t, set.caller, set.resource)?;
     let limit = set.limit.clamp(1, PERMITS_MAX);
@@ -91,7 +89,7 @@ pub(super) fn set_limit(t: &mut Transition<'_>, set: SetLimit) -> Result<Outcome
     Ok(Outcome::LimitSet { permits })
 }
 
-/// An API key works in its own identity only, the operator in all.
+/// Checks authorisation: an API key is confined to its identity, an operator is not.
 fn authorized(
     t: &mut Transition<'_>,
     caller: Option<KeyId>,

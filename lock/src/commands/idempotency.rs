@@ -1,4 +1,4 @@
-//! Operations that take effect once, however often their request comes.
+//! At-most-once execution of retried requests.
 
 use crate::command::Idempotency;
 use crate::ids::KeyId;
@@ -32,7 +32,6 @@ pub(super) fn look_up(
     Ok((caller, lookup))
 }
 
-/// An extend or a release.
 pub(super) struct HolderRequest<'a> {
     pub(super) kind: OperationKind,
     pub(super) caller: KeyId,
@@ -77,7 +76,6 @@ pub(super) fn run_once(
     outcome
 }
 
-/// The answer to a repeated extend or release.
 fn replay(t: &Transition<'_>, resource: &Resource, answer: Answer) -> Result<Outcome, Refusal> {
     match answer {
         Answer::Extended { fencing_token } => {

@@ -1,10 +1,10 @@
-//! The client of an acquire is still connected, although its node was considered dead.
+//! Reattaches a request that is still connected after its node was wrongly considered dead.
 
 use crate::command::Attachment;
 use crate::limits::ATTACHMENTS_PER_WAITER_MAX;
 use crate::transition::Transition;
 
-/// Without effect if the client disconnected since, or if the wait has ended.
+/// Reattaches the request, unless its client has disconnected or its wait has finished.
 pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
     // 1. Find the detached request. There is none if the wait ended, or if the client
     //    disconnected after its node sent this command.

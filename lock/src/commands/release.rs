@@ -1,4 +1,4 @@
-//! Releases a lock, or ends a wait.
+//! Releases a lock, or cancels a wait.
 
 use super::idempotency::{HolderRequest, run_once};
 use crate::command::Release;

@@ -12,7 +12,7 @@ use crate::transition::Transition;
 
 pub(super) struct Request<'a> {
     pub(super) operation: OpId,
-    /// All its values are within their limits.
+    /// The acquire, with all values clamped to their limits.
     pub(super) acquire: &'a Acquire,
     /// The first lock of the claim.
     pub(super) resource: Resource,
@@ -56,7 +56,7 @@ impl Request<'_> {
         }
     }
 
-    /// Refuses a request that does not wait for a held lock, and charges all its retries.
+    /// Refuses a non-waiting request for a held lock, and charges all its retries.
     pub(super) fn refuse(&self, t: &mut Transition<'_>) -> Refusal {
         let attempts = self.bill.attempts(self.acquire.retry_attempts);
         t.charge(self.bill, attempts);

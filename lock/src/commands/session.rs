@@ -1,4 +1,4 @@
-//! Opens, keeps and ends the sessions of clients.
+//! Opens, renews and closes client sessions.
 
 use crate::ids::{KeyId, SessionId};
 use crate::key_terms::Permission;

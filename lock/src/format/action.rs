@@ -16,7 +16,7 @@ use crate::session::{SessionCommand, SessionStep};
 /// An upper bound on the fields of a layout. It is not stored.
 const FIELDS_MAX: usize = 16;
 
-/// The layout of an action. Its position is stored, so new tags go at the end.
+/// The stored tag of an action layout. Variant indexes are on disk, so only append variants.
 #[derive(Serialize, Deserialize)]
 enum Tag {
     Acquire,
@@ -55,7 +55,6 @@ enum Tag {
     KeepSessions,
 }
 
-/// The layout of a [`SessionStep`].
 #[derive(Serialize, Deserialize)]
 enum StepTag {
     Open,

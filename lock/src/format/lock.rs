@@ -21,7 +21,7 @@ type TermedGrant = (Grant, ClaimOptions, u64, u64);
 #[derive(Serialize, Deserialize)]
 pub(super) struct TermedLock {
     plain: PlainLock,
-    /// Empty if `plain` has the grant.
+    /// The holders with options. Empty if the grant is stored in `plain`.
     holders: Vec<TermedGrant>,
     phase_below: u64,
     fence_from: u64,

@@ -29,14 +29,14 @@ use crate::state::locks::hold_off::HoldOff;
 pub use crate::state::locks::lock::Lock;
 pub use crate::state::locks::pinned_limits::PinnedLimit;
 
-/// The key of a record. Ordered, so that the records of a checkpoint have one order.
+/// The key of a stored record. Keys are ordered, so that checkpoints are deterministic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RecordKey {
     /// The single [`Meta`] record.
     Meta,
     /// The grants and the wait queue of a resource.
     Lock(Resource),
-    /// The open operations of a node.
+    /// The deduplication state of a node's unacknowledged operations.
     Node(NodeId),
     /// An operation with an idempotency key.
     Idempotency(IdempotencyId),
@@ -46,24 +46,23 @@ pub enum RecordKey {
     Member(NodeId),
     /// A licence, with its usage.
     Licence(LicenceId),
-    /// A client that numbers its operations.
+    /// The deduplication state of a client that uses sequence numbers.
     Client(ClientKey),
-    /// The terms of an API key.
+    /// The restrictions of an API key.
     KeyTerms(KeyId),
     /// An event of the audit log.
     Audit(AuditId),
     /// The owner label and metadata of a holder or a waiter.
     Description(ClaimId),
-    /// A forced release, for the responses to the former holder.
+    /// A forced release, retained so that it can be reported to the former holder.
     ForcedRelease(ClaimId),
-    /// An id that a join token has reserved.
+    /// A node id reserved by a join token.
     ReservedNode(NodeId),
     /// A session.
     Session(SessionId),
     /// A semaphore limit that overrides the limits in requests.
     PinnedLimit(Resource),
-    /// An operation with an idempotency key, by the digest of the key. Has a
-    /// [`Record::Idempotency`].
+    /// A [`Record::Idempotency`] that is keyed by the digest of its idempotency key.
     IdempotencyDigest(DigestId),
 }
 
@@ -118,7 +117,7 @@ impl Record {
     }
 }
 
-/// The layout of a record. Its position is stored, so new tags go at the end.
+/// The stored tag of a record layout. Variant indexes are on disk, so only append variants.
 #[derive(Serialize, Deserialize)]
 enum Tag {
     Meta,
@@ -207,13 +206,11 @@ pub struct Meta {
     pub(crate) wall_ms: u64,
     pub(crate) next_token: u64,
     pub(crate) next_ticket: u64,
-    /// The sequence of the next idempotency record.
     pub(crate) next_record: u64,
-    /// The number of the next client's record.
     pub(crate) next_client: u64,
     pub(crate) log_gap: LogGap,
     pub(crate) next_key: u64,
-    /// Licences are never dropped, so every lower number has one.
+    /// The next licence id. Licences are never deleted, so all lower ids exist.
     pub(crate) next_licence: u64,
     pub(crate) cluster: Settings,
     pub(crate) revocations: Revocations,

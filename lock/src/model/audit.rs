@@ -1,7 +1,7 @@
 //! Events of the audit log: who changed what in the cluster.
 //!
-//! An event is written before its change, so that there is none without an event. Its outcome is
-//! added afterwards. An event without one belongs to a change that may have taken effect.
+//! An event is written before its change, so no change goes unrecorded. The outcome is added
+//! afterwards. If the outcome is missing, the change may or may not have taken effect.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ pub struct AuditEntry {
     pub address: AuditText,
     /// The id of the request.
     pub request: AuditText,
-    /// The change, as in `update-licence`.
+    /// The name of the change, such as `update-licence`.
     pub action: AuditText,
     /// The target of the change, and the new values.
     pub details: AuditText,
@@ -25,7 +25,7 @@ pub struct AuditEntry {
 /// An event of the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEvent {
-    /// The wall clock, in ms since 1970.
+    /// The wall-clock time of the event, in ms since 1970.
     pub at_ms: u64,
     /// The actor and the change.
     pub entry: AuditEntry,

@@ -10,12 +10,12 @@ use crate::limits::{LEASE_MS_MAX, LOCK_DELAY_MS_MAX, PERMITS_MAX};
 /// The mode in which a holder has a lock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockMode {
-    /// The only holder.
+    /// The lock has a single holder.
     #[default]
     Exclusive,
-    /// One of several shared holders (readers).
+    /// The lock can have several shared holders (readers).
     Shared,
-    /// Some permits of a semaphore.
+    /// The holder takes permits from a semaphore.
     Permits {
         /// Permits that this holder takes: 1 to `limit`.
         permits: u32,
@@ -69,13 +69,13 @@ pub enum Lifetime {
 }
 
 impl Lifetime {
-    /// Returns the session's lifetime if there is a session, and otherwise a lease.
+    /// Returns `Session` if `session` is set, and otherwise a lease of `lease_ms`.
     pub fn new(lease_ms: u64, session: Option<SessionId>) -> Self {
         session.map_or(Self::Lease { ms: lease_ms }, Self::Session)
     }
 
-    /// Returns the lease in ms. For a session it is the API's default of 10 s, which log entries
-    /// and records store although no expiry depends on it.
+    /// Returns the lease in ms. For a session, returns a placeholder of 10 s (the API's default),
+    /// which is stored but does not affect expiry.
     pub fn lease_ms(self) -> u64 {
         match self {
             Self::Lease { ms } => ms,
@@ -144,7 +144,6 @@ impl Claim {
         !self.has_options() && self.description.is_empty()
     }
 
-    /// Brings every value into its range.
     pub(crate) fn clamp(&mut self) {
         let mut shortest_ms = 1;
         if let Lifetime::Lease { ms } = &mut self.lifetime {
@@ -181,16 +180,15 @@ impl Claim {
 /// that stores it, and descriptions have their own store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClaimOptions {
-    /// Changes only by a downgrade, or by a new limit of the semaphore.
+    /// The lock mode. Changes only on a downgrade or when the semaphore's limit is changed.
     pub(crate) mode: LockMode,
     pub(crate) max_hold_ms: Option<u64>,
     pub(crate) lock_delay_ms: u64,
     pub(crate) session: Option<SessionId>,
-    /// `None` for a single key.
+    /// All keys of a multi-key claim; `None` for a single key.
     pub(crate) keys: Option<KeySet>,
 }
 
-/// The options of a claim that has none.
 pub(crate) static NO_OPTIONS: ClaimOptions = ClaimOptions {
     mode: LockMode::Exclusive,
     max_hold_ms: None,

@@ -1,11 +1,11 @@
-//! An operation that its client has numbered (Ongaro's Raft thesis, section 6.3).
+//! Client sequence numbers for deduplication (Ongaro's Raft thesis, section 6.3).
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::ClientId;
 use crate::limits::{CLIENT_SEQUENCE_MAX, SETTLED_RANGES_MAX};
 
-/// An operation that its client has numbered for deduplication.
+/// The client id and sequence number by which an operation is deduplicated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientOperation {
     /// The client.
@@ -22,11 +22,12 @@ pub struct ClientOperation {
     pub closes: bool,
 }
 
-/// A set of sequences: all below a mark, and some ranges above it.
+/// The sequence numbers that a client has acknowledged or abandoned: all below a low-water mark,
+/// plus some ranges above it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settled {
     below: u64,
-    /// First and last of each, in order. None touches another or the mark.
+    /// Sorted inclusive ranges, not adjacent to each other or to `below`.
     ranges: Vec<(u64, u64)>,
 }
 
@@ -72,7 +73,6 @@ impl Settled {
         (self.below, &self.ranges)
     }
 
-    /// All sequences below a mark.
     pub(crate) fn below(mark: u64) -> Self {
         Self {
             below: mark,
@@ -80,8 +80,8 @@ impl Settled {
         }
     }
 
-    /// Adds another set. Returns whether this one has grown. If that makes too many ranges, the
-    /// other's are left out: their operations stay known until the mark has passed them.
+    /// Merges `other` into this set, and returns `true` if the set grew. If the union has too many
+    /// ranges, only the low-water mark of `other` is merged.
     pub(crate) fn merge(&mut self, other: &Self) -> bool {
         // The usual case: one operation after the other.
         let mark = self.below.max(other.below);
@@ -106,7 +106,6 @@ impl Settled {
         self.ranges.len() <= SETTLED_RANGES_MAX
     }
 
-    /// Sorts the ranges, and joins those that touch.
     fn normalise(&mut self) {
         self.ranges.sort_unstable();
         let mut joined: Vec<(u64, u64)> = Vec::new();

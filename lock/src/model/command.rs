@@ -1,4 +1,4 @@
-//! The entries of the log: commands, with time and randomness already resolved.
+//! The commands in log entries. They carry their own timestamps and random values.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -24,7 +24,7 @@ pub use crate::session::{SessionCommand, SessionStep};
 pub struct Stamp {
     /// Cluster time, in ms.
     pub cluster_ms: u64,
-    /// The term of the clock. An entry that is appended in another term ignores the stamp.
+    /// The leader's Raft term. The stamp is ignored if the entry is appended in a different term.
     pub term: u64,
     /// The wall clock, in ms since 1970. Only for the dates of licences, never for leases.
     pub wall_ms: u64,
@@ -35,15 +35,15 @@ pub struct Stamp {
 pub struct Operation {
     /// The id, unique in the cluster.
     pub id: OpId,
-    /// Every operation of this incarnation with a lower sequence was answered: its decision is
-    /// dropped, and a late duplicate is never applied.
+    /// The node's low-water mark: it has answered all lower sequence numbers of this incarnation.
+    /// Their outcomes are deleted, and late duplicates are ignored.
     pub answered_below: u64,
 }
 
 /// One entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
-    /// `None` for the cluster's own commands: applying one of them twice changes nothing.
+    /// The deduplication id; `None` for internal commands, which are idempotent.
     pub operation: Option<Operation>,
     /// The requested change.
     pub action: Action,
@@ -72,13 +72,13 @@ pub enum Action {
     Acquire(Acquire),
     /// Extends a lease.
     Extend(Extend),
-    /// Releases a lock, or ends a wait.
+    /// Releases a lock, or cancels a wait.
     Release(Release),
-    /// The client of an acquire disconnected before its answer was written to a socket.
+    /// Cleans up an acquire whose client disconnected before the response was sent.
     Abandon(Attachment),
-    /// The client of an acquire is still connected, although its node was considered dead.
+    /// Reattaches a request that is still connected after its node was wrongly considered dead.
     Reattach(Attachment),
-    /// The leader no longer hears from a node: detaches the node's waiting requests.
+    /// Detaches the waiting requests of a node that the leader can no longer reach.
     DetachNode {
         /// The unresponsive node.
         node: NodeId,
@@ -101,12 +101,12 @@ pub enum Action {
     AddApiKey {
         /// The hash of the API key.
         hash: KeyHash,
-        /// The identity whose locks it opens.
+        /// The identity whose locks the API key can access.
         identity: IdentityId,
     },
     /// Creates a licence.
     CreateLicence(CreateLicence),
-    /// Revokes a licence permanently. Its API keys are refused, and their waits end.
+    /// Revokes a licence permanently. Its API keys are rejected, and their waits are cancelled.
     RevokeLicence(LicenceId),
     /// Creates an API key under a licence.
     CreateApiKey {
@@ -117,7 +117,7 @@ pub enum Action {
         /// Restrictions of the key; `None` if it may do everything that its licence allows.
         terms: Option<KeyTerms>,
     },
-    /// Deletes an API key of a licence. It is refused, and its waits end.
+    /// Deletes an API key of a licence, and cancels the key's waits.
     DeleteApiKey {
         /// The hash of the licence key.
         licence: KeyHash,
@@ -131,9 +131,9 @@ pub enum Action {
         /// The API key to delete.
         key: KeyId,
     },
-    /// Resumes a wait whose ticket expired while its node was unreachable, at the end of the queue.
+    /// Requeues a wait, at the tail, whose ticket expired while its node was unreachable.
     Resume(Resume),
-    /// Adds a node that joins, under an id that no node ever had.
+    /// Adds a joining node under a new, never used node id.
     AddMember(AddMember),
     /// Sets a member's desired role. The leader then changes the Raft membership.
     ChangeMember(ChangeMember),
@@ -166,8 +166,8 @@ pub enum Action {
     },
     /// Changes the number of permits that a semaphore has.
     SetLimit(SetLimit),
-    /// The keep-alives that a node has collected, each with its API key: at most
-    /// [`crate::limits::KEEP_ALIVES_PER_ENTRY_MAX`]. Each is decided as if it came alone.
+    /// A batch of session keep-alives, each with its API key: at most
+    /// [`crate::limits::KEEP_ALIVES_PER_ENTRY_MAX`]. Each succeeds or fails independently.
     KeepSessions(Vec<(KeyId, SessionId)>),
 }
 
@@ -223,8 +223,8 @@ pub struct Acquire {
     pub claim: Claim,
     /// The holder's id (`uuid` in the API).
     pub holder: Holder,
-    /// Retries that polling would make in the window, up to [`crate::limits::RETRY_ATTEMPTS_MAX`].
-    /// For metering only.
+    /// The number of retries that a polling client would make during the wait, up to
+    /// [`crate::limits::RETRY_ATTEMPTS_MAX`]. Used only for billing.
     pub retry_attempts: u32,
     /// The maximum wait in ms, up to [`crate::limits::WINDOW_MS_MAX`]; 0 does not wait.
     pub window_ms: u64,
@@ -251,7 +251,7 @@ pub struct Resume {
 pub struct Extend {
     /// The API key, which determines the identity.
     pub caller: KeyId,
-    /// Any one key of the claim, or exactly all of its keys.
+    /// The lock to extend. For a multi-key lock: either any one of its keys, or all of them.
     pub keys: LockKeys,
     /// The uuid that holds the lock.
     pub holder: Holder,
@@ -266,7 +266,7 @@ pub struct Extend {
 pub struct Release {
     /// The API key, which determines the identity.
     pub caller: KeyId,
-    /// Any one key of the claim, or exactly all of its keys.
+    /// The lock to release. For a multi-key lock: either any one of its keys, or all of them.
     pub keys: LockKeys,
     /// The uuid that holds the lock or waits for it.
     pub holder: Holder,
@@ -322,7 +322,8 @@ pub struct CreateLicence {
     pub identity: IdentityId,
     /// The hash of the licence key.
     pub key: KeyHash,
-    /// Attempts in one period, up to [`crate::limits::ALLOWANCE_MAX`]; `None` is unlimited.
+    /// The quota in attempts per period, up to [`crate::limits::ALLOWANCE_MAX`]; `None` is
+    /// unlimited.
     pub limit: Option<u64>,
     /// The interval at which the quota resets.
     pub period: Period,
@@ -346,7 +347,7 @@ pub struct UpdateLicence {
     pub expires_ms: Option<Option<u64>>,
 }
 
-/// The link between one acquire and its wait or grant.
+/// Identifies one acquire request and the wait or grant that it belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attachment {
     /// The id of the acquire.

@@ -21,7 +21,6 @@ impl Description {
         self.owner.is_none() && self.metadata.is_none()
     }
 
-    /// Returns this description, with missing fields taken from `defaults`.
     pub(crate) fn or(&self, defaults: &Self) -> Self {
         Self {
             owner: self.owner.as_ref().or(defaults.owner.as_ref()).cloned(),
@@ -42,7 +41,7 @@ impl Description {
     }
 }
 
-/// One uuid that holds a resource, or waits for it.
+/// Identifies a holder or a waiter by its lock and uuid.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ClaimId {
     /// The resource.

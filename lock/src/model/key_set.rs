@@ -61,7 +61,7 @@ impl LockKeys {
 }
 
 impl Resource {
-    /// Returns every lock of a claim on this lock, in byte order. `keys` is the claim's key set.
+    /// Returns all locks of a claim in byte order: those in `keys`, or only this lock if `None`.
     #[inline]
     pub(crate) fn each<'a>(
         &'a self,
@@ -75,14 +75,13 @@ impl Resource {
         })
     }
 
-    /// Returns the other locks of a claim whose first lock this is. They store copies of the claim.
+    /// Returns the locks in `keys` other than this first one. They store copies of the claim.
     #[inline]
     pub(crate) fn others<'a>(&'a self, keys: Option<&'a KeySet>) -> impl Iterator<Item = Self> {
         let others = keys.map_or(&[][..], |keys| &keys.0[1..]);
         others.iter().map(|key| self.with_key(key))
     }
 
-    /// Returns another lock of the same identity.
     pub(crate) fn with_key(&self, key: &Key) -> Self {
         Self {
             identity: self.identity.clone(),
@@ -91,8 +90,8 @@ impl Resource {
     }
 }
 
-/// 2 to [`KEYS_PER_REQUEST_MAX`] different keys with at most [`KEY_SET_BYTES_MAX`] bytes in all, in
-/// byte order. Clones share them.
+/// The keys of a multi-key request, in byte order: 2 to [`KEYS_PER_REQUEST_MAX`] distinct keys of
+/// at most [`KEY_SET_BYTES_MAX`] bytes in total. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Key>", into = "Vec<Key>")]
 pub struct KeySet(Arc<[Key]>);
@@ -127,12 +126,11 @@ impl KeySet {
         self.0.iter()
     }
 
-    /// Returns `true` if this key is one of them.
     pub(crate) fn contains(&self, key: &Key) -> bool {
         self.0.binary_search(key).is_ok()
     }
 
-    /// Returns the first in byte order. A claim on several keys is kept under it.
+    /// Returns the first key in byte order, under which a multi-key claim is indexed.
     pub fn first(&self) -> &Key {
         &self.0[0]
     }

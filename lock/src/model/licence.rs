@@ -1,6 +1,6 @@
 //! Licences, their API keys, and usage by period.
 //!
-//! Dates depend on the wall clock that the leader puts on each entry, and on nothing else.
+//! All dates come from the wall-clock time that the leader stamps on each entry.
 
 use jiff::civil::Date;
 use jiff::{Timestamp, ToSpan as _, tz::Offset};
@@ -14,10 +14,10 @@ use crate::names::{IdentityId, LicenceName};
 /// The interval at which the quota resets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Period {
-    /// Never.
+    /// The quota never resets.
     #[default]
     None,
-    /// With each calendar month in UTC.
+    /// The quota resets at the start of each calendar month, in UTC.
     Month,
 }
 
@@ -26,8 +26,7 @@ pub enum Period {
 pub enum LicenceStatus {
     /// The API keys are accepted.
     Active,
-    /// The date has passed. Only a later date makes the licence active again, as the wall clock of
-    /// the log never goes back.
+    /// The expiry date has passed. Only setting a later date reactivates the licence.
     Expired,
     /// The operator revoked it. Permanent.
     Revoked,
@@ -40,7 +39,7 @@ impl LicenceStatus {
     }
 }
 
-/// A period that has ended.
+/// The usage of a past quota period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastPeriod {
     /// The start of the period, in ms since 1970.
@@ -63,7 +62,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// No usage yet, in the period of `wall_ms`.
+    /// Returns zero usage for the period that contains `wall_ms`.
     pub(crate) fn new(period: Period, wall_ms: u64) -> Self {
         let (start_ms, end_ms) = match period {
             Period::None => (wall_ms, None),
@@ -82,14 +81,14 @@ impl Usage {
         self.end_ms.is_some_and(|end_ms| end_ms <= wall_ms)
     }
 
-    /// The usage as it is at `wall_ms`: the period may have ended without a charge since.
+    /// Returns the usage as of `wall_ms`, rolled over to a new period if necessary.
     pub(crate) fn at(&self, wall_ms: u64) -> Self {
         let mut usage = self.clone();
         usage.advance(wall_ms);
         usage
     }
 
-    /// Begins the period of `wall_ms`, if it is a later one.
+    /// Rolls over to the period that contains `wall_ms`, if the current period has ended.
     fn advance(&mut self, wall_ms: u64) {
         if !self.is_over(wall_ms) {
             return;
@@ -115,8 +114,8 @@ impl Usage {
     }
 }
 
-/// The calendar month of a time, in UTC: its first ms, and the next month's. Times past the
-/// year 9999 have no next month.
+/// Returns the start and the exclusive end of the UTC month that contains `wall_ms`, in ms since
+/// 1970. The end is `None` beyond the year 9999.
 fn month(wall_ms: u64) -> (u64, Option<u64>) {
     let start = || -> Option<Date> {
         let moment = Timestamp::from_millisecond(i64::try_from(wall_ms).ok()?).ok()?;
@@ -144,15 +143,15 @@ pub(crate) struct DeletedKey {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Licence {
     pub(crate) name: LicenceName,
-    /// The owner of the locks that its API keys open. Several licences may share one.
+    /// The identity whose locks its API keys can access. Several licences may share an identity.
     pub(crate) identity: IdentityId,
     /// `None` for a built-in licence, whose API keys come from the configuration.
     pub(crate) key: Option<KeyHash>,
-    /// Attempts in one period; `None` is unlimited.
+    /// The quota in attempts per period; `None` is unlimited.
     pub(crate) limit: Option<u64>,
     pub(crate) period: Period,
     pub(crate) expires_ms: Option<u64>,
-    /// In wall-clock ms, as all dates here.
+    /// The creation time, in ms since 1970.
     pub(crate) created_ms: u64,
     pub(crate) revoked_ms: Option<u64>,
     pub(crate) usage: Usage,
@@ -171,7 +170,7 @@ impl Licence {
         }
     }
 
-    /// Returns `true` if an acquire may begin that costs at least this many attempts.
+    /// Returns `true` if the remaining quota at `wall_ms` covers `attempts`.
     pub(crate) fn has_quota_left(&self, attempts: u32, wall_ms: u64) -> bool {
         let attempts = u64::from(attempts);
         self.limit.is_none_or(|limit| {
@@ -184,7 +183,7 @@ impl Licence {
         })
     }
 
-    /// Remembers a deleted key. Returns the one that is dropped for it, if there were too many.
+    /// Records a deleted key. Returns the oldest deleted key if it was evicted from the list.
     pub(crate) fn remember_deleted(&mut self, id: KeyId, hash: KeyHash) -> Option<KeyHash> {
         // Deleted keys may remain in the configuration for a long time.
         let max = match self.key {
@@ -198,12 +197,11 @@ impl Licence {
     }
 }
 
-/// An API key, as it is replicated: without its text.
+/// The replicated record of an API key. Does not contain the secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiKey {
     pub(crate) id: KeyId,
     pub(crate) licence: LicenceId,
-    /// In wall-clock ms.
     pub(crate) created_ms: u64,
     /// The last use, in wall-clock ms, to within
     /// [`crate::limits::LAST_USE_EVERY_MS`].
@@ -217,9 +215,9 @@ pub struct LicenceView {
     pub id: LicenceId,
     /// The licence's display name. Need not be unique.
     pub name: LicenceName,
-    /// The owner of the locks that its API keys open.
+    /// The identity whose locks the licence's API keys can access.
     pub identity: IdentityId,
-    /// Attempts in one period; `None` is unlimited.
+    /// The quota in attempts per period; `None` is unlimited.
     pub limit: Option<u64>,
     /// The interval at which the quota resets.
     pub period: Period,
@@ -254,14 +252,14 @@ pub struct ApiKeyView {
     pub terms: Option<KeyTerms>,
 }
 
-/// The API key that was found by its hash.
+/// The result of looking up an API key by its hash.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundKey {
     /// The public id.
     pub id: KeyId,
     /// Its licence.
     pub licence: LicenceId,
-    /// The owner of the locks that it opens.
+    /// The identity whose locks the API key can access.
     pub identity: IdentityId,
     /// The status of its licence.
     pub status: LicenceStatus,
@@ -269,7 +267,7 @@ pub struct FoundKey {
     pub terms: Option<KeyTerms>,
 }
 
-/// The licence that was found by the hash of its licence key.
+/// The result of looking up a licence by the hash of its licence key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FoundLicence {
     /// The public id.

@@ -13,11 +13,11 @@ pub const KEY_SET_BYTES_MAX: usize = 4_096;
 pub const SEVERAL_WINDOW_MS_MAX: u64 = 60_000;
 /// Maximum bytes in a holder's uuid or an idempotency key.
 pub const HOLDER_BYTES_MAX: usize = 128;
-/// The longest lease, and the most that may be left after an extend: 24 h.
+/// Maximum lease, and maximum remaining lease after an extension, in ms (24 h).
 pub const LEASE_MS_MAX: u64 = 86_400_000;
-/// The longest waiting window: 10 min.
+/// Maximum time that an acquire may wait, in ms (10 min).
 pub const WINDOW_MS_MAX: u64 = 600_000;
-/// The longest `retryDelay` and `retryJitter` of a request.
+/// Maximum `retryDelay` and `retryJitter` of a request, in ms.
 pub const RETRY_STEP_MS_MAX: u64 = 60_000;
 /// Maximum retries of one acquire.
 pub const RETRY_ATTEMPTS_MAX: u32 = 1000;
@@ -27,9 +27,9 @@ pub const DETACHED_MS: u64 = 3_000;
 pub const IDEMPOTENCY_MS: u64 = 60_000;
 /// Maximum idempotency keys in total.
 pub const IDEMPOTENCY_KEYS_MAX: usize = 1_048_576;
-/// Maximum clients that number their operations, in total.
+/// Maximum clients that use sequence numbers, in total.
 pub const CLIENTS_MAX: usize = 4_194_304;
-/// Maximum clients with numbered operations per identity.
+/// Maximum clients that use sequence numbers, per identity.
 pub const CLIENTS_PER_IDENTITY_MAX: usize = 1_048_576;
 /// Retention of a client's record after its last operation, in ms.
 pub const CLIENT_SILENCE_MS: u64 = 60_000;
@@ -37,16 +37,16 @@ pub const CLIENT_SILENCE_MS: u64 = 60_000;
 pub const CLIENT_OPENING_MS: u64 = 10_000;
 /// The highest operation number: 2^53 - 1, the largest exact integer in JavaScript.
 pub const CLIENT_SEQUENCE_MAX: u64 = (1 << 53) - 1;
-/// Maximum ranges of settled operations above a client's mark.
+/// Maximum ranges of acknowledged sequence numbers above a client's low-water mark.
 pub const SETTLED_RANGES_MAX: usize = 16;
-/// Maximum decided operations of one client that it has not settled.
+/// Maximum stored outcomes that one client has not yet acknowledged.
 pub const CLIENT_OPERATIONS_MAX: usize = 1_024;
-/// Maximum acquires of one client that wait. Keeps its record below 16 MiB.
+/// Maximum waiting acquires per client. Keeps the client's record below 16 MiB.
 pub const CLIENT_WAITS_MAX: usize = 8_192;
 /// Maximum stored operations of all clients.
 pub const CLIENT_OPERATIONS_IN_ALL_MAX: usize = 4_194_304;
-/// Longer gaps between log entries do not count towards a request's age, in ms. While leases exist,
-/// there is an entry at least every 1.25 s.
+/// Gap between log entries, in ms, above which the log counts as idle. Idle time does not add to a
+/// request's age. While leases exist, there is an entry at least every 1.25 s.
 pub const LOG_GAP_MS: u64 = 3_000;
 /// Maximum unanswered operations per node.
 pub const OPEN_OPERATIONS_MAX: u64 = 65_536;
@@ -105,7 +105,7 @@ pub const API_KEYS_PER_LICENCE_MAX: usize = 1_024;
 /// Deleted keys retained per licence, to make deletion idempotent. A built-in licence retains
 /// [`API_KEYS_PER_LICENCE_MAX`], as they may remain in the configuration.
 pub const DELETED_KEYS_REMEMBERED: usize = 16;
-/// Past periods with usage that a licence remembers: two years of months.
+/// Maximum past usage periods retained per licence: two years of monthly periods.
 pub const PAST_PERIODS_MAX: usize = 24;
 /// The highest quota: 2^53 - 1, the largest exact integer in JavaScript.
 pub const ALLOWANCE_MAX: u64 = (1 << 53) - 1;
@@ -113,7 +113,7 @@ pub const ALLOWANCE_MAX: u64 = (1 << 53) - 1;
 pub const LAST_USE_EVERY_MS: u64 = 60_000;
 /// Maximum events of the audit log. The oldest is dropped for a new one.
 pub const AUDIT_EVENTS_MAX: usize = 65_536;
-/// Maximum bytes in each text of an event. Only one of its texts is long.
+/// Maximum bytes in each text field of an audit event.
 pub const AUDIT_TEXT_BYTES_MAX: usize = 512;
 /// Maximum bytes in the owner of a lock.
 pub const OWNER_BYTES_MAX: usize = 128;
@@ -142,15 +142,15 @@ pub const MEMBERS_MAX: usize = 64;
 pub const NODE_STEP_MAX: u64 = 1 << 32;
 /// The highest fencing token: 2^53 - 1, the largest exact integer in JavaScript.
 pub const FENCING_TOKEN_MAX: u64 = (1 << 53) - 1;
-/// Maximum removals, grants and detachments of one [`crate::command::Action::Expire`]: some
-/// milliseconds of work, as other commands wait for it.
+/// Maximum removals, grants and detachments per [`crate::command::Action::Expire`]. Limits the
+/// delay for other commands to a few milliseconds.
 pub const EXPIRE_BUDGET: u32 = 1_000;
 /// Budget cost of responding to a waiting request, which is far more work than the table change.
 /// With 3, the 20,000 waits of a deleted key raised other clients' p99 to 100 ms on two CPU cores.
 /// With 11 it stays below 50 ms, and the last response takes 2.3 s.
 pub const ANSWER_COST: u32 = 11;
-/// Budget of any other command, applied once before it and once with it. Small enough that a batch
-/// of commands costs no more than one [`crate::command::Action::Expire`].
+/// Maximum removals, grants and detachments for any other command, allowed once before the command
+/// and once during it. A batch then costs no more than one [`crate::command::Action::Expire`].
 ///
 /// The command itself may also grant a shared lock to twice as many waiters.
 pub const COMMAND_BUDGET: u32 = 16;

@@ -5,7 +5,7 @@ use crate::description::Description;
 use crate::names::Resource;
 use crate::outcome::{HeldReason, RevokeReason};
 
-/// One change of a lock or of its queue. Every node has the same ones, in the same order.
+/// A change to a lock or its queue. All nodes emit the same events in the same order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockEvent {
     /// The lock. For [`LockChange::SessionEnded`] it is [`Resource::of_identity`].
@@ -29,7 +29,7 @@ pub struct AcquireParams {
     pub lease_ms: u32,
     /// The wait window in ms, across all requests of the waiter.
     pub window_ms: u32,
-    /// The retries that polling would make in the window.
+    /// The number of retries that a polling client would make during the wait.
     pub retry_attempts: u32,
     /// True if the request requires strict FIFO order.
     pub fifo: bool,
@@ -78,7 +78,7 @@ pub enum LockChange {
         /// True if its client closed it. Otherwise it has expired.
         is_closed: bool,
     },
-    /// Neither the holder nor the queue has changed. Only for statistics.
+    /// A request changed neither the holders nor the queue. Used only for statistics.
     Used(LockUse),
 }
 

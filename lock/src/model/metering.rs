@@ -24,8 +24,8 @@ impl Bill {
     }
 }
 
-/// Returns the retries that polling would have needed until a wait of `waited_ms` ended, in a
-/// window of `window_ms` with `retry_attempts`. A retry counts from the start of its interval.
+/// Returns the number of retries that a polling client would have made in `waited_ms`, given
+/// `retry_attempts` spread evenly over `window_ms`. Rounds up.
 pub fn retries(waited_ms: u64, retry_attempts: u32, window_ms: u64) -> u32 {
     let all = u64::from(retry_attempts);
     let waited_ms = waited_ms.min(window_ms);
@@ -33,7 +33,7 @@ pub fn retries(waited_ms: u64, retry_attempts: u32, window_ms: u64) -> u32 {
     u32::try_from(retries).expect("at most retry_attempts")
 }
 
-/// Returns the fewest retries that fill a window.
+/// Returns the minimum number of retries needed to wait for `window_ms`.
 pub fn fewest_retries(window_ms: u64) -> u32 {
     let retries = window_ms.div_ceil(RETRY_STEP_MS_MAX);
     u32::try_from(retries).expect("a window has at most RETRY_ATTEMPTS_MAX retries")

@@ -1,5 +1,4 @@
-//! Names that clients and operators choose: identities, keys, holders. Each type holds valid names
-//! only.
+//! Validated names that clients and operators choose: identities, keys and holders.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -29,7 +28,7 @@ macro_rules! name {
         #[serde(try_from = "ArcStr")]
         pub struct $name(ArcStr);
 
-        /// Compares the texts. Names that share one, as most do, are equal without reading it.
+        /// Compares the texts, with a fast path for names that share one allocation.
         impl Ord for $name {
             fn cmp(&self, other: &Self) -> Ordering {
                 if ArcStr::ptr_eq(&self.0, &other.0) {
@@ -97,7 +96,7 @@ name!(
     |text| (1..=KEY_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
 name!(
-    /// The client's name for one HTTP operation: 1 to 128 visible ASCII characters.
+    /// An `Idempotency-Key` header value: 1 to 128 visible ASCII characters.
     IdempotencyKey,
     IdempotencyKey,
     visible_ascii
@@ -110,7 +109,7 @@ name!(
         && !text.chars().any(char::is_control)
 );
 name!(
-    /// The name of an API key, for people: 1 to 128 bytes of UTF-8, no control characters.
+    /// The display name of an API key: 1 to 128 bytes of UTF-8, no control characters.
     KeyName,
     KeyName,
     |text| (1..=KEY_NAME_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
@@ -144,9 +143,8 @@ name!(
     |text| (1..=REASON_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
 
-/// The full name of a lock. A pair, not a joined string, so that no choice of characters makes the
-/// locks of two identities one. Ordered by identity, then key, so that an identity's locks are one
-/// range.
+/// The full name of a lock: identity and key. Kept as a pair, so that names of different identities
+/// cannot collide. Ordered by identity, then key, so an identity's locks are contiguous.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Resource {
     /// The identity that owns the lock.
@@ -156,8 +154,8 @@ pub struct Resource {
 }
 
 impl Resource {
-    /// Returns the subject of an event that concerns no single lock. Its key is empty, so no lock
-    /// has this name.
+    /// Returns a placeholder for events that concern an identity rather than a lock. Its key is
+    /// empty.
     pub fn of_identity(identity: IdentityId) -> Self {
         Self {
             identity,

@@ -25,17 +25,17 @@ pub enum Outcome {
     Extended {
         /// The fencing token of the grant. It stays the same.
         fencing_token: u64,
-        /// The remaining lease, in cluster ms from this entry.
+        /// The remaining lease as of this log entry, in ms.
         expires_in_ms: u64,
     },
     /// The lock was released, or the wait ended.
     Released,
     /// The command was refused; see [`Refusal`].
     Refused(Refusal),
-    /// A command of the cluster itself was carried out.
+    /// An internal cluster command succeeded.
     Done,
-    /// A late duplicate of an operation that was answered long ago, or of an older incarnation.
-    /// Nothing changed, and no client waits for this.
+    /// The command was ignored: it duplicates an answered operation, or comes from an older
+    /// incarnation of its node. No client is waiting for this outcome.
     Stale,
     /// The licence was created.
     LicenceCreated(LicenceId),
@@ -45,7 +45,7 @@ pub enum Outcome {
     MemberAdded(NodeId),
     /// The audit event was recorded under this id.
     Audited(AuditId),
-    /// The lock was force-released. Has the former holder's owner label.
+    /// The lock was force-released. Contains the former holder's owner label.
     ForceReleased(Option<Owner>),
     /// The node that joins with the token will have this id.
     NodeReserved(NodeId),
@@ -77,12 +77,11 @@ pub struct Granted {
     pub holder: Holder,
     /// The fencing token, higher than all earlier tokens.
     pub fencing_token: u64,
-    /// The remaining lease, in cluster ms from this entry.
+    /// The remaining lease as of this log entry, in ms.
     pub expires_in_ms: u64,
-    /// Cluster ms from this request's own first entry to the grant; 0 if the holder had the lock
-    /// already.
+    /// The time that this request waited, in ms; 0 if the client already held the lock.
     pub waited_ms: u64,
-    /// The attempts that polling would have taken.
+    /// The billed attempts: the number of requests that a polling client would have made.
     pub attempts: u32,
 }
 
@@ -93,30 +92,30 @@ pub enum Refusal {
     LockHeld {
         /// The reason why the request is not waiting.
         reason: HeldReason,
-        /// The attempts that polling would have taken.
+        /// The billed attempts: the number of requests that a polling client would have made.
         attempts: u32,
         /// The current grant, if there is one.
         current: Option<CurrentGrant>,
     },
-    /// Another holder has the lock, and this one does not wait for it.
+    /// Another client holds the lock, and the caller is not in its queue.
     NotOwner,
     /// The lock is not held.
     LockNotFound,
-    /// More than [`crate::limits::LEASE_MS_MAX`] would be left after the extension.
+    /// The extension would leave a lease longer than [`crate::limits::LEASE_MS_MAX`].
     ExtendPastLimit {
         /// The remaining lease, in ms.
         left_ms: u64,
     },
     /// The API key is unknown or deleted.
     Unauthorized,
-    /// A bound of [`crate::limits`] is reached.
+    /// One of the [`crate::limits`] was reached.
     LimitReached(Limit),
-    /// The idempotency key, or the number of the operation, was used with another request.
+    /// The idempotency key or sequence number was already used for a different request.
     IdempotencyMismatch,
     /// The client is unknown or has expired. This request was not applied, but an earlier attempt
     /// may have been.
     ClientExpired,
-    /// The client has settled this operation, or has closed. It was not applied.
+    /// Not applied: the client has acknowledged or abandoned this operation, or has closed.
     OperationStale,
     /// The request is a retry, and its grant has expired or was released.
     GrantEnded {
@@ -127,13 +126,13 @@ pub enum Refusal {
     LicenceInactive,
     /// No licence has this licence key.
     LicenceUnknown,
-    /// No licence has this number.
+    /// No licence has this id.
     LicenceNotFound,
     /// The licence has no such API key.
     ApiKeyNotFound,
     /// The licence's quota is used up.
     QuotaExceeded {
-        /// Attempts in one period.
+        /// The quota, in attempts per period.
         limit: u64,
         /// The start of the next period, in ms since 1970; `None` if there is none.
         next_period_ms: Option<u64>,
@@ -142,7 +141,7 @@ pub enum Refusal {
     KeyRevoked {
         /// The reason why the API key is invalid.
         reason: RevokeReason,
-        /// The attempts that polling would have taken until then.
+        /// The attempts billed for the wait.
         attempts: u32,
     },
     /// The membership or version change was refused.
@@ -157,20 +156,20 @@ pub enum Refusal {
     KeyExpired,
     /// The restrictions of the API key forbid the operation.
     Forbidden(Missing),
-    /// Someone else has released the lock by force, for this reason.
+    /// The lock was force-released, for this reason.
     ForceReleased(Reason),
     /// The grant to force-release no longer exists. The lock's current grant has this fencing
     /// token.
     TokenMismatch(u64),
     /// No waiter has this ticket.
     WaiterNotFound,
-    /// The resource is in use as a lock and not as a semaphore, or the other way round.
+    /// The request treats a lock as a semaphore, or a semaphore as a lock.
     KindMismatch,
     /// The request's limit differs from the semaphore's, or its permits exceed the limit.
     LimitMismatch {
         /// The semaphore's limit.
         limit: u32,
-        /// The attempts that polling would have taken, if the limit was lowered during a wait.
+        /// The attempts billed for the wait, if the limit was lowered during one.
         attempts: u32,
     },
     /// The uuid already holds or waits for the lock with a different mode, session or key set.
@@ -180,7 +179,7 @@ pub enum Refusal {
     WouldDeadlock,
     /// The session does not exist, has expired or was closed.
     SessionNotFound {
-        /// The attempts that polling would have taken, if the session ended during a wait.
+        /// The attempts billed for the wait, if the session expired or was closed during one.
         attempts: u32,
     },
     /// The lock lasts as long as its session: it has no lease to extend.
@@ -203,7 +202,7 @@ pub enum Missing {
     Read,
     /// The lock is outside of the key's prefix.
     Prefix,
-    /// The permission to end the grants and waits of others.
+    /// The permission to force-release grants, evict waiters and set limits.
     Force,
 }
 
@@ -212,11 +211,11 @@ pub enum Missing {
 pub enum MemberRefusal {
     /// No member has this id, or it is not leaving.
     Unknown(NodeId),
-    /// No member would vote.
+    /// The change would leave the cluster without a voter.
     LastVoter,
     /// The join token has no uses left.
     TokenUsed,
-    /// Requests of the node's clients still wait.
+    /// The node still has waiting client requests.
     HasWaits,
     /// A member's binary does not support the cluster version.
     TooOld {
@@ -241,20 +240,19 @@ pub enum RevokeReason {
 /// The reason why an acquire finished without a grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HeldReason {
-    /// The request does not wait.
+    /// The request did not ask to wait.
     NoWait,
-    /// The waiting window passed.
+    /// The wait timed out.
     WindowPassed,
-    /// A release of the same holder ended the wait.
+    /// The client cancelled its wait with a release.
     ReleasedWhileWaiting,
-    /// No client was connected for longer than [`crate::limits::DETACHED_MS`].
+    /// The client was disconnected for longer than [`crate::limits::DETACHED_MS`].
     Detached,
     /// The waiter was evicted.
     Evicted,
 }
 
-/// The grant of a lock, as other clients see it. Without the holder's uuid, which is the right to
-/// release.
+/// A grant as shown to other clients. Omits the holder's uuid, which authorises a release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CurrentGrant {
     /// The fencing token of the grant.
@@ -265,7 +263,7 @@ pub struct CurrentGrant {
     pub waiting: u64,
 }
 
-/// A bound of [`crate::limits`].
+/// Identifies which of the [`crate::limits`] was reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Limit {
     /// [`crate::limits::WAITERS_PER_RESOURCE_MAX`]
@@ -316,7 +314,7 @@ pub enum Event {
         operation: OpId,
         /// The requested lock.
         resource: Resource,
-        /// Granted or refused.
+        /// The result of the wait: a grant or a refusal.
         outcome: Outcome,
     },
     /// A request was detached because its node was considered dead. The wait continues.

@@ -54,7 +54,6 @@ impl KeyDigest {
 pub(crate) enum RequestId {
     Key(IdempotencyKey),
     Client(ClientId, u64),
-    /// Since cluster version 2.
     Digest(KeyDigest),
 }
 
@@ -78,14 +77,14 @@ pub struct IdempotencyId {
     pub identity: IdentityId,
     /// The operation that the key was sent with.
     pub operation: OperationKind,
-    /// The client's text.
+    /// The `Idempotency-Key` that the client sent.
     pub key: IdempotencyKey,
 }
 
 /// The digest of an idempotency key, scoped by identity and operation. Since cluster version 2.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DigestId {
-    /// The digest. First, because it tells two ids apart at once.
+    /// The digest of the idempotency key. First field, so that comparisons finish early.
     pub digest: KeyDigest,
     /// The identity of the API key.
     pub identity: IdentityId,
@@ -93,10 +92,9 @@ pub struct DigestId {
     pub operation: OperationKind,
 }
 
-/// The name of an idempotency record.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DedupId {
-    /// Its first request was applied at cluster version 1.
+    /// Keyed by the idempotency key's text, as in cluster version 1.
     Text(IdempotencyId),
     Digest(DigestId),
 }
@@ -116,7 +114,7 @@ impl DedupId {
         }
     }
 
-    /// The name by which a waiter or a grant lists the request.
+    /// Returns the id under which a waiter or a grant refers to the request.
     pub(crate) fn request(&self) -> RequestId {
         match self {
             Self::Text(id) => RequestId::Key(id.key.clone()),
@@ -140,7 +138,7 @@ impl ShardKey for DedupId {
 /// A client id, scoped by identity.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ClientKey {
-    /// The client. First, because it tells two keys apart at once.
+    /// The client id. First field, so that comparisons finish early.
     pub client: ClientId,
     /// The identity of the API key.
     pub identity: IdentityId,

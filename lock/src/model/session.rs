@@ -1,4 +1,4 @@
-//! Sessions: locks that last as long as their client is alive, however many there are.
+//! Sessions: one keep-alive renews all of a client's locks.
 
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +37,7 @@ pub enum SessionStep {
     Close,
 }
 
-/// A session.
+/// The replicated state of a client session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
     pub(crate) identity: IdentityId,
@@ -81,7 +81,7 @@ impl Session {
         })
     }
 
-    /// The first ms of cluster time in which it has ended.
+    /// Returns the cluster time from which the session counts as closed or expired, in ms.
     pub(crate) fn over_ms(&self) -> u64 {
         self.closed_ms.unwrap_or(self.ends_ms.saturating_add(1))
     }

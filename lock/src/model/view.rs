@@ -8,7 +8,7 @@ use crate::names::Key;
 /// Maximum holders of one lock in a view.
 pub const GRANTS_SHOWN_MAX: usize = 100;
 
-/// A page ends with the item that brings it to about 1 MiB.
+/// Approximate size limit of a page, in bytes. The last item may exceed it.
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
 
 /// Estimates the response bytes of a holder or a waiter.
@@ -30,7 +30,7 @@ pub struct PageSize {
 }
 
 impl PageSize {
-    /// For a listing: 1 MiB, and [`GRANTS_SHOWN_MAX`] holders of each lock.
+    /// Returns the limits for a listing: 1 MiB, and [`GRANTS_SHOWN_MAX`] holders per lock.
     pub fn listing(locks: usize) -> Self {
         Self {
             locks,
@@ -40,7 +40,7 @@ impl PageSize {
         }
     }
 
-    /// For a client that then follows the events: 4 MiB, and every holder.
+    /// Returns the limits for the initial state of a watch: 4 MiB, and all holders.
     pub fn snapshot(locks: usize) -> Self {
         Self {
             locks,
@@ -54,9 +54,9 @@ impl PageSize {
 /// The status of a grant, for responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GrantStatus {
-    /// The grant is exclusive, or has ended.
+    /// The grant is exclusive, or no longer exists.
     Plain,
-    /// Its lease has expired, and its lock delay keeps the lock closed.
+    /// The lease has expired, but its lock delay still blocks new grants.
     Delayed,
     /// The grant is of a shared lock or a semaphore.
     Sharing {
@@ -65,8 +65,8 @@ pub enum GrantStatus {
     },
 }
 
-/// A held lock. One whose lease has expired looks held until its
-/// [`crate::claim::Claim::lock_delay_ms`] have passed.
+/// A held lock. An expired lock appears held until its [`crate::claim::Claim::lock_delay_ms`] has
+/// elapsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockView {
     /// The locked key.
@@ -83,7 +83,7 @@ pub struct LockView {
     pub waiting: u64,
 }
 
-/// One grant of a held lock. Without the holder's uuid, which is the right to release.
+/// A grant as shown in listings. Omits the holder's uuid, which authorises a release.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GrantView {
     /// The fencing token of the grant.
@@ -100,7 +100,7 @@ pub struct GrantView {
     pub keys: Option<KeySet>,
 }
 
-/// One client that waits for a lock. Without its uuid.
+/// A client that waits for a lock, as shown in listings. Omits its uuid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WaiterView {
     /// The queue ticket: unique in the cluster, and increasing in queue order.
@@ -119,7 +119,7 @@ pub struct WaiterView {
     pub connected: bool,
 }
 
-/// Some of the waiters for a lock, in the order of the queue.
+/// One page of a lock's waiters, in queue order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WaitersPage {
     /// The items, up to the requested page size.
@@ -138,7 +138,7 @@ impl LockView {
     }
 }
 
-/// Some of an identity's locks, in the byte order of their keys.
+/// One page of an identity's locks, in byte order of their keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocksPage {
     /// The items, up to the requested page size.

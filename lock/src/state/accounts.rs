@@ -26,7 +26,6 @@ use index::Index;
 pub(crate) struct Accounts {
     licences: CowMap<LicenceId, Licence>,
     api_keys: CowMap<KeyHash, ApiKey>,
-    /// The restrictions of restricted keys.
     key_terms: CowMap<KeyId, KeyTerms>,
     next_licence: u64,
     next_key: u64,
@@ -36,7 +35,7 @@ pub(crate) struct Accounts {
     pub(crate) changed_key_terms: Changed<KeyId>,
 }
 
-/// The client of a command, by its API key.
+/// The authenticated sender of a command.
 pub(crate) struct Caller {
     pub(crate) licence: LicenceId,
     pub(crate) identity: IdentityId,
@@ -81,7 +80,6 @@ impl Accounts {
         &self.key_terms
     }
 
-    /// The numbers of the next licence and the next API key.
     pub(crate) fn next(&self) -> (u64, u64) {
         (self.next_licence, self.next_key)
     }
@@ -138,7 +136,7 @@ impl Accounts {
         })
     }
 
-    /// The identity whose locks an API key opens; `None` if the key is unknown.
+    /// Returns the identity of an API key; `None` if the key is unknown.
     pub(crate) fn identity_of(&self, key: KeyId) -> Option<&IdentityId> {
         let known = self.index.keys.get(&key)?;
         let licence = self.licences.get(&known.licence)?;
@@ -164,8 +162,8 @@ impl Accounts {
         }
     }
 
-    /// Charges attempts, in the period of `wall_ms`. Never refused: a wait that was allowed to
-    /// begin may exceed the quota.
+    /// Charges attempts to the period of `wall_ms`. Never fails: an admitted wait may exceed the
+    /// quota.
     pub(crate) fn charge(&mut self, id: LicenceId, attempts: u32, wall_ms: u64) {
         if attempts == 0 {
             return;
@@ -176,7 +174,6 @@ impl Accounts {
         }
     }
 
-    /// The API key with this hash.
     pub(crate) fn find_key(&self, hash: &KeyHash, wall_ms: u64) -> Option<FoundKey> {
         let key = self.api_keys.get(hash)?;
         let licence = self.licences.get(&key.licence)?;
@@ -204,7 +201,6 @@ impl Accounts {
         }
     }
 
-    /// The licence with this licence key.
     pub(crate) fn find_licence(&self, hash: &KeyHash, wall_ms: u64) -> Option<FoundLicence> {
         let id = *self.index.by_key.get(hash)?;
         let status = self.licences.get(&id)?.status(wall_ms);
@@ -222,7 +218,6 @@ impl Accounts {
         licence.is_some_and(|licence| !licence.status(wall_ms).is_active())
     }
 
-    /// A licence as it is at `wall_ms`.
     pub(crate) fn view(&self, id: LicenceId, wall_ms: u64) -> Option<LicenceView> {
         let licence = self.licences.get(&id)?;
         let keys = self.index.keys_of.get(&id);
@@ -257,13 +252,11 @@ impl Accounts {
         .collect()
     }
 
-    /// Returns `true` if the index matches the records.
     pub(crate) fn is_index_true(&self, wall_ms: u64) -> bool {
         Index::of(&self.licences, &self.api_keys, &self.key_terms, wall_ms) == self.index
     }
 
-    /// Checks that every API key has its licence, that no number is missing or used twice, and
-    /// every bound.
+    /// Checks that every API key has a licence, that ids are complete and unique, and all limits.
     pub(crate) fn check(&self) -> Result<(), String> {
         let index = &self.index;
         let built_in = index.built_in.len();

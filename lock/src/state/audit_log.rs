@@ -1,4 +1,4 @@
-//! The newest administrative changes.
+//! The audit log of recent administrative changes.
 
 use super::changed::Changed;
 use crate::audit::{AuditEntry, AuditEvent};
@@ -53,7 +53,7 @@ impl AuditLog {
         id
     }
 
-    /// Adds the outcome of a change. Only the first counts.
+    /// Sets the outcome of an event, unless it already has one.
     pub(crate) fn end(&mut self, id: AuditId, outcome: AuditText) {
         if let Some(event) = self.events.get_mut(&id)
             && event.outcome.is_none()
@@ -63,8 +63,8 @@ impl AuditLog {
         }
     }
 
-    /// The number of the oldest event, and up to `limit` events after `after`; without it the
-    /// newest ones.
+    /// Returns the oldest event's id, and up to `limit` events after `after` (the newest if
+    /// `None`).
     pub(crate) fn after(
         &self,
         after: Option<u64>,

@@ -1,13 +1,13 @@
-//! The records of one store that changed since a copy of the table was last brought up to date.
+//! Tracks which records of a store have changed since the last checkpoint.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// True if the copy can have the record.
+/// Marks whether the last checkpoint may contain a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum InCopy {
     Maybe,
-    /// The record was added since. If it is dropped again, the copy needs no update.
+    /// The record is newer than the checkpoint, so deleting it needs no write.
     No,
 }
 
@@ -22,18 +22,18 @@ impl<K> Default for Changed<K> {
 }
 
 impl<K: Ord> Changed<K> {
-    /// A record was added, changed or dropped.
+    /// Marks a record as changed.
     pub(crate) fn insert(&mut self, key: K) {
         self.0.entry(key).or_insert(InCopy::Maybe);
     }
 
-    /// A record was added that was not there just before.
+    /// Marks a record as newly created.
     pub(crate) fn added(&mut self, key: K) {
         // If it was dropped since the last update, the copy still has it.
         self.0.entry(key).or_insert(InCopy::No);
     }
 
-    /// A record was dropped. It is left out if it was also added since the last update.
+    /// Marks a record as deleted, or unmarks it if it was created since the last checkpoint.
     pub(crate) fn dropped(&mut self, key: K) {
         match self.0.entry(key) {
             Entry::Occupied(entry) if *entry.get() == InCopy::No => {

@@ -15,8 +15,7 @@ use crate::outcome::{Limit, MemberRefusal, Refusal};
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Settings {
     pub(crate) level: u8,
-    /// The id of the next node that joins; 0 before the bootstrap. An id below it that is no member
-    /// was removed, and never returns.
+    /// The id of the next joining node; 0 before the bootstrap. Ids are never reused.
     pub(crate) next_node: NodeId,
     /// `None` before the bootstrap.
     pub(crate) global_prefix: Option<String>,
@@ -32,11 +31,10 @@ impl Default for Settings {
     }
 }
 
-/// The members and the settings.
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     members: Arc<BTreeMap<NodeId, Member>>,
-    /// Ids below the next one that no node has had yet, with the numbers of their join tokens.
+    /// Node ids reserved for nodes that have not joined yet, with the ids of their join tokens.
     reserved: Arc<BTreeMap<NodeId, u64>>,
     settings: Settings,
     pub(crate) changed: Changed<NodeId>,
@@ -77,7 +75,7 @@ impl Cluster {
         self.changes
     }
 
-    /// Returns `true` if a node was a member and is none any more. Its id is never given out again.
+    /// Returns `true` if the node was removed from the cluster. Its id is never reused.
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
         let is_used = node < self.settings.next_node && !self.reserved.contains_key(&node);
         is_used && !self.members.contains_key(&node)
@@ -144,8 +142,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Keeps the next id for the node that joins with this token. If there are too many, the oldest
-    /// is given up: it is never used.
+    /// Reserves the next node id for a join token. At the limit, discards the oldest reservation.
     pub(crate) fn reserve(&mut self, token: u64) -> Result<NodeId, Refusal> {
         if self.settings.global_prefix.is_none() {
             // Initial members take their ids from the configuration.
@@ -168,7 +165,6 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Takes the id that is reserved for a token.
     fn take_reserved(&mut self, token: u64) -> Option<NodeId> {
         let mut reserved = self.reserved.iter();
         let (node, _) = reserved.find(|(_, of)| **of == token)?;
@@ -238,7 +234,6 @@ impl Cluster {
         Ok(())
     }
 
-    /// Removes a member that is leaving.
     pub(crate) fn remove(&mut self, node: NodeId) -> Result<(), Refusal> {
         if self.get(node)?.role != Role::Leaving {
             return Err(Refusal::Member(MemberRefusal::Unknown(node)));

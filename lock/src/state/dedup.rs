@@ -16,7 +16,6 @@ pub(crate) mod idempotency;
 pub(crate) mod node_records;
 pub(crate) mod record;
 
-/// The stores of idempotency keys and of clients.
 #[derive(Debug)]
 pub(crate) struct Requests {
     pub(crate) keys: IdempotencyRecords,
@@ -81,7 +80,7 @@ impl Requests {
         self.keep(slot, answer, now_ms);
     }
 
-    /// Stores an answer, unless it is a refusal that tried nothing: a retry may succeed.
+    /// Stores a response for retries, unless it is a refusal that a retry might overcome.
     pub(crate) fn keep(&mut self, slot: RequestSlot, answer: Answer, now_ms: u64) {
         if answer.is_final() {
             self.insert(slot, RequestState::Done(answer), now_ms);
@@ -106,7 +105,7 @@ impl Requests {
         }
     }
 
-    /// Gives an acquire that waited for `resource` its answer.
+    /// Stores the response of an acquire that waited for `resource`.
     pub(crate) fn resolve(
         &mut self,
         resource: &Resource,
@@ -132,9 +131,8 @@ impl Requests {
         }
     }
 
-    /// A grant was released because no client received it, so its acquires may be sent again.
-    /// Their wait was charged, so the first is not charged again. A record that belongs to a later
-    /// operation stays.
+    /// Lets the acquires of an undelivered, released grant run again. The first is credited with
+    /// the attempts already charged. Records that belong to other grants are unchanged.
     pub(crate) fn free<'a>(
         &mut self,
         resource: &Resource,
@@ -163,8 +161,7 @@ impl Requests {
         }
     }
 
-    /// Removes one record that has expired. Returns how many operations it was, or `None` if there
-    /// is none.
+    /// Runs one due expiry check or removal. Returns its budget cost, or `None` if none is due.
     pub(crate) fn remove_expired(&mut self, now_ms: u64) -> Option<usize> {
         if let Some(id) = self.keys.first_expired(now_ms).cloned() {
             self.keys.remove(&id);

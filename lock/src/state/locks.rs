@@ -35,10 +35,9 @@ pub(crate) mod waiter;
 pub(crate) use index::Due;
 use index::{Index, Indexed};
 
-/// The store of all locks.
 #[derive(Debug)]
 pub(crate) struct Locks {
-    /// In `Arc`s, so that copying a shard during a snapshot does not copy its locks.
+    /// Locks are in `Arc`s, so that copying a shard during a snapshot does not copy them.
     records: CowMap<Resource, Arc<Lock>>,
     next_token: u64,
     next_ticket: u64,
@@ -93,7 +92,7 @@ impl Locks {
         self.records.get(resource)?.queue.at(ticket)
     }
 
-    /// The bound that leases on `key_count` more keys would exceed.
+    /// Returns the limit that granting `key_count` more keys would exceed, if any.
     pub(crate) fn lease_limit(&self, resource: &Resource, key_count: u32) -> Option<Limit> {
         // Leases that are about to be granted count already, and expired ones until they are
         // removed. Those that wait for a shared lock, a semaphore or several keys can be granted
@@ -109,7 +108,7 @@ impl Locks {
         }
     }
 
-    /// The bound that one more waiter would exceed, with `waiting` in the resource's queue.
+    /// Returns the limit that one more waiter would exceed, if any. `waiting` is the queue length.
     pub(crate) fn waiter_limit(
         &self,
         resource: &Resource,
@@ -131,10 +130,10 @@ impl Locks {
         }
     }
 
-    /// A fencing token, higher than all before.
+    /// Issues the next fencing token.
     ///
     /// # Panics
-    /// If 2^53 were used: no JSON reader would hold the next one exactly.
+    /// If the tokens exceed 2^53 - 1, the largest exact integer in JavaScript.
     pub(crate) fn mint_token(&mut self) -> u64 {
         let token = self.next_token;
         assert!(token <= FENCING_TOKEN_MAX, "the fencing tokens are used up");
@@ -174,7 +173,7 @@ impl Locks {
         })
     }
 
-    /// Brings the end of a lease forward.
+    /// Shortens a lease so that it expires no later than `end_ms`.
     pub(crate) fn end_by(&mut self, resource: &Resource, fencing_token: u64, end_ms: u64) {
         let lock = self.get(resource);
         let holder = lock.and_then(|lock| lock.grants.with_token(fencing_token));
@@ -191,7 +190,7 @@ impl Locks {
         self.change(resource, |lock| lock.grants.downgrade(now_ms, next_ticket));
     }
 
-    /// Ends the delay after the lease with this token. Returns whether there was one.
+    /// Removes the lock delay of the grant with this token. Returns `true` if there was one.
     pub(crate) fn end_delay(&mut self, resource: &Resource, fencing_token: u64) -> bool {
         let has_ended = self.change(resource, |lock| lock.grants.end_delay(fencing_token));
         if has_ended {
@@ -237,8 +236,7 @@ impl Locks {
         removed
     }
 
-    /// Moves a lease's end. The holder uses the lock, so that a disconnect of the client that
-    /// acquired it no longer releases it.
+    /// Sets a lease's expiry, and disables release on disconnect: the holder is evidently active.
     pub(crate) fn extend(
         &mut self,
         resource: &Resource,
@@ -262,8 +260,7 @@ impl Locks {
         }
     }
 
-    /// More than one request is answered with this grant, and the client of any may use it: from
-    /// now on no disconnect releases it.
+    /// Disables release on disconnect, because several requests have received this grant.
     pub(crate) fn keep_on_disconnect(&mut self, resource: &Resource, holder: &Holder) {
         self.change_grant(resource, holder, |grant| grant.release_on_disconnect = None);
     }
@@ -292,7 +289,6 @@ impl Locks {
         self.change(resource, |lock| lock.queue.join(waiter));
     }
 
-    /// Removes a waiter.
     pub(crate) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<Waiter> {
         let waiter = self.leave_one(resource, ticket)?;
         self.index.multi_key -= usize::from(waiter.keys().is_some());
@@ -315,7 +311,7 @@ impl Locks {
         Some(waiter)
     }
 
-    /// Changes a waiter. Its holder and its ticket must stay.
+    /// Modifies a waiter. `change` must not alter the holder or the ticket.
     pub(crate) fn change_waiter<T>(
         &mut self,
         resource: &Resource,
@@ -335,8 +331,7 @@ impl Locks {
         Some(changed)
     }
 
-    /// Gives a semaphore another limit. Holders stay, and waits for more permits than that have
-    /// ended.
+    /// Sets a semaphore's limit. Holders keep their permits; waits that exceed the limit expire.
     pub(crate) fn set_limit(&mut self, resource: &Resource, limit: u32, now_ms: u64) {
         let ended = self.change(resource, |lock| {
             for options in lock.grants.options_mut() {
@@ -350,7 +345,7 @@ impl Locks {
         }
     }
 
-    /// Changes a lock. It is added if it is not there, and dropped if nothing is left in it.
+    /// Modifies a lock, creating it if absent and removing it if it is empty afterwards.
     fn change<T>(&mut self, resource: &Resource, change: impl FnOnce(&mut Lock) -> T) -> T {
         let (mut session_before, mut session_after) = (None, None);
         let ((changed, before, after), was_there, is_there) =
@@ -381,13 +376,12 @@ impl Locks {
         changed
     }
 
-    /// A resource that can be granted to a waiter.
     pub(crate) fn first_grantable(&self) -> Option<&Resource> {
         let (_, resource) = self.index.grantable.first_key_value()?;
         Some(resource)
     }
 
-    /// A lock of this session that others wait for, with its fencing token.
+    /// Returns a contended lock of this session, with its fencing token.
     pub(crate) fn contended_of(&self, session: SessionId) -> Option<(&Resource, u64)> {
         let held = self.index.with_session.range((session, 0)..).next();
         let ((of, token), resource) = held?;
@@ -399,25 +393,23 @@ impl Locks {
         self.index.due_contended(now_ms)
     }
 
-    /// The first other ticket or lease that has expired.
+    /// Returns the first expired ticket or lease that no waiting client depends on.
     pub(crate) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
         self.index.due_uncontended(now_ms)
     }
 
-    /// The earliest deadline.
     pub(crate) fn first_deadline_ms(&self) -> Option<u64> {
         self.index.first_deadline_ms()
     }
 }
 
-/// The length of a lease, as a grant keeps it.
 pub(crate) fn length(lease_ms: u64) -> u32 {
     u32::try_from(lease_ms).expect("at most LEASE_MS_MAX")
 }
 
 #[cfg(evermind_mutants)]
 impl Locks {
-    /// An extend that a checkpoint misses, unless something else marked the lock as changed.
+    /// Seeded bug: extends a lease without marking the lock as changed for the next checkpoint.
     fn extend_unmarked(&mut self, resource: &Resource, holder: &Holder, expires_at_ms: u64) {
         let was_marked = self.changed.has(resource);
         self.change(resource, |lock| {

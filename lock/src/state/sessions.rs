@@ -18,7 +18,7 @@ use crate::names::{IdentityId, Resource};
 use crate::outcome::{Limit, Refusal};
 use crate::session::Session;
 
-/// Something that ends with its session.
+/// A grant or a wait that belongs to a session.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SessionClaim {
     /// The grant with this fencing token.
@@ -27,16 +27,16 @@ pub(crate) enum SessionClaim {
     Wait(Resource, u64),
 }
 
-/// The sessions. One that has ended stays until the last of its claims has ended: a session can
-/// have far more of them than one entry can end.
+/// All sessions. An expired or closed session is kept until its claims are removed, which can take
+/// several log entries.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     records: CowMap<SessionId, Session>,
     pub(crate) changed: Changed<SessionId>,
-    /// Derived: by the first ms in which each has ended.
+    /// Derived: the sessions, by the time from which they count as expired or closed.
     ends: BTreeSet<(u64, SessionId)>,
     shares: Shares,
-    /// Derived: of all descriptions.
+    /// Derived: the total bytes of all session descriptions.
     text_bytes: usize,
     /// Derived: the claims of each session that has any.
     claims: BTreeMap<SessionId, BTreeSet<SessionClaim>>,
@@ -72,13 +72,11 @@ impl Sessions {
         &self.records
     }
 
-    /// Returns `true` if there are none, as in most clusters. Then nothing else here needs to be
-    /// asked.
+    /// Returns `true` if there are no sessions, so that callers can skip all session checks.
     pub(crate) fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
 
-    /// A session of this identity that has not ended.
     pub(crate) fn live(
         &self,
         id: SessionId,
@@ -101,12 +99,11 @@ impl Sessions {
         session.ok_or(Refusal::SessionNotFound { attempts: 0 })
     }
 
-    /// The first ms in which a session has ended.
+    /// Returns the cluster time from which a session counts as expired or closed, in ms.
     pub(crate) fn over_ms(&self, id: SessionId) -> u64 {
         over_ms(&self.records, id)
     }
 
-    /// The end of a grant: see [`end_ms`].
     pub(crate) fn end_ms(&self, grants: &Grants, grant: &Grant) -> u64 {
         if self.is_empty() {
             grant.expires_at_ms
@@ -115,7 +112,7 @@ impl Sessions {
         }
     }
 
-    /// The bound that one more session of this identity would exceed.
+    /// Returns the limit that one more session of this identity would exceed, if any.
     pub(crate) fn limit(&self, identity: &IdentityId) -> Option<Limit> {
         let is_full = self.shares.own(identity) >= SESSIONS_PER_IDENTITY_MAX
             || self.shares.is_used_up(identity, SESSIONS_MAX)
@@ -123,7 +120,6 @@ impl Sessions {
         is_full.then_some(Limit::Sessions)
     }
 
-    /// Adds a session, or changes it.
     pub(crate) fn put(&mut self, id: SessionId, session: Session) {
         let over_ms = session.over_ms();
         let (identity, text_bytes) = (session.identity.clone(), session.description.text_bytes());
@@ -146,12 +142,12 @@ impl Sessions {
         Some(session)
     }
 
-    /// The first ms in which any session has ended.
+    /// Returns the earliest [`Self::over_ms`] of any session.
     pub(crate) fn first_over_ms(&self) -> Option<u64> {
         Some(self.ends.first()?.0)
     }
 
-    /// The first session that has ended.
+    /// Returns the earliest session that has expired or was closed.
     pub(crate) fn first_over(&self, now_ms: u64) -> Option<SessionId> {
         let (over_ms, id) = *self.ends.first()?;
         (over_ms <= now_ms).then_some(id)
@@ -184,7 +180,7 @@ impl Sessions {
             })
     }
 
-    /// The first session that has ended, and the next thing that must end with it.
+    /// Returns the earliest expired or closed session, and its next claim to remove.
     pub(crate) fn next_over(&self, now_ms: u64) -> Option<(SessionId, Option<SessionClaim>)> {
         let id = self.first_over(now_ms)?;
         Some((id, self.claims.get(&id).and_then(BTreeSet::first).cloned()))
@@ -209,7 +205,6 @@ impl Sessions {
         }
     }
 
-    /// Returns `true` if the derived data matches the records.
     pub(crate) fn is_index_true(&self, locks: &CowMap<Resource, Arc<Lock>>) -> bool {
         let restored = Self::restore(self.records.clone(), locks);
         restored.ends == self.ends
@@ -234,7 +229,7 @@ fn over_ms(sessions: &CowMap<SessionId, Session>, id: SessionId) -> u64 {
     sessions.get(&id).map_or(0, Session::over_ms)
 }
 
-/// Returns the last ms of a grant: the earlier of the end of its lease and of its session.
+/// Returns a grant's expiry in cluster ms: its lease's or its session's, whichever is earlier.
 pub(crate) fn end_ms(sessions: &CowMap<SessionId, Session>, grants: &Grants, grant: &Grant) -> u64 {
     let Some(session) = grants.options_of(grant.fencing_token).session else {
         return grant.expires_at_ms;

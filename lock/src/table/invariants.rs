@@ -19,8 +19,7 @@ impl LockTable {
         }
     }
 
-    /// The whole check after each entry is for small tables only: it would take longer than the
-    /// entry.
+    /// Checks all invariants if the table is small enough to do so after every entry.
     #[cfg(debug_assertions)]
     pub(super) fn check_if_small(&self, has_budget: bool) {
         let state = &self.state;
@@ -41,7 +40,6 @@ impl LockTable {
         }
     }
 
-    /// Returns `true` if the derived data matches the records.
     fn check_index(&self) -> Result<(), String> {
         let state = &self.state;
         let attachments = Attachments::of(state.locks.records(), state.node_records.records());
@@ -78,7 +76,7 @@ impl LockTable {
         Ok(())
     }
 
-    /// Checks each store, and then what holds between them.
+    /// Checks the invariants of each store, and then those that span stores.
     pub(super) fn check_records(&self) -> Result<(), String> {
         let state = &self.state;
         state.locks.check(state.now_ms)?;

@@ -13,7 +13,7 @@ use crate::state::locks::lock::Lock;
 use crate::state::sessions::end_ms;
 use crate::view::{GrantView, LockView, LocksPage, PageSize, shown_bytes};
 
-/// A held lock; `None` if every grant has ended. `end_ms`: the last ms of a grant.
+/// Returns the view of a lock; `None` if it has no live grant. `end_ms` returns a grant's expiry.
 pub(super) fn view(
     key: &Key,
     lock: &Lock,

@@ -21,12 +21,12 @@ use crate::view::{
 pub enum AttachmentState {
     /// The request is waiting. An event will follow.
     Waiting,
-    /// Its wait continues without it, because its node was considered dead.
-    /// [`crate::command::Action::Reattach`] brings it back.
+    /// The request was detached from its wait because its node was considered dead.
+    /// [`crate::command::Action::Reattach`] restores it.
     Detached,
-    /// Its holder has the lock. This is the answer that the same acquire would get now.
+    /// The request's uuid holds the lock. Contains the response that a retry would get now.
     Holds(Granted),
-    /// It was never applied, was abandoned, or its wait ended without a grant that still lives.
+    /// The request neither waits nor holds the lock: it was never applied, or has finished.
     Gone,
 }
 
@@ -41,9 +41,8 @@ impl LockTable {
         self.state.wall_ms
     }
 
-    /// Returns the first cluster time at which a lease, a wait, a ticket or an idempotency record
-    /// has ended. Not later than [`LockTable::now_ms`] if the next
-    /// [`crate::command::Action::Expire`] has work to do.
+    /// Returns the cluster time in ms at which [`crate::command::Action::Expire`] next has work to
+    /// do: [`LockTable::now_ms`] if work is overdue, and `None` if there is no deadline.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         if self.state.is_behind() {
             return Some(self.now_ms());
@@ -67,8 +66,7 @@ impl LockTable {
         self.state.requests.keys.records().len()
     }
 
-    /// Returns the number of clients that number their operations, including closed and silent
-    /// ones.
+    /// Returns the number of client deduplication records, including closed and idle clients.
     pub fn clients(&self) -> usize {
         self.state.requests.clients.records().len()
     }
@@ -93,8 +91,8 @@ impl LockTable {
         self.state.accounts.find_key(hash, self.wall_ms())
     }
 
-    /// Returns the number of the oldest event in the audit log, and up to `limit` events after the
-    /// number `after`; without it the newest ones.
+    /// Returns the id of the oldest audit event, and up to `limit` events after the id `after`. If
+    /// `after` is `None`, returns the newest events.
     pub fn audit_events(
         &self,
         after: Option<u64>,
@@ -129,8 +127,8 @@ impl LockTable {
         self.state.accounts.view(id, wall_ms.max(self.wall_ms()))
     }
 
-    /// Returns at most `limit` licences after `after`, in the order in which they were created.
-    /// Time as for [`LockTable::licence`].
+    /// Returns at most `limit` licences after `after`, in creation order. `wall_ms` is used as in
+    /// [`LockTable::licence`].
     pub fn licences(
         &self,
         after: Option<LicenceId>,
@@ -278,7 +276,7 @@ impl LockTable {
         self.state.cluster.settings().level
     }
 
-    /// Returns `true` if a node was a member and is none any more. Its id is never given out again.
+    /// Returns `true` if the node was removed from the cluster. Its id is never reused.
     pub fn is_removed(&self, node: NodeId) -> bool {
         self.state.cluster.is_removed(node)
     }
@@ -289,25 +287,24 @@ impl LockTable {
         self.state.cluster.changes()
     }
 
-    /// Returns `true` if requests of this node wait, or may return to their wait.
+    /// Returns `true` if this node has requests that are waiting or may reattach.
     pub fn has_requests_of(&self, node: NodeId) -> bool {
         self.state.attachments.has_requests_of(node)
     }
 
-    /// Returns the number of nodes whose operations are remembered.
+    /// Returns the number of nodes that have a deduplication record.
     pub fn node_records(&self) -> usize {
         self.state.node_records.records().len()
     }
 
-    /// Returns the newest incarnation of a node of which an operation was applied.
+    /// Returns the newest incarnation seen in a node's applied operations.
     pub fn newest_incarnation(&self, node: NodeId) -> Option<u64> {
         let record = self.state.node_records.get(node)?;
         Some(record.incarnation())
     }
 
-    /// Returns every node with waiting requests, and its newest incarnation that has some. The
-    /// leader proposes [`crate::command::Action::DetachNode`] for those that it no longer hears
-    /// from.
+    /// Returns each node with waiting requests, and the newest incarnation among those requests.
+    /// The leader proposes [`crate::command::Action::DetachNode`] for those that are unreachable.
     pub fn attached_nodes(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.state.attachments.nodes()
     }

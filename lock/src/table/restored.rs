@@ -1,4 +1,4 @@
-//! The table of a backup, as the first table of a new cluster.
+//! Converts the table of a backup into the initial table of a new cluster.
 
 use super::Frozen;
 use crate::ids::NodeId;
@@ -19,13 +19,12 @@ pub struct Restoration {
 }
 
 impl Frozen {
-    /// Returns the id of the only member after a restore. No node of the old cluster ever had it.
+    /// Returns the node id of the only member after a restore. The old cluster never used this id.
     pub fn restored_node(&self) -> NodeId {
         self.meta.cluster.next_node.max(1)
     }
 
-    /// Returns the longest time that was left on a lease in the last day of cluster time, in ms; 0
-    /// if there was none.
+    /// Returns the longest remaining lease seen in the last 24 to 48 h, in ms; 0 if there was none.
     pub fn longest_lease_ms(&self) -> u64 {
         self.meta.hold_off.longest_ms(self.meta.now_ms)
     }

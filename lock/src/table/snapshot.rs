@@ -1,4 +1,4 @@
-//! The table as records: frozen and restored.
+//! Converts the table to records for snapshots, and restores it from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,10 +49,9 @@ pub enum RestoreError {
     Contradiction(String),
 }
 
-/// A consistent view of a table at one entry. Later entries do not change it.
+/// A consistent, immutable view of the table as of one log entry.
 ///
-/// It shares its memory with the table: what the table changes while a view lives is copied, shard
-/// by shard.
+/// It shares memory with the table, which copies a shard before modifying it (copy-on-write).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frozen {
     pub(super) meta: Meta,
@@ -78,8 +77,8 @@ impl Frozen {
         self.clone().into_records()
     }
 
-    /// Returns every record, in a fixed order. The view is dropped shard by shard on the way, so
-    /// that the table copies less meanwhile.
+    /// Consumes the view and returns every record, in a fixed order. Drops each shard once read, so
+    /// that the live table can avoid copying it.
     pub fn into_records(self) -> impl Iterator<Item = (RecordKey, Record)> + use<> {
         use {Record as R, RecordKey as K};
         let members = Arc::unwrap_or_clone(self.members);
@@ -177,7 +176,6 @@ impl Frozen {
     }
 }
 
-/// Turns the entries of one store into records.
 fn wrap<K, V>(
     entries: impl IntoIterator<Item = (K, V)>,
     key: impl Fn(K) -> RecordKey,
@@ -223,7 +221,7 @@ impl LockTable {
         }
     }
 
-    /// The table with these records, for tests: its hash key is known.
+    /// Builds a table from records with a fixed hash key, for tests.
     ///
     /// # Errors
     /// [`RestoreError`] if the records are incomplete or inconsistent.
@@ -233,7 +231,7 @@ impl LockTable {
         Self::restore_with_hash_key(HashKey::default(), records)
     }
 
-    /// The table with these records.
+    /// Builds a table from the records of a snapshot or a checkpoint.
     ///
     /// # Errors
     /// [`RestoreError`] if the records are incomplete or inconsistent.
@@ -406,7 +404,7 @@ impl<T: Ord + Clone> Shared<T> {
     }
 }
 
-/// The next token, as if it followed from the leases that live.
+/// Seeded bug: derives the next fencing token from the live leases only.
 #[cfg(evermind_mutants)]
 fn guessed_token(locks: &CowMap<Resource, Arc<Lock>>) -> u64 {
     let grants = locks.iter().flat_map(|(_, lock)| lock.grants.iter());

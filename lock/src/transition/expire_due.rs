@@ -11,7 +11,7 @@ use crate::state::locks::Due;
 use crate::state::sessions::SessionClaim;
 
 impl State {
-    /// The resource that a key means for an API key; `None` if the API key is unknown.
+    /// Resolves a lock key within the API key's identity; `None` if the API key is unknown.
     pub(crate) fn resource(&self, caller: KeyId, key: &Key) -> Option<Resource> {
         Some(Resource {
             identity: self.accounts.identity_of(caller)?.clone(),
@@ -21,8 +21,8 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Brings a lock up to date before a command reads it: removes the expired parts of the
-    /// holder's wait and an expired grant, and grants a free lock.
+    /// Applies overdue expiries to a lock and the holder's wait before a command reads them, and
+    /// grants the lock if it becomes free.
     pub(crate) fn expire_due(&mut self, caller: KeyId, key: &Key, holder: &Holder) {
         if !self.state.is_behind() {
             return;
@@ -65,9 +65,8 @@ impl Transition<'_> {
         self.expire_due_grants(resource);
     }
 
-    /// Removes the grants on a resource that have ended, and grants it if it is free. Whatever the
-    /// budget: a command must not be refused because of them. Each of them was added by an entry of
-    /// its own.
+    /// Removes a lock's expired grants, and grants the lock if it is free. Removal ignores the
+    /// budget, so that expired grants never cause a refusal.
     pub(crate) fn expire_due_grants(&mut self, resource: &Resource) {
         while let Some(token) = self.first_over(resource) {
             self.end_over(resource, token);
@@ -75,7 +74,7 @@ impl Transition<'_> {
         self.grant_next(resource, None);
     }
 
-    /// The fencing token of a grant that has ended.
+    /// Returns the fencing token of a grant whose lease or session has expired.
     fn first_over(&self, resource: &Resource) -> Option<u64> {
         let grants = &self.state.locks.get(resource)?.grants;
         let now_ms = self.now_ms();
@@ -89,8 +88,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Ends a grant that has ended: its lease has expired, or its session has ended. Only the first
-    /// of these counts.
+    /// Removes a grant whose lease or session has expired, reporting whichever happened first.
     fn end_over(&mut self, resource: &Resource, fencing_token: u64) {
         // As in most clusters.
         if self.state.sessions.is_empty() {
@@ -153,7 +151,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Ends one grant or wait of a session that has ended.
+    /// Removes one grant or wait of an expired or closed session.
     fn end_one_of_session(&mut self) {
         let now_ms = self.now_ms();
         let (id, claim) = self
@@ -207,7 +205,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Ends one wait of a refused API key. After the last, the key is dropped.
+    /// Removes one wait of an invalidated API key. Drops the revocation after the last wait.
     fn end_wait_of_key(&mut self, key: KeyId) {
         let wait = self.state.attachments.first_of_key(key).cloned();
         if let Some((resource, ticket)) = wait {

@@ -1,4 +1,4 @@
-//! The start and the end of a grant.
+//! Creation and removal of grants.
 
 use std::collections::BTreeSet;
 
@@ -16,16 +16,15 @@ use crate::state::locks::lock::Lock;
 use crate::state::locks::waiter::{Waiter, WaitingRequest};
 use crate::state::sessions::SessionClaim;
 
-/// The result of one grant.
 pub(crate) struct NewGrant {
-    /// The answer to the request that the entry itself carries, if the grant is its.
+    /// The response to the current entry's own request, if that request received the grant.
     pub(crate) answer: Option<Granted>,
     /// True if the next waiter can be granted as well.
     admits_next: bool,
 }
 
 impl Transition<'_> {
-    /// Ends a grant, and grants the resource to the next waiter. `ended`: how it ended.
+    /// Removes a grant, and passes the lock to the next waiter. `ended` gives the event to emit.
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,
@@ -77,7 +76,6 @@ impl Transition<'_> {
         }
     }
 
-    /// The session of a grant.
     fn session_of(&self, resource: &Resource, fencing_token: u64) -> Option<SessionId> {
         if self.state.sessions.is_empty() {
             return None;
@@ -86,8 +84,7 @@ impl Transition<'_> {
         lock.grants.options_of(fencing_token).session
     }
 
-    /// Returns the last ms of a new grant's lease, and the time that is left of it or of its
-    /// session.
+    /// Returns a new grant's lease expiry, and the remaining time of its lease or session, in ms.
     fn lease_of(&self, waiter: &Waiter) -> (u64, u64) {
         let now_ms = self.now_ms();
         let Some(session) = waiter.session() else {
@@ -144,8 +141,8 @@ impl Transition<'_> {
         answer
     }
 
-    /// Grants a resource to a waiter that is not in the queue (any more), and whose first attempt
-    /// was charged. `ticket`: the one that it had.
+    /// Grants a lock to a waiter that is not queued and has paid its first attempt. `ticket` is its
+    /// former queue ticket, if any.
     pub(crate) fn grant(
         &mut self,
         resource: &Resource,
@@ -228,7 +225,6 @@ impl Transition<'_> {
     }
 }
 
-/// The only request that is answered with a grant, and the name of every request of its wait.
 fn sole_request(request: &WaitingRequest, waiter: &Waiter) -> Option<SoleRequest> {
     let own = request.name.as_ref();
     let others = waiter.names.iter();

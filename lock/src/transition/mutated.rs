@@ -6,7 +6,7 @@ use crate::names::{Holder, Resource};
 use crate::outcome::{Granted, Outcome};
 use crate::state::locks::grant::Grant;
 
-/// A grant that ends early. Not so early that it has expired at once.
+/// Shortens a grant's lease, but not so much that it expires immediately.
 pub(super) fn shortened(mut grant: Grant, lease_ms: u64) -> Grant {
     grant.expires_at_ms -= lease_ms / 10;
     grant
@@ -52,7 +52,6 @@ impl Transition<'_> {
         self.end_first_grant(resource, |_| true)
     }
 
-    /// Ends the grant of a holder.
     pub(crate) fn end_grant_of(&mut self, resource: &Resource, holder: &Holder) -> bool {
         self.end_first_grant(resource, |grant| grant.holder == *holder)
     }

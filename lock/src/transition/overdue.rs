@@ -1,8 +1,7 @@
-//! Waits that have ended, in whole or in part, and that no entry has removed yet.
+//! Lazy removal of waits that have expired or lost some of their requests.
 //!
-//! They have ended for every command and every read at once. Removing them takes time, so it is
-//! done when a command depends on it, or in small batches. The outcome is fixed at the moment when
-//! the wait ended, even if it is removed later.
+//! Commands and reads see the change at once, but the removal happens only when a command depends
+//! on it, or in small batches. The outcome is the same as with immediate removal.
 
 use super::Transition;
 use crate::ids::{KeyId, OpId};
@@ -25,7 +24,7 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Returns `true` if no part of a wait has expired, so that it can be granted without changes.
+    /// Returns `true` if a wait has no overdue expiry or detachment, and so can be granted as is.
     pub(super) fn is_current(&self, resource: &Resource, ticket: u64) -> bool {
         let state = &*self.state;
         let Some(waiter) = state.locks.waiter(resource, ticket) else {
@@ -41,7 +40,7 @@ impl Transition<'_> {
             && (state.revocations.is_empty() || !waiter.requests().any(is_revoked))
     }
 
-    /// Removes the expired parts of a wait, or all of it.
+    /// Applies the overdue expiries and detachments of a wait, which may remove it.
     pub(crate) fn expire_due_wait(&mut self, resource: &Resource, ticket: u64) {
         let lead = self.state.locks.lead_of_wait(resource, ticket);
         let resource = lead.as_ref().unwrap_or(resource);

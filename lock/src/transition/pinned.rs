@@ -26,8 +26,8 @@ impl Transition<'_> {
         mode.with_limit(limit)
     }
 
-    /// Forgets the first pinned limit whose time has passed, or keeps it for longer if the
-    /// semaphore is in use. Returns whether there was one.
+    /// Removes the first expired pinned limit, or renews it if the semaphore is in use. Returns
+    /// `true` if there was one.
     pub(super) fn end_pinned_limit(&mut self) -> bool {
         let now_ms = self.now_ms();
         let state = &mut *self.state;
@@ -43,8 +43,8 @@ impl Transition<'_> {
         true
     }
 
-    /// Ends the waits for more permits than this that have ended, regardless of the budget: what
-    /// ended them must not depend on a later change of the limit.
+    /// Applies overdue expiries to waits for more than `limit` permits, regardless of the budget,
+    /// so that a later limit change cannot alter their outcome.
     pub(crate) fn end_over_waits_above(&mut self, resource: &Resource, limit: u32) {
         let lock = self.state.locks.get(resource);
         let waiters = lock.into_iter().flat_map(|lock| lock.queue.iter());

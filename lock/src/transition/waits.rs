@@ -1,4 +1,4 @@
-//! The start of a wait, and its end without a grant.
+//! Queueing of waiters, and their removal without a grant.
 
 use super::Transition;
 use crate::ids::OpId;
@@ -22,7 +22,6 @@ impl Transition<'_> {
         }
     }
 
-    /// Adds a waiter at the end of the queue.
     pub(crate) fn join(&mut self, resource: &Resource, waiter: Waiter) {
         let ticket = self.state.locks.next_ticket();
         for request in &waiter.attached {
@@ -53,7 +52,6 @@ impl Transition<'_> {
         Some(waiter)
     }
 
-    /// Removes a waiter that is not granted the lock.
     pub(super) fn give_up(
         &mut self,
         resource: &Resource,
@@ -125,7 +123,6 @@ impl Transition<'_> {
         may_return.then_some(removed)
     }
 
-    /// Ends a wait without a grant.
     pub(crate) fn refuse_wait(&mut self, resource: &Resource, ticket: u64, reason: HeldReason) {
         let lead = self.state.locks.lead_of_wait(resource, ticket);
         let resource = lead.as_ref().unwrap_or(resource);
@@ -141,8 +138,8 @@ impl Transition<'_> {
         self.resolve_all(resource, &waiter, &Answer::Refused(refusal));
     }
 
-    /// Ends a wait whose ticket has expired: the clients have disconnected, or their node is cut
-    /// off and answers them once it is connected again. Their idempotency keys can be used again.
+    /// Removes a wait whose ticket has expired, because its clients disconnected or their node is
+    /// partitioned. Their idempotency keys become reusable.
     pub(super) fn expire_ticket(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.give_up(resource, ticket, WaitEnd::Refused(HeldReason::Detached))
         else {
@@ -156,7 +153,7 @@ impl Transition<'_> {
         self.forget_all(resource, &waiter);
     }
 
-    /// Ends a wait whose session has ended since `over_ms`.
+    /// Cancels a wait whose session expired or was closed at `over_ms`.
     pub(super) fn end_with_session(&mut self, resource: &Resource, ticket: u64, over_ms: u64) {
         let Some(waiter) = self.give_up(resource, ticket, WaitEnd::SessionEnded) else {
             return;
@@ -167,7 +164,7 @@ impl Transition<'_> {
         self.forget_all(resource, &waiter);
     }
 
-    /// Ends a wait for more permits than the semaphore has since its limit was lowered.
+    /// Cancels a wait that requests more permits than the semaphore's lowered limit.
     pub(super) fn end_above_limit(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.give_up(resource, ticket, WaitEnd::LimitLowered) else {
             return;

@@ -73,7 +73,7 @@ impl PeerHistories {
     /// record changed.
     ///
     /// # Errors
-    /// If the directory cannot be the one that was met before.
+    /// If the peer's data directory was replaced or rolled back.
     pub fn meet(&mut self, node: NodeId, now: &DiskHistory) -> Result<bool, Contradiction> {
         let mut synced = None;
         if let Some(known) = self.0.get(&node) {
@@ -102,7 +102,7 @@ impl PeerHistories {
         Ok(true)
     }
 
-    /// Returns the random id of a peer's last recorded start, if `now` is a different start of the
+    /// Returns the random id of a peer's last recorded start, if `now` reports a restart on the
     /// same data directory.
     pub fn earlier_start(&self, node: NodeId, now: &DiskHistory) -> Option<u128> {
         let known = self.0.get(&node)?;

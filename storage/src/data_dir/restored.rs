@@ -25,7 +25,6 @@ pub(super) fn check_not_in_place(disk: &dyn Disk, path: &Path) -> Result<(), Dat
     Ok(())
 }
 
-/// Returns whether a restore began and did not finish.
 pub(super) fn is_unfinished(disk: &dyn Disk, path: &Path) -> Result<bool, DataDirError> {
     let marker = path.join(MARKER);
     disk.exists(&marker).map_err(io_error(&marker))

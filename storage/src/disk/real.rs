@@ -10,7 +10,7 @@ use std::time::Instant;
 use super::{Disk, DiskFile};
 use crate::histogram::Histogram;
 
-/// Global, because a process runs only one node.
+/// Latencies of fdatasync calls. Global, because a process runs only one node.
 static SYNC_TIMES: Histogram = Histogram::new();
 
 /// Returns the latency histogram of this process's [`DiskFile::sync_data`] calls.

@@ -15,7 +15,7 @@ use crate::entry::{LogIdRecord, VoteRecord};
 use crate::types::{Entry, TypeConfig};
 
 pub(super) enum Completion {
-    /// openraft, after an append.
+    /// openraft's callback for an append.
     Append(IOFlushed<TypeConfig>),
     /// A caller that waits for a vote or a truncation.
     Wait(oneshot::Sender<Result<(), LogFailure>>),
@@ -75,7 +75,7 @@ pub(super) struct Memory {
     pub(super) ended: bool,
     pub(super) payload_bytes_max: usize,
     pub(super) cache_bytes_max: usize,
-    /// The buffer of a written batch, reused for the next one.
+    /// The buffer of the last written batch, reused to avoid an allocation.
     pub(super) buffer: Vec<u8>,
 }
 

@@ -30,7 +30,6 @@ pub(super) struct Recovered {
     pub(super) state: State,
     pub(super) cache: Cache,
     pub(super) frames: FrameIndex,
-    /// The segments in order. New frames go to the last one.
     pub(super) segments: VecDeque<Segment>,
     /// The position of the next frame in the last segment.
     pub(super) offset: u64,
@@ -151,8 +150,8 @@ fn rewrite(
 struct Scan {
     log: Recovered,
     cache_bytes_max: usize,
-    /// The end of the entries that were in deleted segments. All of them must turn out to be purged
-    /// or truncated.
+    /// The index after the last entry in deleted segments. Recovery verifies that all those entries
+    /// were purged or truncated.
     missing_end: u64,
 }
 

@@ -22,7 +22,7 @@ pub(super) struct SharedLog {
     pub(super) dir: PathBuf,
     pub(super) options: LogOptions,
     pub(super) signal: Arc<Signal>,
-    /// Held only for work in memory, never across an await or a disk operation.
+    /// The log's in-memory state. Never locked across an await or a disk operation.
     memory: Mutex<Memory>,
     /// Notified whenever the queue becomes shorter or the log stops.
     pub(super) drained: Notify,

@@ -17,7 +17,6 @@ use crate::types::LogId;
 
 pub(super) struct LogWriter {
     pub(super) shared: Arc<SharedLog>,
-    /// The newest segment.
     pub(super) segment: Segment,
     /// The position of the next frame in the segment.
     pub(super) offset: u64,
@@ -30,7 +29,6 @@ pub(super) struct LogWriter {
 }
 
 impl LogWriter {
-    /// Writes all queued batches.
     pub(super) fn step(&mut self) -> ControlFlow<()> {
         loop {
             let mut memory = self.shared.lock();

@@ -30,7 +30,7 @@ pub struct StateMachine {
     pub(super) executor: Arc<dyn BlockingExecutor>,
     pub(super) observer: Arc<dyn Observer>,
     pub(super) apply_budget: ApplyBudget,
-    /// Reused from batch to batch, to keep the allocations.
+    /// The results of the current batch. Reused to avoid allocations.
     pub(super) applied: Vec<Applied>,
     pub(super) events: Vec<(u64, Event)>,
     pub(super) lock_events: Vec<(u64, LockEvent)>,

@@ -56,7 +56,6 @@ pub(super) struct Changed {
 /// State shared by the state machine, its readers, the checkpointer and the snapshot builders.
 pub(super) struct SharedTable {
     state: RwLock<TableState>,
-    /// The newest entry that the log has on disk.
     synced: watch::Receiver<Option<LogId>>,
     /// The last entry covered by an installed snapshot. Those entries are durable although they may
     /// never have been in this log.

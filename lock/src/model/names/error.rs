@@ -15,7 +15,7 @@ pub enum NameError {
     /// A key is 1 to 512 bytes of UTF-8 without control characters.
     #[error("must be 1 to {KEY_BYTES_MAX} bytes of UTF-8 without control characters")]
     Key,
-    /// Several keys are 2 to 64 different ones of at most 4096 bytes in all.
+    /// A key set is 2 to 64 distinct keys of at most 4096 bytes in total.
     #[error(
         "must be 2 to {KEYS_PER_REQUEST_MAX} different keys with at most {KEY_SET_BYTES_MAX} bytes in all"
     )]

@@ -1,4 +1,4 @@
-//! The client's name for one acquisition.
+//! The client-chosen id of a lock holder.
 
 use std::fmt;
 use std::ops::Deref;
@@ -11,20 +11,19 @@ use super::error::{NameError, visible_ascii};
 use crate::collections::HashKey;
 use crate::limits::HOLDER_BYTES_MAX;
 
-/// The client's name for one acquisition (`uuid` in the API): 1 to 128 visible ASCII characters.
+/// The client-chosen id of a lock holder (`uuid` in the API): 1 to 128 visible ASCII characters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Holder(Form);
 
-/// Most are uuids, and there is one for each lease: 16 bytes in place instead of 36 elsewhere. Each
-/// text has exactly one form, so that equal names are equal.
+/// The representation of a holder id. A uuid is stored inline in 16 bytes, without allocation. Each
+/// text has exactly one representation, so comparing representations is correct.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Form {
-    /// Written as in RFC 9562, section 4: 36 characters, lower case.
+    /// A uuid in canonical text form (RFC 9562, section 4): 36 characters, lower case.
     Uuid([u8; 16]),
     Text(Arc<str>),
 }
 
-/// Characters of a uuid.
 const UUID_CHARS: usize = 36;
 
 impl Holder {
@@ -42,7 +41,7 @@ impl Holder {
         Err(NameError::Holder)
     }
 
-    /// Returns the name of a uuid: its text in lower case.
+    /// Returns the holder id whose text is this uuid in lower case.
     pub fn uuid(bytes: [u8; 16]) -> Self {
         Self(Form::Uuid(bytes))
     }
@@ -64,12 +63,11 @@ impl Holder {
     }
 }
 
-/// See [`Holder::digest`].
 pub(crate) fn text_digest(text: &str) -> u32 {
     (HashKey::default().hash([text.as_bytes(), &[]]) >> 32) as u32
 }
 
-/// The text of a [`Holder`]. Formatted when it is needed.
+/// The text of a [`Holder`], formatted on demand.
 pub struct HolderText<'a>(Shown<'a>);
 
 enum Shown<'a> {
@@ -137,12 +135,12 @@ impl<'de> Deserialize<'de> for Holder {
     }
 }
 
-/// The position of the two digits of each byte.
+/// The offset of each byte's two hex digits in a uuid's text.
 const DIGITS_AT: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
 const HYPHENS_AT: [usize; 4] = [8, 13, 18, 23];
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
-/// The value of a character that is no digit.
+/// Marks a character that is not a hex digit.
 const NONE: u8 = 0xff;
 
 /// The value of each character as a hexadecimal digit.
@@ -159,7 +157,7 @@ const VALUES: [u8; 256] = {
     values
 };
 
-/// Reads only what [`format()`] writes: the same uuid in another form is another name.
+/// Parses only the canonical form that [`format()`] writes: other spellings are different holders.
 fn parse(text: &[u8]) -> Option<[u8; 16]> {
     let text: &[u8; UUID_CHARS] = text.try_into().ok()?;
     let mut uuid = [0; 16];

@@ -16,11 +16,11 @@ pub(super) struct Index {
     /// The licences of configured API keys.
     pub(super) built_in: BTreeMap<IdentityId, LicenceId>,
     pub(super) keys_of: BTreeMap<LicenceId, BTreeSet<KeyId>>,
-    /// Deleted keys that some licence remembers. Configuration does not bring them back.
+    /// Hashes of deleted keys, so that the configuration cannot re-add them.
     pub(super) deleted: BTreeSet<KeyHash>,
-    /// Active licences that expire, by the time.
+    /// Active licences with an expiry date, ordered by expiry.
     pub(super) expiries: BTreeSet<(u64, LicenceId)>,
-    /// API keys that expire, by the time.
+    /// API keys with an expiry date, ordered by expiry.
     pub(super) key_expiries: BTreeSet<(u64, KeyId)>,
 }
 

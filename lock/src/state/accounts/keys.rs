@@ -1,4 +1,4 @@
-//! API keys are created and deleted.
+//! Creation and deletion of API keys.
 
 use std::collections::BTreeSet;
 
@@ -118,8 +118,7 @@ impl Accounts {
         }
     }
 
-    /// Deletes a key by its public number, for the operator, who has no key's text. Returns it, or
-    /// `None` if it was deleted before.
+    /// Deletes an API key by its id, for operators. Returns `None` if it was already deleted.
     pub(crate) fn delete_key_by_id(
         &mut self,
         licence: LicenceId,

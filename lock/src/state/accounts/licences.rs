@@ -1,4 +1,4 @@
-//! Licences are created, updated and revoked, and expire.
+//! Creation, update, revocation and expiry of licences.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::names::{IdentityId, LicenceName};
 use crate::outcome::{Limit, Refusal};
 
 impl Accounts {
-    /// Creates a licence. A repeated command finds the first one's.
+    /// Creates a licence. A duplicate command returns the existing licence.
     pub(crate) fn create(
         &mut self,
         create: CreateLicence,
@@ -38,7 +38,7 @@ impl Accounts {
         self.add_licence(licence, wall_ms)
     }
 
-    /// The licence of an identity's configured keys, which is created with the first of them.
+    /// Returns an identity's built-in licence for configured API keys, creating it if necessary.
     pub(super) fn built_in(
         &mut self,
         identity: &IdentityId,
@@ -75,10 +75,9 @@ impl Accounts {
         Ok(id)
     }
 
-    /// Changes a licence that was not revoked. If that renews an expired one, returns its API keys,
-    /// which are accepted from now on.
+    /// Updates a licence that is not revoked. Returns its API keys if the update renews it.
     ///
-    /// Leaves a date that has passed to [`Accounts::next_expired`].
+    /// An expiry date in the past is handled later, by [`Accounts::next_expired`].
     pub(crate) fn update(
         &mut self,
         update: UpdateLicence,

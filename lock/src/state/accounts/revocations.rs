@@ -1,4 +1,4 @@
-//! Refused API keys that still have waiting requests.
+//! Invalidated API keys that still have waiting requests.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,12 @@ use crate::outcome::RevokeReason;
 /// The time and the reason of an API key's invalidation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Revocation {
-    /// Cluster time.
     pub(crate) at_ms: u64,
     pub(crate) reason: RevokeReason,
 }
 
-/// The waits of these keys have ended, even if no entry has removed them yet. A key is dropped with
-/// its last wait.
+/// Invalidated API keys whose waits are cancelled but not yet removed. A key is dropped together
+/// with its last wait.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Revocations(BTreeMap<KeyId, Revocation>);
 
@@ -33,7 +32,7 @@ impl Revocations {
         self.0.keys().next().copied()
     }
 
-    /// The first reason counts: a wait ends only once.
+    /// Records a key's invalidation, unless one is already recorded.
     pub(crate) fn add(&mut self, key: KeyId, revocation: Revocation) {
         self.0.entry(key).or_insert(revocation);
     }

@@ -1,4 +1,4 @@
-//! One client that numbers its operations.
+//! The deduplication state of one client that uses sequence numbers.
 
 use std::sync::Arc;
 
@@ -13,21 +13,21 @@ use crate::limits::{
 use crate::names::IdentityId;
 use crate::outcome::{Limit, Refusal};
 
-/// A client, with the outcomes that it may still request.
+/// A client's deduplication record: the outcomes of operations that it may still retry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientRecord {
-    /// Unique and rising: the order of clients that are checked at the same time.
+    /// A unique, increasing tie-breaker for clients with the same `check_ms`.
     pub(super) number: u64,
     /// The time of the next expiry check. No outcome depends on it.
     pub(super) check_ms: u64,
     /// Cluster time of the last entry that applied, answered or ended one of its operations.
     last_ms: u64,
     settled: Settled,
-    /// The operation that closed the client: later ones are never applied. Before that, the highest
-    /// number there is.
+    /// The sequence number that closed the client, or the maximum while it is open. Later
+    /// operations are never applied.
     last_sequence: u64,
-    /// By sequence, in order. A settled one is kept only while it waits: its waiter lists it.
-    /// Shared with copies of the table, as a client may have many.
+    /// Operations in sequence order. An acknowledged one is kept only while it is in a wait queue.
+    /// In an `Arc`, so that snapshots need not copy a long list.
     operations: Arc<Vec<(u64, DedupRecord)>>,
 }
 
@@ -43,18 +43,16 @@ impl ClientRecord {
         }
     }
 
-    /// Returns `true` if the client counts as unknown, even if no entry has removed it yet.
+    /// Returns `true` if the client's record has expired, even if it is not yet removed.
     pub(super) fn is_forgotten(&self, now_ms: u64) -> bool {
         crate::mutant!(SilentClientKept: return false);
         self.last_ms.saturating_add(CLIENT_SILENCE_MS) < now_ms && !self.waits()
     }
 
-    /// Returns `true` if one of its acquires is in a queue.
     fn waits(&self) -> bool {
         self.operations.iter().any(|(_, kept)| kept.is_open())
     }
 
-    /// Returns the time of the next expiry check.
     pub(super) fn next_check_ms(&self, now_ms: u64) -> u64 {
         let heard_ms = if self.waits() { now_ms } else { self.last_ms };
         heard_ms.saturating_add(CLIENT_SILENCE_MS)
@@ -151,7 +149,7 @@ impl ClientRecord {
         }
     }
 
-    /// Gives an acquire that waited its answer, unless its client has settled it.
+    /// Stores the response of an acquire that waited, unless its client has abandoned it.
     pub(super) fn resolve(&mut self, sequence: u64, answer: Answer, now_ms: u64) {
         let is_settled = self.is_settled(sequence);
         let kept = self.operation_mut(sequence);
@@ -173,7 +171,7 @@ impl ClientRecord {
         }
     }
 
-    /// The grant of an acquire was released. A retry is not charged again.
+    /// Credits the attempts of an undelivered grant, so that a retry is not charged again.
     pub(super) fn give_credit(&mut self, sequence: u64, attempts: u32) {
         if let Some(kept) = self.operation_mut(sequence) {
             kept.state = RequestState::Paid { attempts };

@@ -1,8 +1,8 @@
-//! Clients that number their operations, so that each operation takes effect at most once.
+//! Deduplication by client sequence number, so that each operation takes effect at most once.
 //!
 //! This is the client session of Ongaro's Raft thesis, section 6.3, with several operations in
-//! flight. A client is known from its first operation until it has been silent for
-//! [`CLIENT_SILENCE_MS`](crate::limits::CLIENT_SILENCE_MS), also after it has closed.
+//! flight. A client's record is kept, even after the client closes, until it has been idle for
+//! [`CLIENT_SILENCE_MS`](crate::limits::CLIENT_SILENCE_MS).
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ use crate::request::{ClientKey, RequestId};
 use crate::state::changed::Changed;
 use crate::state::shares::Shares;
 
-/// The last time for which the log had no entry, if it was longer than [`LOG_GAP_MS`].
+/// The most recent interval without log entries that exceeded [`LOG_GAP_MS`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogGap {
     from_ms: u64,
@@ -40,7 +40,6 @@ impl LogGap {
     }
 }
 
-/// The store of all clients.
 #[derive(Debug)]
 pub(crate) struct Clients {
     records: CowMap<ClientKey, ClientRecord>,
@@ -50,10 +49,8 @@ pub(crate) struct Clients {
     pub(crate) changed: Changed<ClientKey>,
 }
 
-/// Indexes derived from the records.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
-    /// By `check_ms` and number.
     checks: ChunkedMap<ClientKey>,
     clients: Shares,
     operations: Shares,
@@ -115,7 +112,7 @@ impl Clients {
         self.log_gap
     }
 
-    /// Records the times of two entries, one after the other.
+    /// Records a gap in the log, given the times of two consecutive entries.
     pub(crate) fn advance(&mut self, from_ms: u64, until_ms: u64) {
         if until_ms > from_ms.saturating_add(LOG_GAP_MS) {
             self.log_gap = LogGap { from_ms, until_ms };
@@ -166,8 +163,8 @@ impl Clients {
         })))
     }
 
-    /// Begins the record of a client. `opened_ms`: when a node read the request. One that was on
-    /// its way for long may belong to a client that was known and forgotten since.
+    /// Registers a client. `opened_ms` is when a node received the request. An old request is
+    /// refused, because it may come from a client whose record has since expired.
     fn open(
         &mut self,
         client: &ClientKey,
@@ -206,7 +203,6 @@ impl Clients {
         self.change(client, |record| record.keep(sequence, closes, kept, now_ms));
     }
 
-    /// Gives an acquire that waited its answer.
     pub(super) fn resolve(
         &mut self,
         client: &ClientKey,
@@ -233,14 +229,13 @@ impl Clients {
         record.operation(sequence)?.granted_with(token)
     }
 
-    /// A grant was released. A retry is not charged again.
+    /// Credits the attempts of an undelivered grant, so that a retry is not charged again.
     pub(super) fn give_credit(&mut self, client: &ClientKey, sequence: u64, attempts: u32) {
         self.change(client, |record| record.give_credit(sequence, attempts));
     }
 
-    /// Checks the client whose check is due first, and removes it if it is forgotten. Returns the
-    /// work that this was: one for the client, and one for each of its operations. `None` if no
-    /// check is due.
+    /// Runs the next due expiry check, and removes the client if it has expired. Returns the budget
+    /// cost (1, plus 1 per operation), or `None` if no check is due.
     pub(super) fn check_next(&mut self, now_ms: u64) -> Option<usize> {
         let ((at_ms, _), client) = self.index.checks.first()?;
         if at_ms >= now_ms {
@@ -286,7 +281,6 @@ impl Clients {
         Some(changed)
     }
 
-    /// Returns `true` if the index matches the records.
     pub(crate) fn is_index_true(&self) -> bool {
         Index::of(&self.records) == self.index
     }

@@ -1,4 +1,4 @@
-//! Operations that came with an `Idempotency-Key`. A repeated one gets the first one's answer.
+//! Deduplication by `Idempotency-Key`: a retry gets the response of the original request.
 //!
 //! A record is keyed by the idempotency key's text in cluster version 1, and by its digest from
 //! version 2. An upgrade does not rekey records, so waiters and grants still find them.
@@ -19,19 +19,17 @@ use crate::state::shares::Shares;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyRecord {
     pub(crate) request: DedupRecord,
-    /// Unique and rising: the order of records that expire at the same time.
+    /// A unique, increasing tie-breaker for records with the same expiry.
     sequence: u64,
     /// The expiry of the record; `None` while the acquire waits.
     until_ms: Option<u64>,
 }
 
-/// Indexes derived from the records.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
-    /// Records that expire, by the time and their sequence.
     deadlines: ChunkedMap<DedupId>,
     shares: Shares,
-    /// The number of records that are named by a text.
+    /// The number of records keyed by text rather than by digest.
     texts: usize,
 }
 
@@ -56,7 +54,6 @@ impl Index {
     }
 }
 
-/// The store of all idempotency records.
 #[derive(Debug)]
 pub(crate) struct IdempotencyRecords {
     records: CowMap<DedupId, IdempotencyRecord>,
@@ -102,7 +99,6 @@ impl IdempotencyRecords {
         })
     }
 
-    /// Looks up an operation by its idempotency key.
     pub(super) fn look_up(
         &self,
         id: DedupId,
@@ -153,7 +149,6 @@ impl IdempotencyRecords {
         self.records.insert(id, record);
     }
 
-    /// Gives an acquire that waited its answer.
     pub(super) fn resolve(&mut self, id: &DedupId, answer: Answer, now_ms: u64) {
         // A record that is not open belongs to an earlier acquire. It is replaced when this one is
         // kept.
@@ -179,12 +174,12 @@ impl IdempotencyRecords {
         self.records.get(id)?.request.granted_with(token)
     }
 
-    /// A grant was released. A retry is not charged again.
+    /// Credits the attempts of an undelivered grant, so that a retry is not charged again.
     pub(super) fn give_credit(&mut self, id: &DedupId, attempts: u32, now_ms: u64) {
         self.change(id, RequestState::Paid { attempts }, now_ms);
     }
 
-    /// Changes a record. It expires later from now on.
+    /// Updates a record's state and restarts its retention period.
     fn change(&mut self, id: &DedupId, state: RequestState, now_ms: u64) {
         let Some(record) = self.records.get_mut(id) else {
             return;
@@ -202,13 +197,11 @@ impl IdempotencyRecords {
         self.changed.insert(id.clone());
     }
 
-    /// The first record that has expired.
     pub(crate) fn first_expired(&self, now_ms: u64) -> Option<&DedupId> {
         let ((until_ms, _), id) = self.index.deadlines.first()?;
         (until_ms < now_ms).then_some(id)
     }
 
-    /// Returns `true` if the index matches the records.
     pub(crate) fn is_index_true(&self) -> bool {
         Index::of(&self.records) == self.index
     }

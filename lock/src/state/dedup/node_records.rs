@@ -1,4 +1,4 @@
-//! The open operations of each node. They make sure that an operation takes effect once.
+//! Per-node deduplication of proposals, so that each operation takes effect at most once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,24 +12,23 @@ use crate::limits::{DETACHED_MS, MEMBERS_MAX, NODE_STEP_MAX, OPEN_OPERATIONS_MAX
 use crate::outcome::{Decision, Limit, Outcome, Refusal};
 use crate::state::changed::Changed;
 
-/// Decisions that are copied together when one of them changes under a frozen view.
+/// Decisions per chunk, the unit of copy-on-write.
 const CHUNK: u64 = 256;
 
-/// The open operations of a node's newest incarnation, with their decisions.
+/// The stored decisions of the unacknowledged operations of a node's newest incarnation.
 #[derive(Debug, Clone, Eq, Serialize, Deserialize)]
 #[serde(from = "NodeRecordFormat", into = "NodeRecordFormat")]
 pub struct NodeRecord {
     incarnation: u64,
-    /// Every operation below was answered: its decision is dropped, and a late duplicate is never
-    /// applied. At least 1.
+    /// The low-water mark, at least 1. Lower sequence numbers were answered: their decisions are
+    /// deleted, and late duplicates are ignored.
     answered_below: u64,
     /// The number of times that all of the node's waiting requests were detached. Requests of a
     /// lower generation are detached.
     generation: u64,
-    /// Cluster time of the last of these.
+    /// Cluster time at which `generation` was last incremented.
     detached_ms: u64,
-    /// In chunks of [`CHUNK`] sequences, each in order. The first may be empty: the next decision
-    /// will use it.
+    /// Sorted decisions, in chunks of [`CHUNK`] sequence numbers. The first chunk may be empty.
     chunks: BTreeMap<u64, Arc<VecDeque<(u64, Decision)>>>,
 }
 
@@ -48,7 +47,7 @@ impl PartialEq for NodeRecord {
     }
 }
 
-/// As a binary search. Nearly every sequence is higher than all before it.
+/// Binary search, with a fast path for a sequence number above all others.
 fn find(chunk: &VecDeque<(u64, Decision)>, sequence: u64) -> Result<usize, usize> {
     if chunk.back().is_none_or(|(last, _)| *last < sequence) {
         return Err(chunk.len());
@@ -56,7 +55,6 @@ fn find(chunk: &VecDeque<(u64, Decision)>, sequence: u64) -> Result<usize, usize
     chunk.binary_search_by_key(&sequence, |(known, _)| *known)
 }
 
-/// The format of a [`NodeRecord`].
 #[derive(Serialize, Deserialize)]
 struct NodeRecordFormat {
     incarnation: u64,
@@ -122,7 +120,7 @@ impl NodeRecord {
         chunks.flat_map(|chunk| chunk.iter().map(|(sequence, d)| (*sequence, d)))
     }
 
-    /// Returns `true` if reading all of it costs next to nothing.
+    /// Returns `true` if the record is small enough to check after every entry.
     #[cfg(debug_assertions)]
     pub(crate) fn is_small(&self) -> bool {
         self.chunks.len() <= 2
@@ -163,7 +161,6 @@ impl NodeRecord {
     }
 }
 
-/// The records of all nodes.
 #[derive(Debug, Default)]
 pub(crate) struct NodeRecords {
     node_records: Arc<BTreeMap<NodeId, Arc<NodeRecord>>>,
@@ -191,8 +188,7 @@ impl NodeRecords {
         self.get(node).map_or(0, NodeRecord::generation)
     }
 
-    /// Returns `true` if a detached request can no longer return to its waiter: its node was
-    /// restarted, or has not brought it back in time.
+    /// Returns `true` if a detached request cannot reattach: its node restarted, or took too long.
     pub(crate) fn is_lost(&self, detached: OpId, now_ms: u64) -> bool {
         self.get(detached.node).is_none_or(|record| {
             let expires_ms = record.detached_ms.saturating_add(DETACHED_MS);
@@ -200,8 +196,8 @@ impl NodeRecords {
         })
     }
 
-    /// Decides whether an operation is applied. Returns `None` if it is, and otherwise the answer
-    /// for its node. `detach_below` is called if the node was restarted, with its new generation.
+    /// Returns `None` if the operation should be applied, and otherwise the decision for its node.
+    /// If the node has restarted, calls `detach_below` with its new generation.
     pub(crate) fn admit(
         &mut self,
         log_index: u64,
@@ -247,8 +243,7 @@ impl NodeRecords {
         None
     }
 
-    /// Returns `true` if a node can have come this far since its last operation: see
-    /// [`NODE_STEP_MAX`].
+    /// Returns `true` if the node's counters advanced by at most [`NODE_STEP_MAX`].
     fn is_plausible(&self, operation: Operation) -> bool {
         let incarnation = operation.id.incarnation;
         let (known, answered) = match self.get(operation.id.node) {
@@ -263,8 +258,7 @@ impl NodeRecords {
             && operation.answered_below.saturating_sub(answered) <= NODE_STEP_MAX
     }
 
-    /// Begins the record of a new incarnation. The clients of the one before lost their
-    /// connections.
+    /// Starts the record of a new incarnation. The previous one's clients have been disconnected.
     fn begin(
         &mut self,
         node: NodeId,
@@ -282,14 +276,13 @@ impl NodeRecords {
         self.changed.insert(node);
     }
 
-    /// Stores the decision of an operation.
     pub(crate) fn record(&mut self, operation: OpId, decision: Decision) {
         self.change(operation.node, |record| {
             record.insert(operation.sequence, decision);
         });
     }
 
-    /// Makes sure that an operation which has not reached the log yet is not applied when it does.
+    /// Writes a tombstone, so that the operation is ignored if it reaches the log later.
     pub(crate) fn tombstone(&mut self, log_index: u64, operation: OpId) {
         let record = self.get(operation.node);
         let Some(record) = record.filter(|s| s.incarnation == operation.incarnation) else {
@@ -303,7 +296,8 @@ impl NodeRecords {
         }
     }
 
-    /// Detaches all waiting requests of a node, by a new generation. Returns it.
+    /// Detaches all waiting requests of a node by incrementing its generation. Returns the new
+    /// value.
     pub(crate) fn detach(&mut self, node: NodeId, now_ms: u64) -> u64 {
         self.change(node, |record| {
             record.generation += 1;

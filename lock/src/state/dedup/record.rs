@@ -7,18 +7,15 @@ use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::Refusal;
 use crate::request::{ClientKey, DedupId, OperationKind, RequestId};
 
-/// The deduplication record of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DedupRecord {
-    /// A digest of the request.
     pub(super) fingerprint: [u8; 16],
     pub(super) state: RequestState,
 }
 
-/// The state of a deduplicated operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum RequestState {
-    /// The acquire still waits. Its waiter lists the request.
+    /// The acquire is still in a wait queue.
     Open {
         resource: Resource,
         holder: Holder,
@@ -31,8 +28,8 @@ pub(super) enum RequestState {
     },
 }
 
-/// The answer to an operation, as far as it is needed to answer a repeated one. The repeated one
-/// names the lock itself: its fingerprint covers the key.
+/// The part of a response that is stored for retries. Omits the lock key, which the retry supplies
+/// and the fingerprint verifies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Granted {
@@ -46,13 +43,12 @@ pub(crate) enum Answer {
     },
     Released,
     Refused(Refusal),
-    /// Since cluster version 2.
     SessionOpened(SessionId),
 }
 
 impl Answer {
-    /// Returns `true` if a retry gets this answer. A refusal that tried nothing is not kept: a
-    /// retry may succeed.
+    /// Returns `true` if retries get this response; `false` for a refusal that a retry might
+    /// overcome.
     pub(super) fn is_final(&self) -> bool {
         !matches!(
             self,
@@ -77,20 +73,19 @@ impl Answer {
     }
 }
 
-/// The result of a deduplication lookup.
 pub(crate) enum Lookup {
-    /// The first request. `None` if it could not be recognised again.
+    /// The request is not a retry. Contains `None` if it has no deduplication id.
     New(Option<RequestSlot>),
-    /// An acquire that still waits, for this resource and holder. Its waiter lists it by this name.
+    /// The original acquire is still waiting. Contains its lock, holder and request id.
     Open(Resource, Holder, RequestId),
     Answered(Answer),
 }
 
-/// The state of a kept request, for one with the same fingerprint.
+/// The stored state of an earlier request with the same fingerprint.
 pub(super) enum Found {
     Open(Resource, Holder),
     Answered(Answer),
-    /// To be acquired again, with this credit.
+    /// The acquire must run again; this many attempts are already paid.
     Paid(u32),
 }
 
@@ -103,7 +98,7 @@ pub(crate) struct RequestSlot {
 }
 
 impl RequestSlot {
-    /// The name by which a waiter or a grant lists the request.
+    /// Returns the id under which a waiter or a grant refers to the request.
     pub(crate) fn name(&self) -> RequestId {
         match &self.at {
             SlotAt::Key(id) => id.request(),
@@ -124,7 +119,6 @@ pub(super) enum SlotAt {
 }
 
 impl DedupRecord {
-    /// Returns `true` if the acquire still waits.
     pub(crate) fn is_open(&self) -> bool {
         self.open().is_some()
     }
@@ -149,7 +143,7 @@ impl DedupRecord {
         })
     }
 
-    /// Returns `true` if operations of this kind have such an answer.
+    /// Returns `true` if the stored response is valid for this kind of operation.
     pub(super) fn fits(&self, operation: OperationKind) -> bool {
         match &self.state {
             RequestState::Open { .. } | RequestState::Paid { .. } => {

@@ -1,4 +1,4 @@
-//! The wait of each request. Derived from the queues.
+//! An index from requests to their waiters, derived from the queues.
 
 use std::collections::btree_map::Range;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,17 +17,16 @@ pub(crate) type Wait = (Resource, u64);
 /// The attached requests of one generation of a node, by incarnation and sequence.
 type Generation = BTreeMap<(u64, u64), Wait>;
 
-/// The wait that each request is attached to, or was detached from.
+/// An index from attached and detached requests to their waiters.
 ///
-/// All requests of a unresponsive node are detached at once by a higher generation in its record:
-/// see [`crate::state::dedup::node_records::NodeRecord`]. Older generations are stale from
-/// then on; the waiters are updated one by one.
+/// Incrementing the generation in a [`crate::state::dedup::node_records::NodeRecord`] detaches all
+/// of that node's requests at once. Their waiters are updated lazily.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attachments {
     attached: BTreeMap<(NodeId, u64), Generation>,
-    /// Stale generations with requests whose waiters do not know it yet.
+    /// Superseded generations whose waiters have not been updated yet.
     stale: BTreeSet<(NodeId, u64)>,
-    /// Detached requests that may return.
+    /// Detached requests that may reattach.
     detached: BTreeMap<OpId, Wait>,
     /// Attached and detached requests, by the API key they came with.
     by_key: BTreeMap<(KeyId, OpId), Wait>,
@@ -70,7 +69,7 @@ impl Attachments {
         generation.insert((operation.incarnation, operation.sequence), wait);
     }
 
-    /// Detaches a request that may return. Returns its wait.
+    /// Detaches a request that may reattach later. Returns its wait.
     pub(crate) fn detach(&mut self, operation: OpId) -> Option<Wait> {
         let wait = self.remove_attached(operation)?;
         self.detached.insert(operation, wait.clone());
@@ -108,7 +107,7 @@ impl Attachments {
             .find_map(|(_, generation)| generation.get(&at))
     }
 
-    /// The wait that a request was detached from, if it may still return.
+    /// Returns the wait that a request was detached from, if it may still reattach.
     pub(crate) fn detached(&self, operation: OpId) -> Option<&Wait> {
         self.detached.get(&operation)
     }
@@ -123,7 +122,7 @@ impl Attachments {
         !self.stale.is_empty()
     }
 
-    /// The wait of the first stale request that its waiter still counts as attached.
+    /// Returns the first wait that still lists a request of a superseded generation as attached.
     pub(crate) fn first_stale(&self) -> Option<&Wait> {
         let generation = self.attached.get(self.stale.first()?)?;
         generation.values().next()
@@ -141,7 +140,7 @@ impl Attachments {
         Some(wait)
     }
 
-    /// Returns `true` if any request of a node is attached, or may return to its wait.
+    /// Returns `true` if the node has any request that is attached or may reattach.
     pub(crate) fn has_requests_of(&self, node: NodeId) -> bool {
         let operation = |number| OpId {
             node,
@@ -152,7 +151,7 @@ impl Attachments {
         self.generations(node).next().is_some() || detached.next().is_some()
     }
 
-    /// Every node with attached requests, and its newest incarnation that has some.
+    /// Returns each node with attached requests, and the newest incarnation among those requests.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = (NodeId, u64)> {
         let attached = self.attached.iter();
         let live = attached.filter(|(key, _)| !self.stale.contains(key));

@@ -14,7 +14,7 @@ use crate::state::shares::Shares;
 #[derive(Debug)]
 pub(crate) struct Descriptions {
     records: CowMap<ClaimId, Description>,
-    /// Derived: the bytes of each identity that has any.
+    /// Total description bytes per identity. Derived from the records.
     bytes: Shares,
     pub(crate) changed: Changed<ClaimId>,
 }
@@ -36,8 +36,7 @@ impl Descriptions {
         &self.records
     }
 
-    /// The bound that a new description would exceed. Each of several keys has a copy: `key_count`
-    /// of them.
+    /// Returns the limit that storing `key_count` copies of a description would exceed, if any.
     pub(crate) fn limit(
         &self,
         resource: &Resource,
@@ -53,7 +52,6 @@ impl Descriptions {
         is_full.then_some(Limit::Descriptions)
     }
 
-    /// Stores the description of a new holder or waiter.
     pub(crate) fn add(&mut self, resource: &Resource, holder: &Holder, new: &Description) {
         self.remove(resource, holder);
         let id = ClaimId::new(resource, holder);
@@ -70,7 +68,7 @@ impl Descriptions {
         self.records.get(&ClaimId::new(resource, holder))
     }
 
-    /// Forgets a client that neither holds the resource nor waits for it any more.
+    /// Removes the description of a former holder or waiter.
     pub(crate) fn remove(&mut self, resource: &Resource, holder: &Holder) {
         if self.records.len() == 0 {
             return;
@@ -83,7 +81,6 @@ impl Descriptions {
         self.bytes.change(&resource.identity, old.bytes(), 0);
     }
 
-    /// Returns `true` if the counts match the records.
     pub(crate) fn is_index_true(&self) -> bool {
         bytes(&self.records) == self.bytes
     }

@@ -23,7 +23,7 @@ pub struct ForcedRelease {
     /// The former holder's owner label.
     pub(crate) owner: Option<Owner>,
     pub(crate) reason: Reason,
-    /// Forgotten once cluster time is past this.
+    /// The cluster time after which this record expires, in ms.
     pub(crate) until_ms: u64,
 }
 
@@ -31,7 +31,7 @@ pub struct ForcedRelease {
 #[derive(Debug, Default)]
 pub(crate) struct ForcedReleases {
     records: Arc<BTreeMap<ClaimId, ForcedRelease>>,
-    /// Derived: by the end and the fencing token. A grant on several keys has a record for each.
+    /// An index by expiry and fencing token. A multi-key grant has one entry per key.
     ends: BTreeSet<(u64, u64, ClaimId)>,
     shares: Shares,
     pub(crate) changed: Changed<ClaimId>,
@@ -105,7 +105,7 @@ impl ForcedReleases {
         (release.until_ms >= now_ms).then(|| Refusal::ForceReleased(release.reason.clone()))
     }
 
-    /// The record of a grant, for a request that comes again.
+    /// Returns the forced release of a grant, for responding to a retry.
     pub(crate) fn of_grant(
         &self,
         resource: &Resource,
@@ -117,7 +117,7 @@ impl ForcedReleases {
             .find(|release| release.fencing_token == fencing_token && release.until_ms >= now_ms)
     }
 
-    /// Forgets what a uuid lost: it acquires the lock again.
+    /// Deletes a uuid's forced-release record when it acquires the lock again.
     pub(crate) fn forget(&mut self, resource: &Resource, holder: &Holder) {
         self.remove(&ClaimId::new(resource, holder));
     }
@@ -145,7 +145,6 @@ impl ForcedReleases {
         }
     }
 
-    /// Returns `true` if the derived parts match the records.
     pub(crate) fn is_index_true(&self) -> bool {
         ends(&self.records) == self.ends && shares(&self.records) == self.shares
     }

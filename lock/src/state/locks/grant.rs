@@ -1,4 +1,4 @@
-//! One lease.
+//! The grant of a lock to one holder.
 
 use std::num::NonZeroU64;
 
@@ -16,10 +16,8 @@ use crate::request::RequestId;
 pub(crate) struct SoleRequest {
     node: NodeId,
     incarnation: u64,
-    /// Operations count from 1.
     sequence: NonZeroU64,
-    /// The names of the wait's requests, this request's first. They can be used
-    /// again once the lock is released.
+    /// The deduplication ids of the wait's requests, this one first. Reusable after the release.
     pub(crate) names: WaitNames,
 }
 
@@ -42,7 +40,7 @@ impl SoleRequest {
     }
 }
 
-/// The names of one wait's requests. Nearly always one at most, which needs no allocation.
+/// The deduplication ids of a wait's requests. The usual single id needs no allocation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "Vec<RequestId>")]
 pub(crate) enum WaitNames {
@@ -87,16 +85,14 @@ impl Serialize for WaitNames {
     }
 }
 
-/// One lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Grant {
     pub(crate) holder: Holder,
-    /// The fencing token, higher than all earlier tokens.
     pub(crate) fencing_token: u64,
-    /// The lease has expired once cluster time is past this.
+    /// The cluster time after which the lease expires, in ms.
     pub(crate) expires_at_ms: u64,
-    /// `None` once another request may use the grant too, or an extend has shown that the holder
-    /// does.
+    /// The request whose disconnect releases the lock. `None` after an extension, or once another
+    /// request has received the grant.
     pub(crate) release_on_disconnect: Option<SoleRequest>,
     pub(crate) fifo: bool,
     /// The attempts charged to the acquire.

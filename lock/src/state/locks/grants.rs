@@ -1,4 +1,4 @@
-//! Every lease on one resource.
+//! The grants of one lock.
 
 use std::sync::Arc;
 
@@ -10,10 +10,9 @@ use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
 use crate::names::Holder;
 
-/// Every lease on one resource.
+/// The grants of one lock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Grants {
-    /// It is free.
     #[default]
     None,
     /// The common case: one holder without options. Takes no more memory than an `Option`.
@@ -25,7 +24,6 @@ pub(crate) enum Grants {
 }
 
 impl Grants {
-    /// Returns `true` if nothing is left to keep.
     pub(crate) fn is_empty(&self) -> bool {
         matches!(self, Self::None)
     }
@@ -97,13 +95,12 @@ impl Grants {
         self.holders()?.iter().next()
     }
 
-    /// The keys that the holder has locked together; `None` if it is only this one.
+    /// Returns all keys of a multi-key holder; `None` for a single key.
     #[inline]
     pub(crate) fn keys(&self) -> Option<&KeySet> {
         self.first()?.options.keys.as_ref()
     }
 
-    /// Returns the options of the grant with this token.
     #[inline]
     pub(crate) fn options_of(&self, fencing_token: u64) -> &ClaimOptions {
         let held = self.holding(fencing_token);
@@ -119,7 +116,6 @@ impl Grants {
         }
     }
 
-    /// The permits of a semaphore that are held.
     pub(crate) fn permits(&self) -> u64 {
         self.holders().map_or(0, Holders::permits)
     }
@@ -145,8 +141,8 @@ impl Grants {
         ends.find(|(_, end_ms)| *end_ms >= now_ms)
     }
 
-    /// Returns `true` if a shared request with this ticket may pass an exclusive one that waits
-    /// before it.
+    /// Returns `true` if a shared request with this ticket may overtake an earlier exclusive
+    /// request.
     pub(super) fn is_in_phase(&self, ticket: u64) -> bool {
         (self.holders()).is_some_and(|holders| holders.is_in_phase(ticket))
     }
@@ -174,8 +170,8 @@ impl Grants {
         }
     }
 
-    /// The live grants after a restore. Each lease starts again with its full length. `is_live`:
-    /// whether a session continues.
+    /// Returns the live grants after a restore, with their leases restarted at full length.
+    /// `is_live` tests whether a session survives the restore.
     pub(super) fn restored(self, now_ms: u64, is_live: impl Fn(SessionId) -> bool) -> Self {
         let renewed = |grant: Grant| Grant {
             expires_at_ms: now_ms.saturating_add(grant.length_ms.into()),
@@ -227,7 +223,7 @@ impl Grants {
         Some((oldest.options.session?, oldest.grant.fencing_token))
     }
 
-    /// Changes the grant of a holder. The holder and its token must stay.
+    /// Modifies a holder's grant. `change` must not alter the holder or the token.
     pub(super) fn change(&mut self, holder: &Holder, change: impl FnOnce(&mut Grant)) {
         match self {
             Self::One(grant) if grant.holder == *holder => change(grant),
@@ -265,7 +261,7 @@ impl Grants {
         }
     }
 
-    /// Starts a new phase, with its first holder.
+    /// Creates the grants of a previously free lock, with its first holder.
     fn starting_with(held: Holding, next_ticket: u64) -> Self {
         let fence_from = held.grant.fencing_token;
         Self::Many(Arc::new(Holders::new([held], next_ticket, fence_from)))
@@ -288,7 +284,6 @@ impl Grants {
         *self = Self::starting_with(held, next_ticket);
     }
 
-    /// See [`Holders::options_mut`].
     pub(super) fn options_mut(&mut self) -> impl Iterator<Item = &mut ClaimOptions> {
         let holders = match self {
             Self::Many(holders) => Some(Arc::make_mut(holders)),
@@ -297,8 +292,8 @@ impl Grants {
         holders.into_iter().flat_map(Holders::options_mut)
     }
 
-    /// Removes a grant, and returns its holder. `expired_ms`: cluster time if its lease has
-    /// expired. Then the lock may stay closed for a while.
+    /// Removes a grant and returns its holder. `expired_ms` is the cluster time if the lease
+    /// expired, in which case a lock delay may start.
     pub(super) fn remove(
         &mut self,
         fencing_token: u64,
@@ -330,7 +325,7 @@ impl Grants {
         }
     }
 
-    /// Ends the delay after the lease with this token. Returns whether there was one.
+    /// Removes the lock delay of the grant with this token. Returns `true` if there was one.
     pub(super) fn end_delay(&mut self, fencing_token: u64) -> bool {
         let is_it = matches!(self, Self::Delayed(_, token) if *token == fencing_token);
         if is_it {

@@ -6,20 +6,20 @@ use crate::outcome::Refusal;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Clients may hold locks that were granted after the backup. So a restored cluster grants
-/// nothing until the longest of their leases has ended.
+/// The period after a restore in which no locks are granted. It lets leases expire that were
+/// granted after the backup, and that clients may still hold.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HoldOff {
     /// Nothing new is granted while cluster time is below this.
     until_ms: u64,
     /// The day of cluster time in which the last lease was granted or extended.
     day: u64,
-    /// The most that was left on a lease on that day, and on the day before it, in ms.
+    /// The longest remaining lease seen on `day` and on the previous day, in ms.
     longest_ms: [u64; 2],
 }
 
 impl HoldOff {
-    /// Returns the hold-off of a restored cluster. The lease history is kept for another restore.
+    /// Returns the hold-off of a restored cluster. Keeps the lease history for a later restore.
     pub(crate) fn restored(self, now_ms: u64, hold_off_ms: u64) -> Self {
         let longest_ms = self.longest_ms(now_ms).max(hold_off_ms);
         Self {
@@ -29,7 +29,6 @@ impl HoldOff {
         }
     }
 
-    /// Records a lease that was granted or extended.
     pub(crate) fn note_lease(&mut self, now_ms: u64, left_ms: u64) {
         let day = now_ms / DAY_MS;
         if day != self.day {
@@ -48,7 +47,7 @@ impl HoldOff {
         }
     }
 
-    /// The most that was left on any lease in the last 24 h, and at most 48 h; 0 if there was none.
+    /// Returns the longest remaining lease seen in the last 24 to 48 h, in ms; 0 if there was none.
     pub(crate) fn longest_ms(&self, now_ms: u64) -> u64 {
         let [today, yesterday] = self.as_of(now_ms / DAY_MS);
         today.max(yesterday)

@@ -8,7 +8,6 @@ use crate::ensure::ensure;
 use crate::limits::{HOLDERS_PER_RESOURCE_MAX, MAX_HOLD_LEASES, MAX_HOLD_MS_MIN, PERMITS_MAX};
 use crate::names::Holder;
 
-/// A grant with its options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Holding {
     pub(crate) grant: Grant,
@@ -20,11 +19,9 @@ pub(crate) struct Holding {
 }
 
 impl Holding {
-    /// The cluster time past which the lease cannot be extended. `has_waiters`: whether it keeps
-    /// others out.
+    /// Returns the cluster time beyond which the lease cannot be extended, if any.
     ///
-    /// Without a bound, shared holders that come and go and extend would keep an exclusive request
-    /// waiting for ever.
+    /// Without this limit, shared holders that keep extending could starve an exclusive request.
     pub(crate) fn latest_end_ms(&self, has_waiters: bool) -> Option<u64> {
         let max_ms = match (self.options.max_hold_ms, self.options.mode) {
             (Some(max_ms), _) => max_ms,
@@ -40,8 +37,8 @@ impl Holding {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Holders {
     by_token: BTreeMap<u64, Holding>,
-    /// Shared requests with lower tickets have waited since before the first of these grants. They
-    /// are granted too, although an exclusive request may wait before them.
+    /// Shared requests with a lower ticket were queued before the first of these grants, and may
+    /// overtake exclusive requests.
     pub(crate) phase_below: u64,
     /// The fencing token of the first grant since the resource was free.
     pub(crate) fence_from: u64,
@@ -88,8 +85,8 @@ impl Holders {
         first.map_or(LockMode::Exclusive, |(_, held)| held.options.mode)
     }
 
-    /// Returns `true` if a shared request with this ticket may pass an exclusive one that waits
-    /// before it.
+    /// Returns `true` if a shared request with this ticket may overtake an earlier exclusive
+    /// request.
     pub(super) fn is_in_phase(&self, ticket: u64) -> bool {
         ticket < self.phase_below && self.admits(LockMode::Shared)
     }
@@ -110,7 +107,6 @@ impl Holders {
         self.by_token.get(&fencing_token)
     }
 
-    /// The holder whose lease ends first.
     pub(super) fn first_to_expire(&self) -> Option<&Holding> {
         self.with_token(self.ends.first()?.1)
     }
@@ -140,7 +136,7 @@ impl Holders {
         self.by_token.is_empty()
     }
 
-    /// Changes the grant of a holder. The holder and its token must stay.
+    /// Modifies a holder's grant. `change` must not alter the holder or the token.
     pub(super) fn change(&mut self, holder: &Holder, change: impl FnOnce(&mut Holding)) {
         if let Some(token) = self.tokens.get(holder).copied()
             && let Some(mut held) = self.remove(token)

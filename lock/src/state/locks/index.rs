@@ -8,29 +8,27 @@ use crate::collections::{ChunkedMap, CowMap};
 use crate::ids::SessionId;
 use crate::names::{IdentityId, Resource};
 
-/// The index. A deadline has passed once cluster time is past it, so that nothing ends a
-/// millisecond early.
+/// Indexes over all locks. A deadline is inclusive: it passes when cluster time exceeds it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
-    /// The first lease to expire of each resource that an attached waiter waits for, by expiry and
-    /// fencing token.
+    /// The earliest lease of each lock with an attached waiter, by expiry and fencing token.
     contended: ChunkedMap<Resource>,
-    /// The first lease to expire of each other resource.
+    /// The earliest lease of each lock without an attached waiter.
     uncontended: ChunkedMap<Resource>,
     /// Waiters, by the end of their window and ticket.
     waits: ChunkedMap<Resource>,
-    /// Waiters without an attached request, by the expiry of their ticket and ticket.
+    /// Waiters without an attached request, by ticket expiry and ticket.
     tickets: ChunkedMap<Resource>,
-    /// Resources to grant to a waiter, by the ticket of the first that is attached.
+    /// Locks that can be granted now, by the ticket of their first attached waiter.
     pub(super) grantable: BTreeMap<u64, Resource>,
-    /// The free resources that a wait for several keys is first for, by its ticket.
+    /// For each multi-key waiter's ticket, the free locks on which it is first in the queue.
     ready: BTreeMap<u64, BTreeSet<Resource>>,
     /// The number of multi-key grants and waits.
     pub(super) multi_key: usize,
     /// Resources that an attached waiter waits for, by the session and the fencing token of their
     /// oldest holder.
     pub(super) with_session: BTreeMap<(SessionId, u64), Resource>,
-    /// Only identities that have any.
+    /// Counts per identity. Identities with no locks or waiters are omitted.
     pub(super) counts: BTreeMap<IdentityId, Counts>,
     pub(super) total: Counts,
 }
@@ -43,7 +41,6 @@ pub(super) struct Counts {
     pub(super) sharing: usize,
 }
 
-/// The indexed values of a lock.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Indexed {
     /// Expiry and fencing token of the first lease to expire, and whether it is contended.
@@ -75,7 +72,7 @@ impl Indexed {
 /// The deadlines of one waiter: the end of its window, and the expiry of its ticket.
 pub(super) type WaiterDeadlines = (u64, Option<u64>);
 
-/// Something whose deadline has passed.
+/// A lease or a wait whose deadline has passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Due {
     /// The lease with this fencing token.
@@ -158,8 +155,7 @@ impl Index {
         }
     }
 
-    /// Apart from [`Indexed`], which is compared for every change of a lock: hardly any has a
-    /// session.
+    /// Updates `with_session`. Separate from [`Indexed`] to keep the path without sessions fast.
     pub(super) fn move_session(
         &mut self,
         resource: &Resource,
@@ -248,13 +244,12 @@ impl Index {
             .or_else(|| first_due(&self.contended, now_ms, Due::Lease))
     }
 
-    /// The first other ticket or lease that has expired.
+    /// Returns the first expired ticket or lease that no waiting client depends on.
     pub(super) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
         first_due(&self.tickets, now_ms, Due::Wait)
             .or_else(|| first_due(&self.uncontended, now_ms, Due::Lease))
     }
 
-    /// The earliest deadline.
     pub(super) fn first_deadline_ms(&self) -> Option<u64> {
         let all = [
             &self.waits,

@@ -12,14 +12,12 @@ use crate::limits::{
 };
 
 impl Locks {
-    /// Returns `true` if the index matches the locks.
     pub(crate) fn is_index_true(&self) -> bool {
         Index::of(&self.records) == self.index
     }
 
-    /// Checks every lock: grants that are compatible with each other, each with a token of its own
-    /// below the next one; tickets unique and below the next one; no holder waits for its own lock;
-    /// every bound.
+    /// Checks all limits, and that grants are compatible, tokens and tickets are unique and already
+    /// issued, and no holder waits for its own lock.
     pub(crate) fn check(&self, now_ms: u64) -> Result<(), String> {
         ensure!(self.leases() <= LOCKS_MAX, "too many locks");
         for (identity, counts) in &self.index.counts {

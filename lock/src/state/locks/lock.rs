@@ -1,4 +1,4 @@
-//! One resource.
+//! The state of one lock.
 
 use super::grant::Grant;
 use super::grants::Grants;
@@ -12,8 +12,7 @@ use crate::outcome::Refusal;
 use crate::request::RequestId;
 use crate::session::Session;
 
-/// The leases and the wait queue of a resource: one record, so that a command finds both at once.
-/// Never both empty inside a table.
+/// The grants and the wait queue of one resource. The table drops a lock that has neither.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Lock {
     pub(crate) grants: Grants,
@@ -69,8 +68,8 @@ impl Lock {
         self.grants.is_in_phase(shared).then_some(shared)
     }
 
-    /// The session and the fencing token of the oldest holder, if a client waits for the resource.
-    /// A holder of several keys counts as contended, under the first of them.
+    /// Returns the session and fencing token of the oldest holder, if the lock is contended. A
+    /// multi-key holder always counts as contended on its first key.
     #[inline]
     pub(super) fn contended_session(&self, resource: &Resource) -> Option<(SessionId, u64)> {
         let held = self.grants.oldest_session()?;
@@ -87,7 +86,7 @@ impl Lock {
         self.grants.mode().or_else(first)
     }
 
-    /// Checks that a request is of the same kind as the holders and the waiters.
+    /// Checks that a request does not mix lock and semaphore use with the holders and waiters.
     pub(crate) fn check_kind(&self, mode: LockMode) -> Result<(), Refusal> {
         crate::mutant!(LimitNotChecked: if mode.limit().is_some() { return Ok(()) });
         match (self.mode().map(LockMode::limit), mode.limit()) {

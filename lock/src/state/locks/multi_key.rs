@@ -1,8 +1,7 @@
-//! Claims on several keys.
+//! Multi-key claims.
 //!
-//! Each of their resources has a copy of the grant or the waiter, with the same fencing token or
-//! ticket. The first one leads: deadlines, attachments and sessions refer to it. Most clusters have
-//! no such claim, and pay nothing for them.
+//! Each key has a copy of the grant or waiter, with the same fencing token or ticket. Deadlines,
+//! attachments and sessions refer to the first key. Without such claims there is no overhead.
 
 use super::Locks;
 use super::waiter::Waiter;
@@ -29,7 +28,7 @@ impl Locks {
         grant.and_then(|_| grants.keys()).cloned()
     }
 
-    /// The resource under which a wait for several keys is kept; `None` if it is for one.
+    /// Returns the first lock of a multi-key wait; `None` for a single key.
     pub(crate) fn lead_of_wait(&self, resource: &Resource, ticket: u64) -> Option<Resource> {
         if self.index.multi_key == 0 {
             return None;
@@ -46,7 +45,7 @@ impl Locks {
         self.waiter(resource, ticket).map_or(1, Waiter::key_count)
     }
 
-    /// Returns `true` if a waiter that is the next on one of its keys is the next on all of them.
+    /// Returns `true` if a waiter that can be granted one of its keys can be granted all of them.
     pub(crate) fn is_ready(&self, ticket: u64) -> bool {
         self.index.multi_key == 0 || self.index.grantable.contains_key(&ticket)
     }

@@ -16,7 +16,7 @@ use crate::state::shares::Shares;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinnedLimit {
     pub(crate) limit: u32,
-    /// Forgotten once cluster time is past this, and nobody holds the semaphore or waits for it.
+    /// The cluster time after which the limit expires, unless the semaphore is in use.
     pub(crate) until_ms: u64,
 }
 
@@ -24,7 +24,6 @@ pub struct PinnedLimit {
 #[derive(Debug)]
 pub(crate) struct PinnedLimits {
     records: CowMap<Resource, PinnedLimit>,
-    /// Derived: the ends.
     ends: BTreeSet<(u64, Resource)>,
     shares: Shares,
     pub(crate) changed: Changed<Resource>,
@@ -62,7 +61,7 @@ impl PinnedLimits {
         self.records.get(resource)
     }
 
-    /// The bound that one more would exceed.
+    /// Returns the table limit that pinning this semaphore's limit would exceed, if any.
     pub(crate) fn limit(&self, resource: &Resource) -> Option<Limit> {
         let identity = &resource.identity;
         let is_full = self.shares.own(identity) >= PINNED_LIMITS_PER_IDENTITY_MAX
@@ -91,14 +90,13 @@ impl PinnedLimits {
         }
     }
 
-    /// The first whose time has passed, with its limit.
+    /// Returns the first pinned limit whose retention has elapsed, with its semaphore.
     pub(crate) fn first_due(&self, now_ms: u64) -> Option<(&Resource, u32)> {
         let (until_ms, resource) = self.ends.first()?;
         let limit = self.records.get(resource)?.limit;
         (*until_ms < now_ms).then_some((resource, limit))
     }
 
-    /// Returns `true` if the derived data matches the records.
     pub(crate) fn is_index_true(&self) -> bool {
         let restored = Self::restore(self.records.clone());
         restored.ends == self.ends && restored.shares == self.shares

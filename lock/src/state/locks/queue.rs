@@ -23,7 +23,7 @@ struct Waiters {
     attached: BTreeSet<u64>,
     /// Derived: the tickets of attached waiters for a shared lock.
     shared: BTreeSet<u64>,
-    /// Derived: how many of the attached waiters want strict order.
+    /// Derived: the number of attached waiters that require strict FIFO order.
     strict: usize,
     /// Derived: the tickets of the attached waiters that wait for several keys.
     multi_key: BTreeSet<u64>,
@@ -148,8 +148,9 @@ impl Queue {
         }
     }
 
-    /// The ticket of the first waiter for a shared lock that may pass others. With a waiter that
-    /// wants strict order there is none, and nobody passes one that waits for several keys.
+    /// Returns the ticket of the first shared waiter that may overtake others. Overtaking is
+    /// disabled if any waiter requires strict FIFO order, and multi-key waiters are never
+    /// overtaken.
     pub(super) fn first_shared(&self) -> Option<u64> {
         let queue = self.0.as_ref()?;
         let first = queue.shared.first()?;
@@ -158,7 +159,6 @@ impl Queue {
         may_pass.then_some(*first)
     }
 
-    /// Returns `true` if any waiter has options.
     pub(crate) fn has_options(&self) -> bool {
         self.0.as_ref().is_some_and(|queue| queue.with_options > 0)
     }
@@ -175,7 +175,7 @@ impl Queue {
         Arc::make_mut(self.0.get_or_insert_default()).add(waiter);
     }
 
-    /// Changes a waiter. Its holder and its ticket must stay.
+    /// Modifies a waiter. `change` must not alter the holder or the ticket.
     pub(super) fn change<T>(
         &mut self,
         ticket: u64,

@@ -15,18 +15,17 @@ use crate::request::RequestId;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WaitingRequest {
     pub(crate) operation: OpId,
-    /// The API key it came with.
     pub(crate) caller: KeyId,
     /// Cluster time of the entry that first applied `operation`.
     pub(crate) since_ms: u64,
     /// The generation of its node's requests: see
     /// [`crate::state::dedup::node_records::NodeRecord`].
     pub(crate) generation: u64,
-    /// `None` if the client did not name it.
+    /// The deduplication id, if the client sent one.
     pub(crate) name: Option<RequestId>,
 }
 
-/// One holder in the queue, with every request that waits for it.
+/// A uuid's entry in a wait queue, with all of its waiting requests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Waiter {
     pub(crate) holder: Holder,
@@ -34,20 +33,20 @@ pub(crate) struct Waiter {
     pub(crate) licence: LicenceId,
     /// The position in the queue: unique in the cluster, and rising. Assigned when it joins.
     pub(crate) ticket: u64,
-    /// Cluster time of joining. Attempts count from here.
+    /// The cluster time of joining the queue, from which attempts are billed.
     pub(crate) joined_ms: u64,
-    /// From joining to the end of the newest request's window.
+    /// The time from `joined_ms` to the newest request's timeout, in ms.
     pub(crate) window_ms: u64,
     /// The retries of the newest request.
     pub(crate) retry_attempts: u32,
-    /// Retries counted up to the newest request: its terms apply to later ones only.
+    /// Retries billed before the newest request arrived. Its retry settings apply only afterwards.
     pub(crate) polled: u32,
     /// Attempts that were charged before this wait, and are not charged again.
     pub(crate) credit: u32,
     /// The lease of the newest request.
     pub(crate) lease_ms: u64,
     pub(crate) fifo: bool,
-    /// In the order of attaching.
+    /// The connected requests, oldest first.
     pub(crate) attached: Vec<WaitingRequest>,
     /// Requests whose node was considered dead. They can return with
     /// [`crate::command::Action::Reattach`].
@@ -93,8 +92,7 @@ impl Waiter {
         }
     }
 
-    /// Returns `true` if this is the resource under which it is kept. The queues of its other keys
-    /// have copies.
+    /// Returns `true` if `resource` is the waiter's first key. Its other keys' queues hold copies.
     pub(crate) fn leads(&self, resource: &Resource) -> bool {
         self.keys().is_none_or(|keys| keys.is_led_by(resource))
     }
@@ -104,7 +102,6 @@ impl Waiter {
         self.mode() != LockMode::Exclusive || self.keys().is_some()
     }
 
-    /// Its settings, for statistics.
     pub(crate) fn params(&self, description: Option<&Description>) -> AcquireParams {
         let owner = description.and_then(|description| description.owner.as_ref());
         let ms = |ms| u32::try_from(ms).unwrap_or(u32::MAX);
@@ -120,7 +117,7 @@ impl Waiter {
         }
     }
 
-    /// The window has passed once cluster time is past this.
+    /// Returns the cluster time after which the wait times out, in ms.
     pub(crate) fn ends_ms(&self) -> u64 {
         self.joined_ms.saturating_add(self.window_ms)
     }
@@ -146,7 +143,7 @@ impl Waiter {
         retries(waited_ms, self.retry_attempts, self.window_ms).max(self.polled)
     }
 
-    /// The window has passed from now on, and no more attempts are counted.
+    /// Times out the wait immediately, so that no further attempts are billed.
     pub(super) fn end_now(&mut self, now_ms: u64) {
         self.polled = self.polls(now_ms);
         self.retry_attempts = self.polled;

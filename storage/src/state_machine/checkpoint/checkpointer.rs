@@ -45,7 +45,7 @@ enum Contents {
     /// Encoded keys with their records, or `None` for deleted ones. Encoded at once, because a
     /// frozen view must be short-lived: the table copies every shard that it changes meanwhile.
     Changes(Vec<(Vec<u8>, Option<Vec<u8>>)>),
-    /// All records. Only for the first checkpoint of a table that did not come from this store.
+    /// All records. Used only when the store does not match the table and must be rewritten.
     Whole(Box<Frozen>),
 }
 

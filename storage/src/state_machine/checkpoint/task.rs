@@ -22,12 +22,10 @@ pub struct CheckpointTask {
     ended: Option<oneshot::Receiver<()>>,
 }
 
-/// Shared by the task and its owner.
 #[derive(Default)]
 struct Control {
     signal: Arc<Signal>,
     mode: AtomicU8,
-    /// The number of steps requested so far.
     requested: AtomicU64,
     /// The last request that found nothing to write.
     unchanged: AtomicU64,

@@ -59,7 +59,7 @@ pub struct BackupOrigin {
 /// A backup as a stream of bytes. It contains the table as of the stream's creation.
 pub struct BackupStream {
     executor: Arc<dyn BlockingExecutor>,
-    /// `None` after the end.
+    /// The state of the encoder; `None` after the last chunk.
     rest: Option<Rest>,
 }
 

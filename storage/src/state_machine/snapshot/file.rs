@@ -228,7 +228,6 @@ fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
-/// Iterates over the records of a snapshot. Stops at the first error and keeps it in `failure`.
 struct SnapshotRecords<'a> {
     reader: SnapshotReader<'a>,
     failure: Option<io::Error>,

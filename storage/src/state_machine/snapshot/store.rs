@@ -103,7 +103,6 @@ pub struct SnapshotStore {
     /// Held while a snapshot is committed: one at a time.
     commit: Mutex<()>,
     current: Mutex<Option<SnapshotFile>>,
-    /// The number of the next temporary file.
     temps: AtomicU64,
 }
 
