@@ -278,10 +278,13 @@ impl Accounts {
         );
         ensure!(
             index.by_key.len() + built_in == self.licences.len(),
-            "two licences have one key, or are built in for one identity"
+            "duplicate licence key or built-in licence"
         );
         for (id, _) in self.key_terms.iter() {
-            ensure!(index.keys.contains_key(id), "terms have no API key");
+            ensure!(
+                index.keys.contains_key(id),
+                "restrictions of an unknown API key"
+            );
         }
         for (id, keys) in &index.keys_of {
             ensure!(self.licences.get(id).is_some(), "an API key has no licence");

@@ -35,7 +35,7 @@ impl LockTable {
             self.check_invariants();
             assert!(
                 !(has_budget && state.is_behind()),
-                "broken invariant: something has ended, and the entry could have removed it"
+                "broken invariant: overdue work remains although the entry had budget left"
             );
         }
     }
@@ -45,33 +45,33 @@ impl LockTable {
         let attachments = Attachments::of(state.locks.records(), state.node_records.records());
         ensure!(
             state.locks.is_index_true(),
-            "the deadlines or counts do not mirror the locks"
+            "the deadlines or counts do not match the locks"
         );
         ensure!(
             state.attachments == attachments,
-            "the attachments do not mirror the queues"
+            "the attachments do not match the queues"
         );
         ensure!(
             state.requests.clients.is_index_true(),
-            "the index does not mirror the clients"
+            "the index does not match the clients"
         );
         ensure!(
             state.requests.keys.is_index_true(),
-            "the deadlines do not mirror the idempotency records"
+            "the deadlines do not match the idempotency records"
         );
         ensure!(
             state.accounts.is_index_true(state.wall_ms),
-            "the accounts' index does not mirror the records"
+            "the accounts' index does not match the records"
         );
         ensure!(
             state.sessions.is_index_true(state.locks.records()),
-            "the claims or ends do not mirror the sessions"
+            "the claims or expiries do not match the sessions"
         );
         ensure!(
             state.descriptions.is_index_true()
                 && state.forced_releases.is_index_true()
                 && state.pinned_limits.is_index_true(),
-            "the counts do not mirror the descriptions, or the ends the forced releases or pinned limits"
+            "an index does not match the descriptions, forced releases or pinned limits"
         );
         Ok(())
     }
@@ -96,7 +96,7 @@ impl LockTable {
                 lock.is_some_and(|lock| {
                     lock.grants.of(holder).is_some() || lock.queue.of(holder).is_some()
                 }),
-                "{holder} neither holds the lock nor waits for it, and is described"
+                "{holder} has a description but neither holds nor awaits the lock"
             );
         }
         for (resource, lock) in state.locks.records().iter() {

@@ -15,7 +15,7 @@ pub fn records(payload: &[u8]) -> usize {
         count += 1;
         let written = encode(&record);
         let mut again = record::records(&written);
-        let (same, length) = again.next().expect("one").expect("what we write we read");
+        let (same, length) = again.next().expect("one").expect("the record round-trips");
         assert!(again.next().is_none());
         assert_eq!(length, written.len());
         assert_eq!(self::encode(&same), written, "{record:?}");

@@ -202,7 +202,7 @@ impl ClientRecord {
         ensure!(
             operations.len() <= CLIENT_OPERATIONS_MAX + CLIENT_WAITS_MAX
                 && self.settled.is_bounded(),
-            "too much is kept"
+            "a client record exceeds its limits"
         );
         Ok(())
     }

@@ -95,7 +95,7 @@ impl Descriptions {
             self.records
                 .iter()
                 .all(|(_, description)| !description.is_empty()),
-            "a description says nothing"
+            "a stored description is empty"
         );
         Ok(())
     }

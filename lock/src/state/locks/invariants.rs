@@ -70,7 +70,7 @@ impl Locks {
                 );
                 ensure!(
                     ticket < self.next_ticket,
-                    "ticket {ticket} was not given yet"
+                    "ticket {ticket} was not issued yet"
                 );
                 ensure!(
                     lock.queue.of(holder) == Some(waiter),
@@ -78,7 +78,7 @@ impl Locks {
                 );
                 ensure!(
                     waiter.attached.is_empty() == waiter.ticket_expires_ms.is_some(),
-                    "{holder} has a ticket that expires, and a request, or neither"
+                    "{holder} must have either a ticket expiry or an attached request"
                 );
                 ensure!(
                     waiter.attached.len() <= ATTACHMENTS_PER_WAITER_MAX

@@ -99,7 +99,7 @@ pub fn record(key: &[u8], value: &[u8]) -> bool {
     };
     let raw = RawRecord::new(&key, &record);
     let again: (RecordKey, Record) =
-        crate::state_machine::record::decode(&raw.key, &raw.value).expect("what we write we read");
+        crate::state_machine::record::decode(&raw.key, &raw.value).expect("the record round-trips");
     assert_eq!(again, (key, record));
     true
 }
