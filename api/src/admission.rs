@@ -9,7 +9,7 @@ pub(crate) mod slots;
 pub(crate) mod time_shares;
 pub(crate) mod unknown_keys;
 
-/// The purpose of a request. A licence has separate limits for each.
+/// The class of a request for admission control. A licence has separate limits for each class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Acquires a lock, and may wait for it.

@@ -48,8 +48,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
         size: PageSize,
     ) -> impl Future<Output = Result<(LocksPage, EventPosition), NodeError>> + Send;
 
-    /// Returns the node's lock events and lock statistics. They never get replaced, so the caller
-    /// can keep the result.
+    /// Returns handles to the node's lock events and statistics. They stay valid while it runs.
     fn events(&self) -> Events;
 
     /// Returns the node's current status, without contacting other nodes.

@@ -13,17 +13,15 @@ pub(crate) const DISCARD_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub(crate) const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// The size of the read buffer: the largest head, plus the start of the body.
 pub(crate) const READ_BUFFER_BYTES_MAX: usize = HEAD_BYTES_MAX + 1024;
-/// The maximum number of header lines in a request.
 pub(crate) const HEADERS_MAX: usize = 100;
 /// The maximum length of an API key, a licence key or an admin token.
 pub(crate) const SECRET_BYTES_MAX: usize = 256;
-/// The maximum length of an `X-Request-Id`.
 pub(crate) const REQUEST_ID_BYTES_MAX: usize = 128;
 /// The maximum number of pipelined bytes that are buffered while a request is being served. Once
 /// the buffer is full, the request must finish within [`AHEAD_TIMEOUT`].
 pub(crate) const AHEAD_BYTES_MAX: usize = 16 * 1024;
-/// The time left for a request once [`AHEAD_BYTES_MAX`] is reached. The server stops reading then,
-/// so it could no longer detect a disconnect.
+/// The remaining timeout of a request once [`AHEAD_BYTES_MAX`] is reached. The server stops reading
+/// then, so it can no longer detect a disconnect.
 pub(crate) const AHEAD_TIMEOUT: Duration = Duration::from_millis(500);
 /// The minimum average rate at which a client must read a response, after
 /// [`Limits::write_timeout`].

@@ -26,7 +26,7 @@ use axum::routing::{MethodRouter, get};
 use crate::backend::Backend;
 use crate::request::state::AppState;
 
-/// A router and its paths, which axum cannot list.
+/// An axum router, plus the list of its paths, which axum does not expose.
 pub(crate) struct Routes<S> {
     pub(crate) router: Router<S>,
     /// Path templates, such as `/v1/locks/{key}`.

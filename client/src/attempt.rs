@@ -8,26 +8,21 @@ use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
 use crate::transport::{Reply, TransportError};
 
-/// The outcome of one attempt.
 pub(crate) enum Attempt {
     /// The reply is the result of the call.
     Answered(Reply),
-    /// The cluster has no record of the client id, or the client has already settled this
-    /// operation. The request was not applied.
+    /// The request was not applied, because the client id has expired or the operation is settled.
     Forgotten(Problem),
-    /// No endpoint would answer differently.
+    /// The call fails, because a retry on any endpoint would get the same error.
     Fatal(Error),
     /// Another endpoint, or the same one later, may answer.
     Failed(FailedAttempt),
 }
 
-/// A failure after which the call may be retried.
 pub(crate) struct FailedAttempt {
     pub(crate) error: Error,
-    /// The rank of the error. If the call fails for good, the error with the highest rank is
-    /// reported.
+    /// The priority of the error. If all attempts fail, the highest-priority error is reported.
     pub(crate) weight: u8,
-    /// The retry delay that the server requested.
     pub(crate) retry_after: Duration,
     /// True if the call may have been applied.
     pub(crate) is_uncertain: bool,

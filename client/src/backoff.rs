@@ -17,15 +17,15 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Resets the count of failures, because a request was waiting in the queue as it should.
+    /// Resets the backoff. Called when a request turns out to have been queued rather than failing.
     pub(crate) fn reset(&mut self) {
         *self = Self::default();
     }
 
     /// Returns the delay before the next retry, or `None` to give up.
     ///
-    /// `since` is the start of the problem, and is used only for the first failure. `min` is the
-    /// delay that the server requested. `random` is uniform over `u64`.
+    /// `since` is the time at which the call began to fail, and is read only on the first failure.
+    /// `min` is the delay that the server requested. `random` is uniform over `u64`.
     pub(crate) fn next_delay(
         &mut self,
         since: Moment,

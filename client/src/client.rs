@@ -179,7 +179,7 @@ impl Client {
         parse(self.send(call, Some(queued)).await?)
     }
 
-    /// Adds `extend_by_ms` to the remaining lease, 1 to 86,400,000. At most 24 h may remain.
+    /// Adds `extend_by_ms` (1 to 86,400,000) to the remaining lease, which may not exceed 24 h.
     ///
     /// # Errors
     ///
@@ -256,8 +256,8 @@ impl Client {
         parse(self.get_once(endpoint, "/v1/cluster").await?)
     }
 
-    /// Returns the quota used on one node by waits for keys that start with `prefix`, and cheaper
-    /// retry settings. Does not retry.
+    /// Returns the quota that waiting acquires have used on one node, and cheaper retry settings.
+    /// Covers the keys that start with `prefix`. Does not retry.
     pub async fn retry_costs(
         &self,
         endpoint: &Endpoint,

@@ -18,23 +18,20 @@ use crate::operations::Operation;
 use crate::queued_acquire::{QUEUED_MIN, QueuedAcquire};
 use crate::transport::{Call, Reply, TransportError};
 
-/// A more informative error is reported instead of a newer one if it is at most this old.
+/// The time for which an informative error takes precedence over newer, less informative errors.
 const RECENT: Duration = Duration::from_secs(10);
-/// Older failures are not reported, because the node may have recovered. A call stops retrying
-/// after 30 s.
+/// The age after which a node's failure is no longer reported, because it may have recovered.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(40);
 
-/// A request without a reply for this long is waiting in the queue. A node without a leader would
-/// have refused it by now.
+/// The time without a reply after which a request must be in the lock's queue. A node without a
+/// leader would have refused it by then.
 const CERTAINLY_QUEUED: Duration = Duration::from_secs(6);
 
-/// A completed request.
 struct Finished {
     number: u64,
     outcome: Result<Result<Reply, TransportError>, Error>,
 }
 
-/// A request in flight.
 struct InFlight {
     number: u64,
     operation: Option<Arc<Operation>>,
@@ -64,13 +61,13 @@ impl InFlight {
 pub(crate) struct HedgedCall<'a> {
     nodes: &'a NodePool,
     call: Call,
-    /// Set for an acquire.
+    /// The state of the wait, if the call is an acquire.
     queued: Option<QueuedAcquire>,
     backoff: Backoff,
     requests: JoinSet<Finished>,
     in_flight: Vec<InFlight>,
     sent_count: u64,
-    /// The requests sent under the current operation number.
+    /// The number of requests sent under the current operation number.
     tries: u64,
     /// True if the cluster may have applied the call and since dropped its record of it.
     may_be_applied: bool,
@@ -100,7 +97,6 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    /// Sends the call until an endpoint answers it.
     pub(crate) async fn reply(mut self) -> Result<Reply, Error> {
         self.begin(self.call.clone())?;
         self.send()?;
@@ -151,7 +147,7 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    /// Replaces the call. An operation gets a new number.
+    /// Makes `call` the current call, and assigns it a new operation number if it needs one.
     fn begin(&mut self, mut call: Call) -> Result<(), Error> {
         if call.is_operation {
             let operation = self.nodes.counters.begin(Moment::now())?;
@@ -277,7 +273,6 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    /// Schedules a retry after a failure, or gives up.
     fn on_failure(&mut self, request: &InFlight, failure: FailedAttempt) -> Result<(), Error> {
         let now = Moment::now();
         // 1. A creation that may have happened must not be repeated.

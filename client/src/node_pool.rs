@@ -15,7 +15,7 @@ use crate::route::{Nearest, Route};
 use crate::tls::{Trust, tls_config};
 use crate::transport::{Call, Transport};
 
-/// A server answers within the wait of the request and 10 s. The rest is for the network.
+/// The default response timeout, excluding any wait: the server's 10 s, plus 2 s for the network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
 /// The delay before a request is hedged to another node. It is about 100 times the latency of a
 /// healthy node, and 10 % of the default lease, so that an extend gets past two frozen nodes in
@@ -26,28 +26,26 @@ const HEDGE_AFTER: Duration = Duration::from_secs(1);
 const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(500);
 pub(crate) const RELEASE: &str = "/lock/release";
 
-/// See [`NodePool::move_on`].
+/// The minimum interval between two endpoint switches by [`NodePool::move_on`].
 const MOVE_EVERY: Duration = Duration::from_mins(1);
 
 /// The endpoints, connections and operation counters of a client.
 pub(crate) struct NodePool {
     endpoints: Vec<Endpoint>,
-    /// Begins at the endpoint that answered last.
+    /// The order in which endpoints are tried, starting with the last one that answered.
     pub(crate) route: Route,
-    /// Set if the client prefers near nodes.
+    /// The latency prober. Set if the client prefers a region.
     pub(crate) nearest: Option<Nearest>,
     pub(crate) transport: Arc<Transport>,
-    /// Numbers the operations.
     pub(crate) counters: Counters,
-    /// The time for a response beyond the wait of the request.
+    /// The response timeout, excluding the time that an acquire waits for its lock.
     pub(crate) response_timeout: Duration,
-    /// The latest error of the current call.
     last_error: Mutex<Option<String>>,
     moved: Mutex<Option<Instant>>,
 }
 
 impl NodePool {
-    /// `endpoints` must not be empty.
+    /// Creates the pool. `endpoints` must not be empty.
     pub(crate) fn new(
         endpoints: Vec<Endpoint>,
         authorization: Option<HeaderValue>,

@@ -1,8 +1,9 @@
 //! Numbers operations, so that the cluster applies each only once, however often it is sent.
 //!
-//! A counter has a random 128-bit id, which the cluster stores until it is unused for a minute.
-//! Every request also lists the settled operations, so that the cluster can drop their outcomes.
-//! This is the client session of Ongaro's Raft thesis, section 6.3.
+//! Each sequence counter has a random 128-bit client id, which the cluster stores until it is
+//! unused for a minute. Every request also lists the settled operations (those that the client will
+//! not retry), so that the cluster can drop their outcomes. This is the client session of Ongaro's
+//! Raft thesis, section 6.3.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -14,18 +15,18 @@ use parking_lot::Mutex;
 use crate::clock::Moment;
 use crate::error::Error;
 
-/// Operations of one counter that may be in flight. The settled ones between them then fit into the
-/// 16 ranges that a request may have.
+/// The maximum number of operations in flight per client id. It ensures that the settled operations
+/// fit into the 16 ranges that the `Evermind-Operation` header allows.
 const IN_FLIGHT_MAX: usize = 16;
-/// A counter without a response for this long is not reused: the cluster may have expired it.
+/// The idle time after which a client id is not reused, because the cluster may have expired it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// The counters of one client. There is more than one only while many operations are in flight.
+/// A client's operation counters. Several are needed only if many operations are in flight.
 #[derive(Default)]
 pub(crate) struct Counters(Mutex<Vec<Arc<Counter>>>);
 
 struct Counter {
-    /// 32 hexadecimal digits.
+    /// The client id: 32 hexadecimal digits.
     id: String,
     state: Mutex<State>,
 }
@@ -90,14 +91,13 @@ impl Counter {
     }
 }
 
-/// A numbered operation. Dropping it settles it, after which the cluster no longer applies it.
+/// A numbered operation. Once it is dropped, later requests tell the cluster not to apply it.
 pub(crate) struct Operation {
     counter: Arc<Counter>,
     sequence: u64,
 }
 
 impl Operation {
-    /// The value of `Evermind-Client`.
     pub(crate) fn client(&self) -> &str {
         &self.counter.id
     }
@@ -124,14 +124,12 @@ impl Operation {
         header
     }
 
-    /// Records that the cluster has responded to the operation.
     pub(crate) fn answered(&self, now: Moment) {
         let mut state = self.counter.state.lock();
         state.is_known = true;
         state.heard = now;
     }
 
-    /// Records that the cluster has expired the counter.
     pub(crate) fn expired(&self) {
         self.counter.state.lock().has_expired = true;
     }

@@ -15,11 +15,11 @@ const SERVER_WAIT_MAX: Duration = Duration::from_mins(10);
 pub const WAIT_MAX: Duration = Duration::from_mins(30);
 /// The time before the end of the server's wait at which the client renews it.
 const RENEW_BEFORE: Duration = Duration::from_secs(40);
-/// The longest request. Proxies cut idle connections, often after 30 or 60 s.
+/// The maximum duration of one request. Proxies often close idle connections after 30 or 60 s.
 const REQUEST_MAX: Duration = Duration::from_secs(25);
 /// The lower bound for the request timeout, when a proxy closes idle connections early.
 const REQUEST_MAX_MIN: Duration = Duration::from_secs(3);
-/// A request that was cut after this long had been waiting in the queue. It did not fail.
+/// A request that is disconnected after this long counts as having waited, not as a failure.
 pub(crate) const QUEUED_MIN: Duration = Duration::from_secs(1);
 /// A missing response counts as a failure this long after the end of the server's wait.
 const OVERDUE: Duration = Duration::from_secs(3);
@@ -40,7 +40,7 @@ pub(crate) struct QueuedAcquire {
 }
 
 impl QueuedAcquire {
-    /// Returns the wait and its first call.
+    /// Starts a waiting acquire, and returns it with the first call to send.
     pub(crate) fn new(acquire: AcquireRequest, now: Moment) -> (Self, Call) {
         let wait = acquire.wait().duration_max();
         let mut queued = Self {
@@ -95,14 +95,14 @@ impl QueuedAcquire {
         Some(self.next_call(now))
     }
 
-    /// Returns a call that waits for the rest of the time.
+    /// Returns a call that waits for the caller's remaining time, up to the server's maximum.
     pub(crate) fn next_call(&mut self, now: Moment) -> Call {
         let wait = self.until.since(now).min(SERVER_WAIT_MAX);
         self.server_until = now.plus(wait);
         to_call(&self.acquire.clone().with_wait(Wait::lasting(wait)))
     }
 
-    /// Returns the timeout of one request. `response_timeout` is the allowance after the wait.
+    /// Returns the timeout of one request: the remaining wait plus `response_timeout`, capped.
     pub(crate) fn timeout(&self, now: Moment, response_timeout: Duration) -> Duration {
         let whole = self.server_until.since(now);
         self.request_max.min(whole.saturating_add(response_timeout))
@@ -119,7 +119,7 @@ impl QueuedAcquire {
         }
     }
 
-    /// Makes later requests shorter, because one was cut at this age.
+    /// Shortens later requests, because a connection was closed after `age`, probably by a proxy.
     pub(crate) fn shorten_requests(&mut self, age: Duration) {
         let shorter = (self.request_max / 2).min(age * 3 / 4);
         self.request_max = shorter.max(REQUEST_MAX_MIN);

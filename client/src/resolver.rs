@@ -1,4 +1,4 @@
-//! DNS look-ups that neither block their caller nor pile up.
+//! Cached, non-blocking DNS look-ups, with at most one in flight for each name.
 
 use std::collections::HashMap;
 use std::io;
@@ -12,11 +12,10 @@ use tokio::sync::watch;
 /// The timeout for the first DNS look-up of a name: 15 s. glibc takes 5 s for each name server that
 /// is down, and tries at most three.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
-/// The longest wait for a newer answer before the previous one is used.
+/// The maximum wait for a DNS refresh before the cached addresses are used.
 const REFRESH_WAIT: Duration = Duration::from_millis(100);
-/// An answer is used for this long without another look-up.
+/// The time for which a DNS answer is used without a new look-up.
 const FRESH_FOR: Duration = Duration::from_secs(1);
-/// The maximum number of cached names.
 const NAMES_MAX: usize = 1_024;
 
 type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
@@ -34,10 +33,9 @@ pub struct Resolver {
 
 #[derive(Default)]
 struct Name {
-    /// The last answer.
+    /// The addresses from the last successful look-up.
     addresses: Vec<SocketAddr>,
-    /// The time of the last answer, or the error of a look-up since. `None` before the first
-    /// result.
+    /// The time of the last look-up if it succeeded, else its error. `None` before any result.
     outcome: Option<Result<Instant, String>>,
     running_since: Option<Instant>,
 }
@@ -52,7 +50,7 @@ pub struct DnsError {
 }
 
 impl DnsError {
-    /// Returns the last answer for the name, or this error if there never was one.
+    /// Returns the addresses from the name's last successful look-up, or this error if it had none.
     pub fn or_last_known(self) -> Result<Vec<SocketAddr>, Self> {
         if self.last_known.is_empty() {
             return Err(self);
@@ -79,11 +77,11 @@ impl Resolver {
     }
 
     /// Returns the IP addresses of `host:port`. Waits until the look-up has run for `within`, or
-    /// for 100 ms if there is an earlier answer.
+    /// for 100 ms if cached addresses are available.
     ///
     /// # Errors
     ///
-    /// If the last look-up failed, or if the first one is still running.
+    /// [`DnsError`] if the last look-up failed, or if the first look-up is still running.
     pub async fn resolve(
         &self,
         address: &str,

@@ -12,7 +12,7 @@ use crate::transport::Transport;
 /// The interval between latency probes while the client is in use. After a failover the client
 /// returns to a nearby node within this time.
 const MEASURE_EVERY: Duration = Duration::from_mins(1);
-/// A node that does not answer in this time is tried last.
+/// The timeout of a latency probe. A node that exceeds it is tried last.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The order of the endpoints, and the position at which the next call starts. Clones share both.
@@ -20,7 +20,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Route(Arc<Mutex<Order>>);
 
 struct Order {
-    /// Indices of endpoints. After the last one comes the first one again.
+    /// The endpoint indices, in round-robin order.
     endpoints: Vec<usize>,
     /// The position in `endpoints` that the next call tries first.
     first: usize,
@@ -53,7 +53,7 @@ impl Route {
         })))
     }
 
-    /// Returns the first endpoint that `is_free`, in the order of the next call.
+    /// Returns the first endpoint for which `is_free` is true, in the current round-robin order.
     pub(crate) fn next(&self, is_free: impl Fn(usize) -> bool) -> Option<usize> {
         let order = self.0.lock();
         let (after, from) = order.endpoints.split_at(order.first);
@@ -72,8 +72,7 @@ impl Route {
         order.first = at.unwrap_or(order.first);
     }
 
-    /// Makes later calls begin after this endpoint. If several calls see the same failure, only the
-    /// first one moves on.
+    /// Makes later calls skip this failed endpoint. Repeated reports of one failure have no effect.
     pub(crate) fn avoid(&self, endpoint: usize) {
         let mut order = self.0.lock();
         if order.endpoints[order.first] == endpoint {
@@ -100,7 +99,6 @@ impl Route {
 /// Sorts the endpoints by their distance from a region, in the background.
 pub(crate) struct Nearest {
     region: Arc<str>,
-    /// The time of the last probe.
     measured: Mutex<Option<Moment>>,
 }
 
@@ -112,7 +110,7 @@ impl Nearest {
         }
     }
 
-    /// Measures the nodes, unless that was done a short time ago.
+    /// Probes the latency of all nodes in the background, at most once per [`MEASURE_EVERY`].
     pub(crate) fn measure(
         &self,
         transport: &Arc<Transport>,

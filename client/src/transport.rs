@@ -28,9 +28,9 @@ use crate::operations::Operation;
 use crate::reserved_names;
 use crate::resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
 
-/// For the TCP connection, after the look-up. Each address of a name gets an equal share.
+/// The TCP connect timeout, excluding DNS. It is divided equally among a name's addresses.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The largest reply is a page of 1000 locks with escaped keys of 512 bytes.
+/// The maximum size of a reply. It fits a page of 1000 locks with escaped keys of 512 bytes.
 const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// A call, which may be sent several times.
@@ -45,7 +45,6 @@ pub(crate) struct Call {
     pub(crate) operation: Option<Arc<Operation>>,
     /// The object that the call creates, if a retry would create a duplicate.
     pub(crate) creates: Option<&'static str>,
-    /// Overrides the client's `Authorization` header.
     pub(crate) authorization: Option<HeaderValue>,
     /// True if the connection is closed after the reply.
     pub(crate) closes: bool,
@@ -86,9 +85,8 @@ impl Call {
 pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) retry_after: Option<Duration>,
-    /// The clock of the server.
+    /// The server's wall-clock time, from the `Date` header.
     pub(crate) date: Option<SystemTime>,
-    /// The target of a redirect.
     pub(crate) location: Option<String>,
     pub(crate) is_admin_route: bool,
     pub(crate) body: Bytes,
@@ -103,14 +101,12 @@ pub(crate) struct Download {
     pub(crate) body: BoxBody<Bytes, TransportError>,
 }
 
-/// The result of probing a ready node.
 pub(crate) struct Probe {
     /// The node's region. Empty if it has none.
     pub(crate) region: String,
     pub(crate) round_trip: Duration,
 }
 
-/// The reason why a request got no reply.
 pub(crate) enum TransportError {
     /// No connection was made, so nothing was sent.
     NotConnected(String, Option<ConnectError>),
@@ -157,7 +153,7 @@ impl tower_service::Service<Name> for Names {
     }
 }
 
-/// Sends calls with one `Authorization`. Keeps connections open.
+/// An HTTP client with a connection pool and a default `Authorization` header.
 pub(crate) struct Transport {
     http: HttpClient<HttpsConnector<HttpConnector<Names>>, Full<Bytes>>,
     authorization: Option<HeaderValue>,
@@ -190,13 +186,12 @@ impl Transport {
         }
     }
 
-    /// Returns a copy with a different TLS configuration.
     pub(crate) fn with_tls(&self, tls: ClientConfig) -> Self {
         Self::new(self.authorization.clone(), tls, self.resolver.clone())
     }
 
-    /// Waits for the first look-up of an endpoint's name. It has its own time limit, so that slow
-    /// DNS is not taken for a node that hangs. Later look-ups fall back on this answer.
+    /// Waits for the first DNS look-up of an endpoint. It has its own timeout, so that slow DNS is
+    /// not mistaken for an unresponsive node. Later look-ups fall back on its result.
     pub(crate) async fn resolve(&self, endpoint: &Endpoint) -> Result<(), TransportError> {
         let host = endpoint.host();
         if host.parse::<IpAddr>().is_ok() || self.resolver.has_answer(host) {
@@ -209,8 +204,8 @@ impl Transport {
         })
     }
 
-    /// Sends a call once and waits for the reply. The outer error means that the call cannot be
-    /// written as a request, so that a retry is useless.
+    /// Sends a call once and waits for the reply. The outer error means that the HTTP request could
+    /// not be built, so a retry is useless.
     pub(crate) async fn send(
         &self,
         endpoint: &Endpoint,
@@ -232,8 +227,7 @@ impl Transport {
         })
     }
 
-    /// Sends a call once. A reply with status 200 is returned before its body is read, any other
-    /// one as a whole.
+    /// Sends a call once. With status 200 the body is streamed; otherwise it is read completely.
     pub(crate) async fn download(
         &self,
         endpoint: &Endpoint,
@@ -320,7 +314,6 @@ impl Transport {
     }
 }
 
-/// Reads the whole reply.
 async fn read(
     response: Response<Incoming>,
     endpoint: &Endpoint,

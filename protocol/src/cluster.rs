@@ -25,7 +25,7 @@ string_enum! {
         Voter = "voter",
         /// The member replicates the log but does not vote.
         Learner = "learner",
-        /// The member is removed from the cluster.
+        /// The member is to be removed from the cluster.
         Leaving = "leaving",
     }
 }
@@ -72,8 +72,7 @@ pub struct ClusterInfo {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::timing, required = true))]
     pub timing: String,
-    /// The time in ms until a cluster that was restored from a backup grants new locks. Otherwise
-    /// 0.
+    /// The time in ms until a cluster restored from a backup grants locks again; 0 if it does now.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub hold_off_ms: u64,

@@ -29,7 +29,7 @@ macro_rules! codes {
             /// All codes except [`Code::Other`], in the order of their declaration.
             pub const ALL: &[Code] = &[$(Code::$name,)*];
 
-            /// Returns the code's row in the table of errors.
+            /// Returns the code's properties, such as its HTTP status and title.
             pub fn row(self) -> CodeInfo {
                 match self {
                     $(Code::$name => CodeInfo {

@@ -60,8 +60,8 @@ pub struct Grant<C = GrantConfig> {
     /// Always true.
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::always_true))]
     pub acquired: bool,
-    /// The attempts charged to the licence's quota: the number that polling would have needed, or 1
-    /// if the lock was free. A multi-key lock is charged for each key.
+    /// The attempts charged to the licence's quota: 1 if the lock was free, otherwise the number
+    /// that a polling client would have made. A multi-key lock is charged for each key.
     #[cfg_attr(feature = "openapi", schema(value_type = u64, maximum = 64064))]
     pub lock_acquisition_attempts: u32,
     /// The parameters of the request, with defaults filled in.
@@ -161,7 +161,7 @@ pub struct LockInfo<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = std::collections::HashMap<String, serde_json::Value>))]
     pub metadata: Option<M>,
-    /// The mode of a shared lock, or the permits that all holders of a semaphore have in total.
+    /// The mode of a shared lock, or the total number of permits held on a semaphore.
     #[serde(flatten)]
     pub share: Share,
     /// Set for a multi-key lock: all its keys.

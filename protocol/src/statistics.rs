@@ -53,8 +53,8 @@ pub struct KeyStatistics {
     pub shared: bool,
     /// The hold times of the grants that were never extended.
     pub holds: Times,
-    /// The wait times of acquires; 0 if the lock was free. An acquire that failed counts as waiting
-    /// longer than it did.
+    /// The wait times of acquires; 0 if the lock was free. The time of a failed acquire is treated
+    /// as a lower bound (a censored sample).
     pub waits: Times,
     /// The intervals between a grant, its extensions and its release.
     pub extensions: Times,

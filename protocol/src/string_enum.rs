@@ -12,8 +12,7 @@ macro_rules! string_enum {
         #[serde(from = "String")]
         pub enum $name {
             $($(#[doc = $about])+ $variant,)+
-            /// A value that this version does not support. The default, for a missing field, is an
-            /// empty string.
+            /// An unknown value, for example from a newer server. Empty if the field was missing.
             Other(String),
         }
 

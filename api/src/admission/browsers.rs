@@ -18,18 +18,16 @@ use crate::contract::secrets::hash;
 /// this header.
 pub(crate) const FROM_CONSOLE: HeaderName = HeaderName::from_static("x-evermind-console");
 
-/// The lifetime of a login.
 pub(crate) const LOGIN_LIFETIME: Duration = Duration::from_hours(8);
 /// The maximum number of logins of one team, or of all operators together. A new login evicts the
 /// oldest.
 const OWN_BROWSERS_MAX: usize = 64;
 /// The maximum number of logins of all teams together. A team's login never evicts an operator's.
 const BROWSERS_MAX: usize = 1_024;
-/// Browsers accept a cookie with this prefix only from this host over https://: RFC 6265bis,
-/// section 4.1.3.2. So another site of the same domain cannot replace it.
+/// The cookie name prefix that makes browsers accept the cookie only from this host over HTTPS, so
+/// that another site of the domain cannot replace it (RFC 6265bis, section 4.1.3.2).
 const HOST_ONLY: &str = "__Host-";
 
-/// The console logins of this node.
 pub(crate) struct Browsers {
     /// The cookie name. It is unique per node, because browsers share cookies between the ports of
     /// a host, and so between the nodes of `evermind dev`.

@@ -16,14 +16,12 @@ use parking_lot::Mutex;
 use super::Purpose;
 use crate::contract::problem::{Problem, RateLimited};
 
-/// The maximum number of per-address buckets. Beyond it, addresses share one bucket. Full buckets
-/// are dropped first.
+/// The maximum number of per-address token buckets. Beyond it, new addresses share one bucket.
 const ADDRESSES_MAX: usize = 10_000;
 
-/// The minimum interval between two sweeps for full buckets.
+/// The minimum interval between two sweeps that drop idle (fully refilled) token buckets.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
-/// A keyed rate limiter.
 struct Rate<K: Hash + Eq + Clone> {
     per_second: NonZeroU32,
     policy: &'static str,
@@ -44,8 +42,7 @@ impl<K: Hash + Eq + Clone> Rate<K> {
         }
     }
 
-    /// Drops full buckets if necessary, and returns `true` if there is still no capacity for
-    /// another bucket.
+    /// Drops idle token buckets if the map is full, and returns `true` if it is still full.
     fn is_crowded(&self) -> bool {
         if self.buckets.len() < self.buckets_max {
             return false;
@@ -118,7 +115,7 @@ impl LicenceRate {
     }
 }
 
-/// One limit for each address.
+/// A rate limiter for each client address.
 pub(crate) struct AddressRate(Rate<IpAddr>);
 
 impl AddressRate {
@@ -137,8 +134,7 @@ impl AddressRate {
     }
 }
 
-/// Returns the part of an address that a client cannot vary. For IPv6 this is the /64, because a
-/// client usually controls a whole /64.
+/// Returns the address to rate-limit by: the IPv4 address, or the /64 prefix of an IPv6 address.
 pub(crate) fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),

@@ -6,7 +6,7 @@ use evermind_raft::log_throttle::LogThrottle;
 use crate::contract::ids::licence_id;
 use crate::contract::problem::Problem;
 
-/// One warning a minute for each licence and code. Bounded by the number of licences.
+/// Logs at most one warning per minute for each licence and error code.
 pub(crate) struct RefusalLog(LogThrottle<(LicenceId, &'static str)>);
 
 impl Default for RefusalLog {

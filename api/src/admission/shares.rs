@@ -25,11 +25,10 @@ pub(crate) struct Shares {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct InUse {
     acquires: usize,
-    /// All requests, including acquires.
     requests: usize,
 }
 
-/// Counts one request until it is dropped.
+/// A guard that counts one request towards its licence's concurrency limit until it is dropped.
 pub(crate) struct Share {
     shares: Arc<Shares>,
     licence: LicenceId,

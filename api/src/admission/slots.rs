@@ -40,8 +40,7 @@ const UNAUTHENTICATED_SHARE: usize = 50;
 /// minutes.
 pub(crate) struct Slots {
     max: usize,
-    /// The number of authenticated requests answered on all connections. Serves as a logical clock
-    /// for `idle_since`.
+    /// A logical clock for `idle_since`: the number of authenticated requests answered so far.
     answers: AtomicU64,
     state: Mutex<State>,
 }
@@ -50,7 +49,6 @@ pub(crate) struct Slots {
 struct State {
     /// Slots in use, without those for health checks.
     used: usize,
-    /// Evicted connections that are not closed yet.
     closing: usize,
     /// Unauthenticated connections, ordered by their last activity.
     unauthenticated: Unauthenticated,
@@ -60,17 +58,15 @@ struct State {
     last_order: u64,
 }
 
-/// No valid key was presented, or the last key was rejected. This phase is only entered and left
-/// under the lock of [`Slots`].
+/// Connection phase: unauthenticated. Only entered and left under the lock of [`Slots`].
 const NO_KEY: u8 = 0;
-/// Authenticated, and not serving an authenticated request.
+/// Connection phase: authenticated, and not serving an authenticated request.
 const IDLE: u8 = 1;
-/// A request with a valid key is being served: the connection cannot be evicted.
+/// Connection phase: serving an authenticated request, and protected from eviction.
 const BUSY: u8 = 2;
-/// Evicted. Final.
+/// Connection phase: evicted. The phase never changes again.
 const EVICTED: u8 = 3;
 
-/// The state of one connection.
 struct Connection {
     network: IpAddr,
     /// The key of this connection in the map that currently holds it.
@@ -186,7 +182,7 @@ impl Connection {
         self.idle_since.load(Ordering::Relaxed)
     }
 
-    /// Changes the phase if it is `before`.
+    /// Atomically changes the phase from `before` to `after`. Returns `false` in any other phase.
     fn change_phase(&self, before: u8, after: u8) -> bool {
         let exchange =
             (self.phase).compare_exchange(before, after, Ordering::AcqRel, Ordering::Acquire);
@@ -200,7 +196,6 @@ impl Slot {
         self.is_health
     }
 
-    /// Returns `true` if the connection is authenticated.
     pub(crate) fn has_key(&self) -> bool {
         matches!(self.connection.phase(), IDLE | BUSY)
     }
@@ -274,7 +269,6 @@ impl Slot {
         self.connection.evicted.notify_one();
     }
 
-    /// Waits until the connection is evicted.
     pub(crate) async fn evicted(&self) {
         self.connection.evicted.notified().await;
     }

@@ -12,10 +12,11 @@ use evermind_lock::names::IdentityId;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// All steps together get 25 % of one thread. Writing their results takes about as much again.
+/// Limits the steps of all large reads together to 1/4 of one thread's time. Sending their results
+/// takes about another 1/4.
 const DIVISOR: u32 = 4;
-/// Steps run without a pause until they are this far ahead of their share. Timers have a
-/// resolution of 1 ms, so a pause after every step would waste most of the share.
+/// The time by which large reads may exceed their budget before they pause. Timers have a
+/// resolution of 1 ms, so a pause after every step would waste most of the budget.
 const AHEAD_MAX: Duration = Duration::from_millis(8);
 /// Added to the cost of each step, for writing its result to a socket.
 const WRITE_COST: Duration = Duration::from_micros(20);
@@ -25,9 +26,9 @@ const REQUEST_COST: Duration = Duration::from_micros(250);
 /// The maximum charge for one step. A longer step was interrupted, for example by a process pause.
 const STEP_COST_MAX: Duration = Duration::from_millis(50);
 
-/// The time shares of all identities on one node.
+/// Divides a node's time budget for large reads fairly between identities.
 pub(crate) struct TimeShares {
-    /// The FIFO queue of all steps, and the time at which the earlier steps are paid for.
+    /// The time at which the budget covers all earlier steps. The mutex queues steps in FIFO order.
     paid_at: Mutex<Instant>,
     /// The FIFO queue of each identity; `None` is the operator. Bounded by the number of licences.
     identities: parking_lot::Mutex<HashMap<Option<IdentityId>, Arc<Mutex<()>>>>,
@@ -41,7 +42,7 @@ impl TimeShares {
         }
     }
 
-    /// Runs one step for an identity, or for the operator, once its share allows it. Cancel-safe.
+    /// Runs one step of a large read once the time budget allows it. Cancel-safe.
     pub(crate) async fn run<T>(
         &self,
         identity: Option<&IdentityId>,
@@ -50,8 +51,7 @@ impl TimeShares {
         self.charge(identity, WRITE_COST, step).await
     }
 
-    /// Runs the first step of a request, so that an identity cannot escape its share by
-    /// reconnecting. Cancel-safe.
+    /// Like [`Self::run`], but also charges the overhead of a new request. Cancel-safe.
     pub(crate) async fn begin<T>(
         &self,
         identity: Option<&IdentityId>,

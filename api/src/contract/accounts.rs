@@ -22,7 +22,7 @@ const PERMISSION_WORDS: [(&str, Permission); 3] = [
     ("force", Permission::Force),
 ];
 
-/// The minimum observation time for a forecast. A shorter one would be dominated by noise.
+/// The minimum observation time for a usage forecast. Less would be dominated by noise.
 const FORECAST_FROM_MS: u64 = 3_600_000;
 
 /// Checks the syntax of the secret in the field `name`.

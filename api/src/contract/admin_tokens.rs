@@ -7,11 +7,11 @@ use evermind_lock::command::KeyHash;
 
 use super::secrets::hash;
 
-/// 128 bits, if each character is a hexadecimal digit.
+/// The minimum length of an admin token: 128 bits in hexadecimal digits.
 const CHARS_MIN: usize = 32;
 /// The minimum number of distinct characters in a token. Rules out `aaaa…`.
 const SYMBOLS_MIN: usize = 8;
-/// The name of a token that has none.
+/// The name in the audit log for an admin token that was configured without a name.
 const UNNAMED: &str = "admin";
 const NAME_CHARS_MAX: usize = 64;
 

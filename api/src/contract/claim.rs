@@ -14,7 +14,6 @@ pub(crate) const MAX_HOLD: &str = "maxHold";
 pub(crate) const LOCK_DELAY: &str = "lockDelay";
 pub(crate) const SESSION: &str = "session";
 
-/// The value of `mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     Exclusive,
@@ -35,7 +34,7 @@ impl Mode {
     }
 }
 
-/// Reads the session. A lock with a session has no lease.
+/// Reads the `session` field of an acquire, which cannot be combined with `lease`.
 pub(crate) fn session<const N: usize>(
     fields: &Fields<'_, N>,
     lease_ms: Option<u64>,
@@ -53,7 +52,6 @@ pub(crate) fn session<const N: usize>(
     Ok(Some(id))
 }
 
-/// Reads a number of permits.
 pub(crate) fn count<const N: usize>(
     fields: &Fields<'_, N>,
     name: &str,

@@ -13,13 +13,13 @@ use super::dates;
 use super::decode::in_range;
 use super::problem::Problem;
 
-/// More nodes than a cluster can have.
+/// The maximum number of uses of a join token.
 const USES_MAX: u32 = 1000;
-/// 1 hour.
+/// The default lifetime of a join token: 1 h.
 const TTL_MS_DEFAULT: u64 = 3_600_000;
-/// 10 years, for machine images that cannot be given a new token at boot.
+/// The maximum lifetime of a join token: 10 years, for tokens that are built into machine images.
 const TTL_MS_MAX: u64 = 315_360_000_000;
-/// Far above any id that a cluster reaches.
+/// The largest node id that a request may contain.
 const NODE_MAX: u64 = (1 << 53) - 1;
 
 /// Checks the node id in the optional field `name`.

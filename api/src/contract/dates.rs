@@ -3,11 +3,11 @@
 use jiff::civil::Date;
 use jiff::{Timestamp, tz::Offset};
 
-/// The forms that [`parse`] accepts.
+/// Describes the date formats that [`parse`] accepts, for error messages.
 pub(crate) const DATE_FORMS: &str =
     "a date (2027-01-31, which is its first moment in UTC) or a timestamp (2027-01-31T12:00:00Z)";
 
-/// Returns wall-clock ms since 1970.
+/// Parses a date or an RFC 3339 timestamp into Unix time, in ms.
 pub(crate) fn parse(text: &str) -> Option<u64> {
     let moment = if text.len() == "2027-01-31".len() {
         let date: Date = text.parse().ok()?;

@@ -15,13 +15,13 @@ use serde_json::value::RawValue;
 use super::fields::{Fields, SOFT_FAIL, echo};
 use super::problem::Problem;
 
-/// Parses a JSON body. Errors in its fields are softened if it has `softFail`.
+/// Parses a JSON body. If it sets `softFail`, errors in its fields get HTTP status 200.
 pub(crate) fn body<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Problem> {
     let soft_fail = Fields::parse(bytes, &[SOFT_FAIL])?.soft_fail()?;
     object(bytes, Source::Body).map_err(|problem| problem.soften(soft_fail))
 }
 
-/// Like [`body`], but errors never quote the body: a secret may be in the wrong position.
+/// Like [`body`], but errors never quote the body, because any field might contain a secret.
 pub(crate) fn body_with_secrets<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Problem> {
     let fields = Fields::parse(bytes, &[SOFT_FAIL]).map_err(|_| not_an_object())?;
     let invalid = |_| Problem::invalid("softFail must be true or false, and appear only once");
@@ -29,7 +29,6 @@ pub(crate) fn body_with_secrets<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Resu
     object(bytes, Source::SecretBody).map_err(|problem| problem.soften(soft_fail))
 }
 
-/// Parses a query string.
 pub(crate) fn query<'a, T: Deserialize<'a>>(query: Option<&'a str>) -> Result<T, Problem> {
     let pairs = query.unwrap_or_default().split('&');
     let pairs = pairs.filter(|pair| !pair.is_empty());
@@ -199,7 +198,7 @@ impl Value<'_> {
         self.is_json && self.text == "null"
     }
 
-    /// Returns the text of a number or a boolean, or any query parameter.
+    /// Returns the raw text of a JSON value, or the decoded text of a query parameter.
     fn literal(&self) -> Result<String, Error> {
         if self.is_json {
             return Ok(self.text.to_owned());
@@ -212,7 +211,7 @@ impl Value<'_> {
 impl<'de> Deserializer<'de> for Value<'de> {
     type Error = Error;
 
-    /// Treats every type without a method of its own as a string.
+    /// Deserializes the value as a string. Used for every type that has no dedicated method.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         visitor.visit_string(if self.is_json {
             serde_json::from_str(self.text).map_err(|_| must_be("a string"))?

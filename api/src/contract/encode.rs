@@ -17,7 +17,6 @@ pub(crate) fn json_bytes(body: &impl Serialize) -> Bytes {
     Bytes::from(text)
 }
 
-/// Returns a 200 response with an already encoded JSON body.
 pub(crate) fn ok(body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     response
@@ -26,7 +25,6 @@ pub(crate) fn ok(body: Body) -> Response<Body> {
     response
 }
 
-/// Returns a 200 response with `body` encoded as JSON.
 pub(crate) fn json(body: &impl Serialize) -> Response<Body> {
     ok(Body::from(json_bytes(body)))
 }

@@ -16,7 +16,7 @@ use super::fields::echo;
 use super::lock_replies::{metadata, owner, share_fields};
 use super::problem::Problem;
 
-/// The longest long poll.
+/// The maximum timeout of a long poll.
 pub(crate) const WAIT_MAX: Duration = Duration::from_mins(1);
 
 /// The event types that are sent only to clients that list them in `types`.
@@ -175,7 +175,7 @@ impl EventCursor {
 #[serde(try_from = "EventsParameters")]
 pub(crate) struct EventsQuery {
     pub(crate) prefix: String,
-    /// True if `prefix` is a whole key.
+    /// True if `prefix` must match a lock key exactly.
     pub(crate) is_exact: bool,
     /// The requested types, without duplicates. The default is all except [`OPTIONAL_TYPES`].
     types: Vec<EventType>,

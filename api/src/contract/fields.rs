@@ -20,7 +20,7 @@ const ECHO_CHARS_MAX: usize = 40;
 /// The field that requests errors with HTTP status 200.
 pub(crate) const SOFT_FAIL: &str = "softFail";
 
-/// Parses a body with `read`. Errors from `read` are softened if the body has `softFail`.
+/// Parses a body with `read`. If it sets `softFail`, errors from `read` get HTTP status 200.
 pub(crate) fn read_body<const N: usize, T>(
     body: &[u8],
     names: &'static [&'static str; N],
@@ -31,13 +31,12 @@ pub(crate) fn read_body<const N: usize, T>(
     read(&fields).map_err(|problem| problem.soften(soft_fail))
 }
 
-/// The values of an object by field, not parsed yet.
+/// The unparsed values of a JSON object, one for each known field.
 #[derive(Debug)]
 pub(crate) struct Fields<'a, const N: usize> {
     names: &'static [&'static str; N],
     values: [Option<&'a RawValue>; N],
     repeated: [bool; N],
-    /// The first unknown field.
     unknown: Option<String>,
 }
 
@@ -70,7 +69,7 @@ impl<'a, const N: usize> Fields<'a, N> {
         Ok(fields)
     }
 
-    /// Returns the value of `softFail`. The error for an invalid `softFail` is never softened.
+    /// Returns the value of `softFail`. An invalid value always fails with HTTP status 400.
     pub(crate) fn soft_fail(&self) -> Result<bool, Problem> {
         if self
             .names
@@ -126,7 +125,6 @@ impl<'a, const N: usize> Fields<'a, N> {
         text(name, raw, allowed).map_err(|_| wrong())
     }
 
-    /// Reads an optional string.
     pub(crate) fn optional_text(
         &self,
         name: &str,
@@ -137,7 +135,6 @@ impl<'a, const N: usize> Fields<'a, N> {
             .transpose()
     }
 
-    /// A required whole number.
     pub(crate) fn required_number(
         &self,
         name: &str,
@@ -153,7 +150,6 @@ impl<'a, const N: usize> Fields<'a, N> {
         }
     }
 
-    /// An optional whole number with a default.
     pub(crate) fn number_or(
         &self,
         name: &str,
@@ -164,7 +160,6 @@ impl<'a, const N: usize> Fields<'a, N> {
             .map_or(Ok(default), |raw| number(name, raw, &range))
     }
 
-    /// An optional whole number without a default.
     pub(crate) fn optional_number(
         &self,
         name: &str,
@@ -268,7 +263,6 @@ pub(super) fn echo(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Reads an object into [`Fields`].
 struct Reader<const N: usize> {
     names: &'static [&'static str; N],
 }
@@ -311,7 +305,6 @@ impl<'de, const N: usize> Visitor<'de> for Reader<N> {
     }
 }
 
-/// Reads the name of a field.
 struct Name<const N: usize> {
     names: &'static [&'static str; N],
 }

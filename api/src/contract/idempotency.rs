@@ -14,7 +14,7 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const CLIENT: HeaderName = HeaderName::from_static("evermind-client");
 const OPERATION: HeaderName = HeaderName::from_static("evermind-operation");
 
-/// Returns the name of the operation and the request's fingerprint, or `None` without these
+/// Returns the request's deduplication key and fingerprint, or `None` if it has no idempotency
 /// headers. `received_ms` is the cluster time at which the request arrived.
 pub(crate) fn idempotency(
     headers: &HeaderMap,
@@ -84,8 +84,8 @@ impl Fingerprint {
         self
     }
 
-    /// Adds fields that an earlier version did not have. If all are unset, the digest equals the
-    /// earlier version's digest, which may still be stored.
+    /// Adds optional fields to the digest, unless all are unset. A request without them thus keeps
+    /// the digest that older releases computed, which may still be stored.
     pub(crate) fn texts_if_any<const N: usize>(self, texts: [Option<&str>; N]) -> Self {
         if texts.iter().all(Option::is_none) {
             return self;
@@ -101,7 +101,7 @@ impl Fingerprint {
     }
 }
 
-/// Reads 32 hexadecimal digits, and `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. `received_ms` is
+/// Parses the values of the `Evermind-Client` and `Evermind-Operation` headers. `received_ms` is
 /// the cluster time at which the request arrived.
 fn client_operation(
     client: &str,

@@ -1,4 +1,4 @@
-//! The bodies of lock requests, as types that are always valid.
+//! The validated bodies of acquire, extend and release requests.
 
 use evermind_lock::claim::{Claim, Lifetime, LockMode};
 use evermind_lock::command::{Description, KeySet, LockKeys, SessionId};
@@ -140,7 +140,7 @@ impl AcquireBody {
         }
     }
 
-    /// Returns the claim for the lock table.
+    /// Converts the request's options to the [`Claim`] that the lock table takes.
     pub(crate) fn claim(&self) -> Claim {
         Claim {
             keys: LockKeys::new(self.key.clone(), self.keys.clone()),
@@ -263,7 +263,7 @@ fn key<const N: usize>(fields: &Fields<'_, N>) -> Result<Key, Problem> {
     Key::new(&text).map_err(|error| Problem::invalid_name(KEY, &error))
 }
 
-/// Reads the name of one lock, or of several with the first of them.
+/// Reads `key` or `keys`. For `keys`, returns the first key and the whole set.
 fn key_or_keys<const N: usize>(fields: &Fields<'_, N>) -> Result<(Key, Option<KeySet>), Problem> {
     let Some(names) = fields.optional_words(KEYS, &NameError::KeySet)? else {
         return Ok((key(fields)?, None));
@@ -304,7 +304,7 @@ fn terms_text(claim: &Claim) -> String {
     )
 }
 
-/// The names of several locks as one text. No name has a line break.
+/// Joins the keys of a multi-key request with newlines, which keys cannot contain.
 fn joined(keys: Option<&KeySet>) -> Option<String> {
     let names = keys?.iter().map(Key::as_str);
     Some(names.collect::<Vec<_>>().join("\n"))

@@ -16,7 +16,6 @@ use serde::{Deserialize, Deserializer};
 
 use super::query::{default_limit, limit, parameter};
 
-/// The sort order of the statistics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Sort {
     #[default]

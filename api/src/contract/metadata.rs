@@ -11,14 +11,13 @@ use serde_json::Value;
 
 use super::problem::Problem;
 
-/// Bytes of metadata as sent. A `\u` escape takes 6 bytes for 1; the rest is for indentation.
+/// The maximum size of metadata before compaction. Allows for `\u` escapes and indentation.
 const SENT_BYTES_MAX: usize = 8 * METADATA_BYTES_MAX;
-/// Nested objects and arrays, including the outer object. A response adds up to 5 levels, and the
-/// strictest common parser (.NET's `System.Text.Json`) stops at 64.
+/// The maximum nesting depth of metadata, including the outer object. A response adds up to 5
+/// levels, and the strictest common parser (.NET's `System.Text.Json`) stops at 64.
 const DEPTH_MAX: usize = 32;
-/// `serde_json::Value` parses the string under such a name as JSON again, with a new recursion
-/// limit. Rust clients read metadata into that type too, so the name is refused instead of passed
-/// on.
+/// Metadata field names with this prefix are rejected. `serde_json::Value`, which Rust clients also
+/// use, would parse their values as JSON again and bypass its recursion limit.
 const RESERVED_PREFIX: &str = "$serde_json::private::";
 
 /// Converts the JSON text of the field `name` to compact JSON with sorted names.
@@ -39,7 +38,7 @@ pub(super) fn read(name: &str, sent: &str) -> Result<Metadata, Problem> {
     Metadata::new(&compact).map_err(|_| invalid())
 }
 
-/// A walk over a JSON value that checks its depth and names, and builds nothing.
+/// A serde visitor that checks the depth and field names of a JSON value without building it.
 #[derive(Clone, Copy)]
 struct Check {
     levels_left: usize,

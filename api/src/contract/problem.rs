@@ -49,14 +49,14 @@ pub(crate) struct Problem {
     retry_after: Option<u64>,
     holder: Option<CurrentGrant>,
     facts: Option<Box<Facts>>,
-    /// Boxed because it is rare, and every function that reads a request returns a problem.
+    /// Boxed to keep `Problem` small: it is rarely set, and most functions return a `Problem`.
     rate_limit: Option<Box<RateLimited>>,
-    /// The attempts that an acquire is charged.
+    /// The number of acquire attempts that are charged to the licence's quota.
     attempts: u32,
     log_index: Option<u64>,
-    /// A part of the request was not read, so the connection cannot be used again.
+    /// True if the connection must be closed, because a part of the request was not read.
     closes: bool,
-    /// The request has `softFail`.
+    /// True if the request has `softFail`.
     is_soft: bool,
     /// The parameters of an acquire that passed validation.
     config: Option<Box<Config>>,
@@ -89,13 +89,12 @@ impl Problem {
         Self::invalid(format!("{field} {error}"))
     }
 
-    /// Replaces the human-readable explanation.
     pub(crate) fn explain(mut self, detail: impl Into<Cow<'static, str>>) -> Self {
         self.detail = detail.into();
         self
     }
 
-    /// Rounds up to whole seconds, at least one.
+    /// Sets `Retry-After`, rounded up to whole seconds and at least 1 s.
     pub(crate) fn retry_after(mut self, wait: Duration) -> Self {
         let seconds = wait.as_millis().div_ceil(1000).max(1);
         self.retry_after = Some(u64::try_from(seconds).unwrap_or(u64::MAX));
@@ -127,7 +126,6 @@ impl Problem {
         self
     }
 
-    /// Closes the connection after the response.
     pub(crate) fn closing(mut self) -> Self {
         self.closes = true;
         self
@@ -148,7 +146,6 @@ impl Problem {
         self.code
     }
 
-    /// Returns the human-readable explanation.
     pub(crate) fn detail(&self) -> &str {
         &self.detail
     }
@@ -158,7 +155,6 @@ impl Problem {
         self.code == Code::OutcomeUnknown
     }
 
-    /// Builds the response to a request for `operation`.
     pub(crate) fn respond(self, operation: LockOperation, request_id: &str) -> Response<Body> {
         let row = self.code.row();
         let body = json_bytes(&self.body(operation, request_id));
@@ -263,7 +259,6 @@ pub(crate) enum LockOperation {
     Acquire,
     Extend,
     Release,
-    /// Any other request.
     Other,
 }
 
@@ -289,12 +284,12 @@ pub(crate) struct RateLimited {
 }
 
 impl RateLimited {
-    /// The header `RateLimit-Policy`: the quota `q` for a window of `w` seconds.
+    /// Formats the `RateLimit-Policy` header: `q` requests per window of `w` seconds.
     fn policy(&self) -> String {
         format!("\"{}\";q={};w=1", self.policy, self.per_second)
     }
 
-    /// The header `RateLimit`: nothing remains, and more is available in `t` seconds.
+    /// Formats the `RateLimit` header: 0 requests remain, and more are allowed in `t` seconds.
     fn limit(&self) -> String {
         let seconds = self.wait.as_millis().div_ceil(1000).max(1);
         format!("\"{}\";r=0;t={seconds}", self.policy)

@@ -12,9 +12,7 @@ use super::fields::read_body;
 use super::ids::parse_licence_id;
 use super::problem::Problem;
 
-/// The default number of entries on a page.
 pub(crate) const PAGE_DEFAULT: usize = 100;
-/// The maximum number of entries on a page.
 pub(crate) const PAGE_MAX: usize = 1000;
 
 const CURSOR: &str = "the cursor of the previous page";
@@ -48,7 +46,7 @@ struct LocksParameters {
     key: Option<Key>,
     prefix: Option<String>,
     cursor: Option<String>,
-    /// 0 if the parameter is missing.
+    /// The page size, or 0 if the parameter is missing.
     #[serde(default, deserialize_with = "limit")]
     limit: usize,
     #[serde(default = "linearizable", deserialize_with = "consistency")]

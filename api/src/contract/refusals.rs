@@ -35,7 +35,7 @@ impl From<NodeError> for Problem {
     }
 }
 
-/// The kernel provides no random bits, so no key can be generated.
+/// Converts a failure of the system's random number generator during key generation.
 impl From<getrandom::Error> for Problem {
     fn from(error: getrandom::Error) -> Self {
         tracing::error!(%error, "the kernel provides no random bits");
@@ -209,7 +209,7 @@ fn forbidden(missing: Missing) -> &'static str {
     }
 }
 
-/// The API key became invalid during the wait.
+/// Returns the error for a waiter whose API key or licence became invalid during the wait.
 fn revoked(reason: RevokeReason) -> Problem {
     let (code, detail) = match reason {
         RevokeReason::KeyDeleted => (
@@ -248,7 +248,7 @@ fn member(refusal: MemberRefusal) -> Problem {
     }
 }
 
-/// Without `Retry-After`, which depends on the node's clock.
+/// Returns the `quota_exceeded` error. It has no `Retry-After`, which depends on the node's clock.
 fn quota(limit: u64, next_period_ms: Option<u64>) -> Problem {
     let next = next_period_ms.and_then(dates::format);
     let next = next.map_or_else(

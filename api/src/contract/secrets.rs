@@ -11,11 +11,9 @@ use std::sync::LazyLock;
 
 use crate::limits::SECRET_BYTES_MAX;
 
-/// Random bytes in a key.
 const RANDOM_BYTES: usize = 32;
-/// Base32 digits of 36 bytes.
+/// The length of a key without its prefix: 36 bytes in base32.
 const DIGITS: usize = 58;
-/// Random bytes in a generated identity.
 const IDENTITY_BYTES: usize = 10;
 
 static BASE32: LazyLock<Encoding> = LazyLock::new(|| {
@@ -69,7 +67,8 @@ impl SecretKind {
             .then(|| format!("the {name} is mistyped: its checksum is wrong; copy it again"))
     }
 
-    /// A hint to append to the message about an unknown key.
+    /// Returns a suffix for the "unknown key" error if the key looks truncated, else an empty
+    /// string.
     pub(crate) fn advice(self, text: &str) -> &'static str {
         let cut = text
             .strip_prefix(self.prefix())

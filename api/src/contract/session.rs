@@ -22,8 +22,8 @@ pub(crate) fn validate(request: &SessionRequest<&RawValue>) -> Result<Descriptio
     })
 }
 
-/// The fingerprint includes the API key. Otherwise another API key of the identity could get the
-/// secret session id by sending the same `Idempotency-Key`.
+/// Computes the fingerprint of a request to open a session. It includes the API key, so that
+/// another key of the identity cannot get the session id by reusing the `Idempotency-Key`.
 pub(crate) fn fingerprint(KeyId(key): KeyId, ttl_ms: u64, description: &Description) -> [u8; 16] {
     Fingerprint::new("session")
         .number(key)

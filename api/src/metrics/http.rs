@@ -59,12 +59,10 @@ pub(crate) enum Outcome {
     Disconnected,
 }
 
-/// The indexes of the outcomes that have no error code.
 const OK: usize = 0;
 const DISCONNECTED: usize = 1;
 const OUTCOMES: usize = Code::ALL.len() + 2;
 
-/// The counters of the HTTP server since it started.
 pub(crate) struct HttpMetrics {
     requests: [[AtomicU64; OUTCOMES]; OPERATIONS.len()],
     durations: [Histogram; OPERATIONS.len()],

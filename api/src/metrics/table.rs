@@ -4,13 +4,12 @@
 /// The Prometheus type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Increases from 0 at node start. The exported name ends in `_total`.
+    /// A counter that starts at 0 when the node starts. The exported name ends in `_total`.
     Counter,
     Gauge,
     Histogram,
 }
 
-/// A metric.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Metric {
     pub(crate) name: &'static str,

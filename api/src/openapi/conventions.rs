@@ -24,7 +24,7 @@ const API_KEY_ERRORS: &str =
     "Unauthorized LicenceInactive Forbidden RateLimited LimitReached NoLeader Stopping";
 const ADMIN_ERRORS: &str = "NotFound Unauthorized RateLimited NoLeader Stopping";
 
-/// Completes the operation at `path`, and adds the parts that it refers to to `shared`.
+/// Adds the conventional parts to the operation at `path`, and their definitions to `shared`.
 pub(super) fn complete(path: &str, operation: &mut Operation, shared: &mut Components) {
     let (scheme, credential_errors) = match path.split('/').nth(1) {
         Some("admin") => {
@@ -217,7 +217,6 @@ fn component_name(header: &str) -> String {
     name.replace("WWW", "Www").replace('-', "")
 }
 
-/// Adds the definitions of all response headers.
 pub(super) fn add_response_headers(shared: &mut Components) {
     #[rustfmt::skip]
     let headers = [

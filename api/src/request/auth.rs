@@ -33,8 +33,8 @@ pub(crate) struct Admitted {
 /// The state of a request's API key before the body is read.
 pub(crate) enum Authentication {
     Admitted(Admitted),
-    /// The key cannot be checked now, or its licence is inactive. Reported after the body is read,
-    /// because `softFail` applies to these.
+    /// The key cannot be checked now, or its licence is inactive. The error is reported after the
+    /// body is read, because `softFail` applies to it.
     Deferred(Problem),
 }
 

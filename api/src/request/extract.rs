@@ -62,7 +62,7 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Reader {
     }
 }
 
-/// Requires a valid API key, and counts the request like an extend or a release.
+/// Requires a valid API key, and applies the rate limit for extends and releases.
 pub(crate) struct Keeper(pub(crate) Admitted);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Keeper {
@@ -76,7 +76,6 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Keeper {
     }
 }
 
-/// The parsed query string.
 pub(crate) struct Query<T>(pub(crate) T);
 
 impl<S: Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
@@ -176,15 +175,12 @@ macro_rules! path_parameters {
 }
 
 path_parameters! {
-    /// A waiter's queue ticket.
     TicketPath(u64) = "ticket", |text| text.parse().ok(), Refusal::WaiterNotFound;
     /// A licence id, such as `lic_7`.
     LicencePath(LicenceId) = "id", parse_licence_id, Refusal::LicenceNotFound;
     /// An API key id, such as `key_12`.
     ApiKeyPath(KeyId) = "key", parse_key_id, Refusal::ApiKeyNotFound;
-    /// A session id.
     SessionPath(SessionId) = "id", parse_session, Refusal::SessionNotFound { attempts: 0 };
-    /// A node id.
     MemberPath(NodeId) = "id", |text| text.parse().ok(),
         Problem::new(Code::MemberNotFound, "the node id must be a number");
 }

@@ -14,7 +14,7 @@ use crate::contract::lock_statistics::Sort;
 use crate::contract::query::{PAGE_DEFAULT, PAGE_MAX};
 use crate::limits::REQUEST_ID_BYTES_MAX;
 
-/// Two numbers and 16 ranges of up to 16 digits each, plus `;open` and `;close`.
+/// The maximum length of the `Evermind-Operation` header: 2 numbers, 16 ranges and both flags.
 const OPERATION_BYTES_MAX: usize = 588;
 const PRINTABLE: &str = r"^[^\u0000-\u001f\u007f-\u009f]+$";
 const VISIBLE: &str = "^[!-~]+$";
@@ -105,7 +105,6 @@ pub(crate) fn text(about: &str) -> ObjectBuilder {
     (ObjectBuilder::new().schema_type(Type::String)).description(Some(about))
 }
 
-/// A non-negative integer.
 pub(crate) fn count(about: &str) -> ObjectBuilder {
     text(about)
         .schema_type(Type::Integer)

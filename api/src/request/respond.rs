@@ -18,7 +18,7 @@ use crate::backend::Backend;
 use crate::contract::encode::LOG_INDEX;
 use crate::contract::problem::Problem;
 
-/// Waits for a read. Nothing is proposed, so a timeout is 503 and never an unknown outcome.
+/// Waits for a read. A read changes nothing, so a timeout is reported as 503, not 504.
 pub(crate) async fn read<T>(
     bound: Duration,
     read: impl Future<Output = Result<T, NodeError>>,
@@ -86,7 +86,7 @@ pub(crate) async fn write<B: Backend>(
     }
 }
 
-/// The response to a change without a result: 204.
+/// Builds the 204 response to a change that returns no data.
 pub(crate) fn done(outcome: Outcome) -> Result<Response<Body>, Outcome> {
     match outcome {
         Outcome::Done => Ok(no_content()),

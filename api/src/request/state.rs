@@ -30,7 +30,7 @@ pub(crate) struct AppState<B> {
     pub(crate) unknown_api_keys: UnknownKeys,
     pub(crate) unknown_licence_keys: UnknownKeys,
     pub(crate) limits: Limits,
-    /// `None`: the admin routes are disabled.
+    /// The accepted admin tokens. `None` disables the admin routes.
     pub(crate) admin_tokens: Option<AdminTokens>,
     pub(crate) audit_file: Option<Arc<dyn AuditFile>>,
     pub(crate) licence_rate: Option<LicenceRate>,
@@ -48,7 +48,6 @@ pub(crate) struct AppState<B> {
     pub(crate) gauges: Arc<Gauges>,
     pub(crate) browsers: Arc<Browsers>,
     pub(crate) retry_costs: RetryCosts,
-    /// True if responses to acquires recommend a lease.
     pub(crate) advises: bool,
 }
 

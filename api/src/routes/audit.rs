@@ -38,14 +38,13 @@ use crate::request::respond;
 use crate::request::state::AppState;
 use crate::request::timeout::poll_or_timeout;
 
-/// A value in the details of an event is never shortened below this many bytes.
+/// The minimum length to which a value in an audit event's details is truncated.
 const VALUE_BYTES_MIN: usize = 96;
 
 /// The request id, attached to every routed request as an extension.
 #[derive(Clone)]
 pub(crate) struct RequestId(pub(crate) HeaderValue);
 
-/// The client address and request id of a request.
 pub(crate) struct Sender {
     /// The address of the client, or of a proxy in front of the node.
     pub(crate) address: IpAddr,

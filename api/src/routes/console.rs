@@ -21,7 +21,6 @@ use crate::request::body;
 use crate::request::connection::ClientConnection;
 use crate::request::state::AppState;
 
-/// The logged-in user.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Visitor {

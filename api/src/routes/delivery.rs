@@ -31,7 +31,6 @@ impl WaitedGrant {
 pub(crate) struct UndeliveredGrant(Box<dyn Deliver>);
 
 impl UndeliveredGrant {
-    /// See [`PendingAcquire::delivered`].
     pub(crate) fn delivered(self) {
         self.0.delivered();
     }

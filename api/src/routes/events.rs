@@ -48,14 +48,13 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A stream is closed when its node has had no leader for this long, which is longer than an
 /// election takes.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
-/// The number of holders of a snapshot that are encoded in one step.
+/// The number of a snapshot's `held` events that are encoded without yielding.
 const HOLDERS_PER_STEP: usize = 256;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Disables response buffering in nginx.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-/// The wire format of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Format {
     /// One JSON object on each line.
@@ -101,7 +100,6 @@ impl Format {
     }
 }
 
-/// The unsent part of a stream's initial snapshot.
 struct Snapshot {
     holders: Box<dyn Iterator<Item = (Key, GrantView)> + Send + Sync>,
     _reservation: Page,
@@ -130,7 +128,6 @@ impl Snapshot {
     }
 }
 
-/// The state of one client's event stream or long poll.
 struct Feed<B> {
     state: Arc<AppState<B>>,
     who: Principal,
@@ -138,13 +135,12 @@ struct Feed<B> {
     browser: Option<Browser>,
     query: EventsQuery,
     format: Format,
-    /// The identity whose time share is charged; `None` for the operator.
+    /// The identity whose time budget pays for this stream; `None` for the operator.
     identity: Option<IdentityId>,
     snapshot: Option<Snapshot>,
     subscription: Subscription,
     /// The newest event position that was sent to the client.
     known: EventPosition,
-    /// The time of the last `progress` event.
     marked: Option<Instant>,
     /// The last time at which the node was ready.
     led: Instant,

@@ -135,7 +135,7 @@ pub(crate) async fn delete<B: Backend>(
         .map_err(|problem| problem.soften(wanted.soft_fail))
 }
 
-/// Reads the body. These routes need no API key, so their clients are limited by address.
+/// Reads the body, and applies the per-address rate limit, because these routes take no API key.
 async fn open<B: Backend>(
     state: &AppState<B>,
     connection: &ClientConnection,

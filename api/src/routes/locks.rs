@@ -44,13 +44,16 @@ use crate::request::state::AppState;
 
 const ADVICE: HeaderName = HeaderName::from_static("evermind-advice");
 
-/// A safety margin for recognising hedged requests. Clients repeat an unanswered request on a
-/// second node after 1 s.
+/// A timed-out wait that is shorter than its window by more than this is taken for a hedged
+/// request, and is not counted again. Clients hedge after 1 s.
 const HEDGE_MIN: Duration = Duration::from_millis(500);
 
-/// Calls the handlers below without axum's router, which costs a request a dozen allocations.
+/// Calls the lock handlers directly. Axum's router would add about 12 allocations per request.
 pub(crate) trait LockRoutes: Send + Sync {
+    /// Handles an acquire, extend or release.
+    ///
     /// # Panics
+    ///
     /// If `operation` is [`LockOperation::Other`].
     fn answer(
         self: Arc<Self>,
@@ -62,7 +65,6 @@ pub(crate) trait LockRoutes: Send + Sync {
     /// Fails every waiting acquire with 503, for shutdown.
     fn end_waits(&self);
 
-    /// Closes every event stream, for shutdown.
     fn end_streams(&self);
 }
 
@@ -151,8 +153,8 @@ pub(crate) async fn acquire<B: Backend>(
     granted.map_err(|problem| problem.soften(soft_fail).config(config))
 }
 
-/// Generates a `UUIDv7` with 74 random bits. `Uuid::now_v7` would take 42 of them from a counter
-/// that request ids share, and those are public.
+/// Generates a holder uuid: a `UUIDv7` with 74 random bits. `Uuid::now_v7` would be guessable,
+/// because it takes 42 bits from a counter that also generates the public request ids.
 fn new_holder() -> Holder {
     Holder::uuid(Uuid::new_v7(Timestamp::now(NoContext)).into_bytes())
 }
@@ -288,7 +290,7 @@ fn advise<B: Backend>(state: &AppState<B>, resource: &Resource, headers: &mut He
     }
 }
 
-/// Reports a semaphore's pinned limit, if it has one, instead of the limit in the request.
+/// Replaces the `limit` in the response if an administrator has overridden the semaphore's limit.
 fn show_limit<B: Backend>(state: &AppState<B>, identity: &IdentityId, config: &mut Config) {
     if config.share.limit.is_some() {
         let resource = resource(identity, &config.key);
@@ -455,7 +457,6 @@ fn fence_from<B: Backend>(
     }
 }
 
-/// Checks the API key, then reads the body.
 async fn open<B: Backend>(
     state: &AppState<B>,
     connection: &ClientConnection,

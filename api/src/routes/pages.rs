@@ -12,7 +12,7 @@ use crate::contract::encode::ok;
 use crate::contract::problem::Problem;
 use crate::request::respond::not_found;
 
-/// Generated from the sources. A test checks that it is up to date.
+/// The `OpenAPI` document, generated from the sources. A test checks that it is up to date.
 const DOCUMENT: &str = include_str!("../../openapi.json");
 
 pub(crate) async fn document() -> Response<Body> {

@@ -23,7 +23,7 @@ use crate::request::extract::{Query, Reader};
 use crate::request::parameters as param;
 use crate::request::state::AppState;
 
-/// The number of summaries per time-share step. Each takes a few microseconds.
+/// The number of lock summaries that are computed without yielding. Each takes a few microseconds.
 const SUMMARIES_AT_ONCE: usize = 32;
 
 /// Read usage statistics of the busiest locks

@@ -10,7 +10,7 @@ use crate::contract::problem::LockOperation;
 use crate::metrics::http::{HttpMetrics, Operation, Outcome};
 use crate::routes::delivery::WaitedGrant;
 
-/// Without a quorum, every request would log a warning.
+/// Throttles the "request failed" warning, which every request would log during a quorum loss.
 static UNAVAILABLE: LogThrottle = LogThrottle::new();
 static UNKNOWN: LogThrottle = LogThrottle::new();
 static FAILED: LogThrottle = LogThrottle::new();
@@ -19,7 +19,7 @@ static FAILED: LogThrottle = LogThrottle::new();
 /// logged.
 pub(crate) struct AccessLog<'a> {
     metrics: &'a HttpMetrics,
-    /// Every route, as in `/v1/locks/{key}`.
+    /// The path templates of all routes, such as `/v1/locks/{key}`.
     routes: &'a [&'static str],
     operation: Operation,
     outcome: Outcome,
@@ -27,7 +27,7 @@ pub(crate) struct AccessLog<'a> {
     uri: Uri,
     id: HeaderValue,
     started: Instant,
-    /// `None` if the client disconnected before the response.
+    /// The response status. `None` if the client disconnected before the response.
     status: Option<StatusCode>,
 }
 
@@ -61,7 +61,7 @@ impl<'a> AccessLog<'a> {
         self.id.to_str().unwrap_or_default()
     }
 
-    /// The route that the path matches, without the values of its parameters.
+    /// Returns the template of the route that matches the path, or `unknown`.
     fn route(&self) -> &'static str {
         let segments = || self.uri.path().split('/');
         let is_match = |route: &&str| {

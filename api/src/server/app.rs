@@ -39,9 +39,7 @@ pub struct App {
     limits: Arc<Limits>,
     metrics: Arc<HttpMetrics>,
     browsers: Arc<Browsers>,
-    /// `None` if CORS is disabled.
     cors: Option<Arc<Cors>>,
-    /// The node's region label, if it has one.
     region: Option<HeaderValue>,
     paths: Arc<[&'static str]>,
 }
@@ -89,7 +87,6 @@ impl App {
         self.locks.end_waits();
     }
 
-    /// Closes every event stream. Clients resume on another node.
     pub(crate) fn end_streams(&self) {
         self.locks.end_streams();
     }
@@ -98,7 +95,8 @@ impl App {
         &self.limits
     }
 
-    /// Answers a request on a connection beyond the limit, which can only use the health paths.
+    /// Answers a request on a connection that exceeds the connection limit, and may therefore only
+    /// be used for health checks.
     pub(crate) async fn call_beyond_limit(
         &self,
         request: Request<Body>,
@@ -131,7 +129,6 @@ impl App {
         self.answer(request, connection).await
     }
 
-    /// Answers one request that arrived on this connection.
     pub(crate) async fn answer(
         &self,
         request: Request<Body>,
@@ -249,7 +246,7 @@ fn trace_id(headers: &HeaderMap) -> Option<HeaderValue> {
     is_valid.then(|| HeaderValue::from_str(id).ok()).flatten()
 }
 
-/// RFC 9112, section 3.2: a request has one `Host`, and only HTTP/1.0 may omit it.
+/// Requires exactly one `Host` header. Only HTTP/1.0 may omit it (RFC 9112, section 3.2).
 fn one_host(request: &Request<Body>) -> Result<(), Problem> {
     let hosts = request.headers().get_all(HOST).iter().count();
     match hosts {
@@ -259,7 +256,7 @@ fn one_host(request: &Request<Body>) -> Result<(), Problem> {
     }
 }
 
-/// Hyper accepts every list of codings that ends in `chunked`, and decodes only that one.
+/// Rejects every `Transfer-Encoding` but `chunked`. Hyper accepts others without decoding them.
 fn plain_chunks(request: &Request<Body>) -> Result<(), Problem> {
     let mut codings = request.headers().get_all(TRANSFER_ENCODING).iter();
     let (coding, more) = (codings.next(), codings.next());

@@ -1,4 +1,4 @@
-//! The phase of a connection, and the deadline that follows from it.
+//! Tracks the phase of an HTTP connection, which determines its timeout.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use crate::limits::{AHEAD_TIMEOUT, Limits, READ_BYTES_PER_SECOND_MIN};
 use crate::routes::delivery::UndeliveredGrant;
 
-/// The phase of a connection, and the deadline that follows from it. Only the connection's own task
-/// uses this, so the lock is never contended; it is needed because tasks move between threads.
+/// The phase of an HTTP connection, which determines its timeout. Only the connection's own task
+/// uses it, so the mutex is never contended; it is needed because tasks move between threads.
 #[derive(Debug)]
 pub(crate) struct ConnectionPhase {
     state: Mutex<State>,
@@ -37,7 +37,7 @@ struct State {
 /// The phases of a request, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// The head is arriving. A new connection starts here.
+    /// The request headers are being received. A new connection starts in this phase.
     Head,
     /// The request is being served. Its timeouts are [`Limits::body_timeout`] and its waiting
     /// window.
@@ -57,7 +57,7 @@ enum Phase {
 #[derive(Debug, Clone, Copy)]
 struct Blocked {
     since: Instant,
-    /// The number of bytes written since then.
+    /// The number of bytes written since the send buffer became full.
     bytes: usize,
 }
 
@@ -85,7 +85,6 @@ impl ConnectionPhase {
         self.state.lock().now = Instant::now();
     }
 
-    /// Records that bytes were received.
     pub(crate) fn received(&self) {
         let mut state = self.state.lock();
         if state.phase == Phase::Idle {
@@ -122,17 +121,14 @@ impl ConnectionPhase {
         }
     }
 
-    /// Returns `true` if the client half-closed the connection during this request.
     pub(crate) fn is_half_closed(&self) -> bool {
         self.state.lock().half_closed
     }
 
-    /// Records that a request head is complete.
     pub(crate) fn begin_request(&self) {
         self.state.lock().enter(Phase::Serving);
     }
 
-    /// Records that the request has been read completely.
     pub(crate) fn request_read(&self) {
         let mut state = self.state.lock();
         if state.phase == Phase::Serving {
@@ -155,7 +151,6 @@ impl ConnectionPhase {
         state.grant = grant;
     }
 
-    /// Records the start of a streaming response.
     pub(crate) fn begin_stream(&self) {
         self.state.lock().enter(Phase::Stream);
     }
@@ -177,14 +172,12 @@ impl ConnectionPhase {
         }
     }
 
-    /// Records that the socket's send buffer is full.
     pub(crate) fn blocked(&self) {
         let mut state = self.state.lock();
         let since = state.now;
         state.blocked.get_or_insert(Blocked { since, bytes: 0 });
     }
 
-    /// Records that all pending output has been written.
     pub(crate) fn flushed(&self) {
         let mut state = self.state.lock();
         state.blocked = None;
@@ -198,7 +191,6 @@ impl ConnectionPhase {
         }
     }
 
-    /// Returns `true` if a request head has been received only in part.
     pub(crate) fn is_within_head(&self) -> bool {
         let state = self.state.lock();
         state.phase == Phase::Head && state.head_began
@@ -245,8 +237,8 @@ impl State {
 }
 
 impl Blocked {
-    /// After [`Limits::write_timeout`] the average rate counts, so reading an occasional byte does
-    /// not extend the deadline.
+    /// Returns the time at which a slow reader is disconnected. After [`Limits::write_timeout`] it
+    /// depends on the average read rate, so reading an occasional byte does not postpone it.
     fn deadline(&self, limits: &Limits) -> Instant {
         let bytes = u32::try_from(self.bytes).unwrap_or(u32::MAX);
         let earned = Duration::from_secs(1) * bytes / READ_BYTES_PER_SECOND_MIN;

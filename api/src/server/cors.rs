@@ -89,7 +89,6 @@ impl fmt::Display for Origin {
     }
 }
 
-/// Returns the origin as browsers write it.
 fn normalize(text: &str) -> Option<String> {
     let text = text.to_ascii_lowercase();
     let (scheme, rest) = text.split_once("://")?;
@@ -125,16 +124,14 @@ fn normalize(text: &str) -> Option<String> {
     })
 }
 
-/// The allowed origins.
 pub(crate) struct Cors(Vec<Origin>);
 
 impl Cors {
-    /// `None` if no origin is allowed.
+    /// Creates the CORS policy, or returns `None` if `origins` is empty.
     pub(crate) fn new(origins: Vec<Origin>) -> Option<Self> {
         (!origins.is_empty()).then_some(Self(origins))
     }
 
-    /// Extracts the CORS properties of a request.
     pub(crate) fn check(&self, request: &Request<Body>) -> CrossOrigin {
         // The admin routes never allow CORS.
         if request.uri().path().starts_with("/admin/") {
@@ -159,10 +156,8 @@ impl Cors {
     }
 }
 
-/// The CORS properties of a request.
 #[derive(Default)]
 pub(crate) struct CrossOrigin {
-    /// The value of `Access-Control-Allow-Origin`.
     allowed: Option<HeaderValue>,
     /// True if the response depends on the `Origin` header.
     varies: bool,
@@ -170,7 +165,6 @@ pub(crate) struct CrossOrigin {
 }
 
 impl CrossOrigin {
-    /// Adds the headers for the browser to a response.
     pub(crate) fn apply(self, mut response: Response<Body>) -> Response<Body> {
         if let Some(origin) = self.allowed {
             // No route supports OPTIONS, so the router has refused a preflight with 405 and the

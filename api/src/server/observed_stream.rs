@@ -19,11 +19,11 @@ use crate::limits::AHEAD_BYTES_MAX;
 pub(crate) struct ObservedStream<S> {
     stream: S,
     phase: Arc<ConnectionPhase>,
-    /// Read ahead of hyper.
+    /// Bytes that were read from the socket but not yet passed to hyper.
     ahead: BytesMut,
     /// EOF was read: nothing follows the bytes in `ahead`.
     ended: bool,
-    /// Hyper has tried to read since the last flush, so it will detect EOF itself.
+    /// True if hyper has tried to read since the last flush, and so will detect EOF itself.
     hyper_reads: bool,
 }
 

@@ -39,7 +39,7 @@ use crate::routes::delivery::WaitedGrant;
 /// The pause after the first failure to accept, doubled after each further one up to
 /// [`ACCEPT_PAUSE_MAX`]. Without it, a process that has no file descriptors left would spin.
 const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(5);
-/// See [`ACCEPT_PAUSE_MIN`].
+/// The longest pause between two failed attempts to accept a connection.
 const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The time allowed for accepting the listen backlog at the start of a shutdown.
@@ -143,7 +143,6 @@ async fn accept(
     }
 }
 
-/// Serves one connection until it is closed.
 async fn connection<S: Socket>(
     opening: impl Future<Output = io::Result<S>>,
     from: IpAddr,

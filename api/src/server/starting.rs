@@ -19,13 +19,11 @@ use super::listen::Listen;
 use crate::contract::problem::{LockOperation, Problem};
 use crate::routes::read::livez;
 
-/// The maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 64;
 
 /// The maximum lifetime of a connection. Each connection serves one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pause after a failure to accept a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves a node that has no cluster yet: `/livez` returns 200, and every other request returns

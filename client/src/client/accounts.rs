@@ -83,7 +83,7 @@ impl Client {
             .await
     }
 
-    /// Returns a licence with its API keys. `id` is written `lic_2`.
+    /// Returns a licence with its API keys. `id` has the form `lic_2`.
     pub async fn licence(&self, id: &str) -> Result<Response<LicenceInfo>, Error> {
         self.read(format!("/admin/licences/{}", encode(id))).await
     }
@@ -94,7 +94,7 @@ impl Client {
             .await
     }
 
-    /// Deletes an API key of a licence by its id, written `key_12`. Deleting it again succeeds.
+    /// Deletes an API key by its id, such as `key_12`. Deleting it again succeeds.
     pub async fn delete_licence_key(&self, licence: &str, key: &str) -> Result<(), Error> {
         let path = format!("/admin/licences/{}/keys/{}", encode(licence), encode(key));
         self.execute(Call::new(Method::DELETE, path)).await

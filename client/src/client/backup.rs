@@ -13,7 +13,6 @@ use crate::transport::{Call, Download, TransportError};
 /// A backup that is being received.
 pub struct Backup {
     download: Download,
-    /// The timeout for each chunk.
     timeout: Duration,
 }
 

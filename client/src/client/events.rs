@@ -15,10 +15,10 @@ use crate::error::{Error, Problem};
 use crate::reserved_names;
 use crate::transport::{Call, Download};
 
-/// A node sends a `progress` event every 15 s. After two missed events it is considered down.
+/// The read timeout of an event stream: two missed `progress` events, which come every 15 s.
 const SILENCE_MAX: Duration = Duration::from_secs(32);
 
-/// The longest event has less than 8 KiB.
+/// The maximum length of one event in a stream. Actual events are shorter than 8 KiB.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
 const LAGGED: &[u8] = br#"{"type":"lagged"}"#;
@@ -54,7 +54,6 @@ pub struct ReceivedEvent {
 pub struct LockEvents<'a> {
     client: &'a Client,
     watch: Watch,
-    /// The cursor after which to resume.
     cursor: Option<String>,
     download: Option<Download>,
     unread: BytesMut,

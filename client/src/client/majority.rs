@@ -1,5 +1,5 @@
-//! Detects a lost quorum early. A node holds a request for seconds while it waits for a leader,
-//! which looks like waiting for a lock.
+//! Detects a lost quorum early, by probing `/readyz`. Otherwise a request that waits for a leader
+//! is indistinguishable from a request that waits for a lock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,23 +14,21 @@ use crate::error::Error;
 use crate::node_pool::NodePool;
 use crate::transport::{Call, Transport};
 
-/// A healthy cluster answers before anything is checked, also during most failovers.
+/// The delay before a call's first readiness probe. Most calls finish sooner, even in a failover.
 const CHECK_AFTER: Duration = Duration::from_millis(800);
-/// A call without a reply after this long is waiting for a lock, or is retried as usual.
+/// The age of a call at which readiness probes stop. After that, only normal retries apply.
 const CHECK_UNTIL: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 /// The timeout for finding a ready node if a majority does not respond at all. Together with
 /// [`CHECK_AFTER`] it is less than 3 s.
 const SILENT_MAX: Duration = Duration::from_millis(1_600);
-/// The timeout if a majority responds: those nodes may be starting, or electing a leader.
+/// The timeout for finding a ready node if a majority responds, and may be electing a leader.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 
-/// The result of a readiness check.
 enum Health {
     /// The node is ready, or its state is unknown, for example because a proxy hides `/readyz`.
     Usable,
     Unready,
-    /// The node did not respond.
     Silent(Error),
 }
 

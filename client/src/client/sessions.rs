@@ -85,7 +85,7 @@ impl Client {
     }
 }
 
-/// The id is a secret, so it goes into the body: proxies log paths.
+/// Builds a call with the secret session id in its body, because proxies log paths.
 fn session_call(path: &str, id: &str) -> Call {
     Call::new(Method::POST, path).json(&SessionIdRequest {
         session: id.to_owned(),

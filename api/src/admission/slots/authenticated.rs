@@ -34,12 +34,11 @@ impl Authenticated {
         self.all.insert(connection.order(), connection);
     }
 
-    /// Returns `true` if the connection was in the set.
     pub(super) fn remove(&mut self, connection: &Connection) -> bool {
         self.all.remove(&connection.order()).is_some()
     }
 
-    /// Removes the connection to evict. Its phase is [`EVICTED`] from here on.
+    /// Removes the longest-idle connection, and marks it as [`EVICTED`].
     pub(super) fn evict_one(&mut self) -> Option<Arc<Connection>> {
         self.next_candidate().or_else(|| {
             let now = Instant::now();

@@ -29,7 +29,6 @@ impl Unauthenticated {
         self.count += 1;
     }
 
-    /// Returns `true` if the connection was in the set.
     pub(super) fn remove(&mut self, connection: &Connection) -> bool {
         self.take(connection.network, connection.order()).is_some()
     }
