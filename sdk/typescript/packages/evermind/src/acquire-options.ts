@@ -58,8 +58,8 @@ function object(text: string | undefined): Record<string, unknown> | undefined {
 }
 
 /**
- * The retries that wait for `window` ms, never longer: one per 500 ms, or longer delays above 500 s, because
- * the API allows 1000 retries.
+ * Returns retry settings that wait for at most `window` ms: one retry per 500 ms, with longer
+ * delays if that would exceed the API's limit of 1000 retries.
  */
 export function retriesFor(window: number): {
   retryAttempts: number;

@@ -26,7 +26,7 @@ export class Arguments {
     }
   }
 
-  /** The positional arguments. There must be one for each name. */
+  /** Returns the positional arguments, and requires exactly one for each of `names`. */
   positionals(...names: string[]): string[] {
     const [missing] = names.slice(this.#positionals.length);
     if (missing !== undefined) throw this.#invalid(`${missing} is missing`);
@@ -54,7 +54,7 @@ export class Arguments {
     return value;
   }
 
-  /** A duration in ms. */
+  /** Parses the option `name` as a duration, in ms. */
   time(name: string): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;

@@ -1,10 +1,10 @@
 const UNITS: Record<string, number> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
 
 /**
- * Parses `1500ms`, `30s`, `10m`, `24h` and `0`, in ms. A number without a unit is invalid: the API counts ms,
- * but people think of seconds, and a lease that is a thousand times too short still looks granted.
+ * Parses a duration such as `1500ms`, `30s`, `10m`, `24h` or `0` into ms. Other numbers need a
+ * unit, so that seconds cannot be mistaken for ms.
  *
- * @throws RangeError with the reason.
+ * @throws RangeError if the text is not a valid duration.
  */
 export function parse(text: string): number {
   const [, digits = '', unit = ''] = /^(\d*)(.*)$/s.exec(text) ?? [];

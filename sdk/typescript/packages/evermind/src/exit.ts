@@ -11,7 +11,7 @@ export const EXIT = {
   notHeld: 3,
   /** `EX_UNAVAILABLE`: no node is reachable, there is no leader, or the outcome is unknown. */
   unavailable: 69,
-  /** `EX_TEMPFAIL`: still held after the wait, or a limit was reached. */
+  /** `EX_TEMPFAIL`: the lock was still held when the wait timed out, or a limit was reached. */
   notAcquired: 75,
   /** The lock was lost while the command ran. */
   lost: 76,
@@ -23,7 +23,7 @@ export const EXIT = {
   notFound: 127,
 } as const;
 
-/** The table in the help of every command. */
+/** The table of exit codes that every command's help shows. */
 export const EXIT_CODES = `\
 Exit codes:
   0    success
@@ -49,7 +49,7 @@ export class Failure extends Error {
     super(message, options);
   }
 
-  /** Converts any error. */
+  /** Converts any error to a `Failure` with a matching exit code and hint. */
   static of(error: unknown): Failure {
     if (error instanceof Failure) return error;
     if (EvermindError.is(error)) {
@@ -61,7 +61,7 @@ export class Failure extends Error {
     return new Failure(error instanceof Error ? error.message : String(error), EXIT.other);
   }
 
-  /** Invalid arguments. */
+  /** Creates the failure for invalid arguments. */
   static usage(message: string, hint?: string): Failure {
     return new Failure(message, EXIT.usage, hint);
   }
@@ -89,7 +89,7 @@ const OPERATOR = "ask the cluster's operator for an active licence";
 const LATER = 'try again later';
 const OTHERWISE: [number, string] = [EXIT.other, "see the nodes' logs for details"];
 
-/** Exit codes and hints by the code of the API, the same as in the server's own command. */
+/** The exit code and hint for each API error code. They match those of the Rust CLI. */
 const BY_CODE: Record<string, [number, string]> = {
   lock_held: [EXIT.notAcquired, 'wait longer, for example with --wait 30s'],
   evicted: [EXIT.notAcquired, "check with the lock's administrator before you retry"],

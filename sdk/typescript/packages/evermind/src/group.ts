@@ -10,15 +10,14 @@ import { find, hasProc, MARKS, type Process, processesOf, signalAll } from './pr
 const LEFTOVER_GRACE = 2_000;
 /** Maximum time to wait for killed processes to disappear, in ms. */
 const KILLED_MAX = 2_000;
-/** Higher file descriptors are not inherited by the command. */
+/** The limit on the file descriptor numbers that the command inherits. */
 const DESCRIPTORS_MAX = 256;
 /** Polling interval in ms: the system does not report the exit of the last process. */
 const POLL_INTERVAL = 20;
 
 /**
- * The file descriptors that this process inherited, by number. The command must inherit them too (`9<file`,
- * process substitution), but Node passes on none above 2. Node's own descriptors are not files, or are both
- * ends of a pipe.
+ * The file descriptors that this process inherited, by number. They are passed on to the command
+ * (for `9<file` and process substitution), because by default Node passes on only 0 to 2.
  */
 const OPEN_AT_START = openAtStart();
 
@@ -42,7 +41,7 @@ function openAtStart(): boolean[] {
   return Array.from(open, Boolean);
 }
 
-/** The exit of a command. */
+/** The exit code or signal of a command. */
 export interface End {
   readonly code: number;
   readonly signal: NodeJS.Signals | null;
@@ -61,9 +60,9 @@ export interface Leftovers {
 /**
  * A command and all processes that it starts.
  *
- * On Linux it runs in this process's own group, as if it were run directly, so that terminal keys, job control,
- * pipelines and /dev/tty work. Its processes are found in /proc. Elsewhere it leads its own process group,
- * and its own session, because Node offers no other way.
+ * On Linux the command stays in this process's group, so that Ctrl-C, job control, pipelines and
+ * /dev/tty work as usual, and its processes are found in /proc. On other systems it gets its own
+ * process group and session, because Node cannot create a group without a session.
  */
 export class Group {
   readonly #child: ChildProcess;
@@ -81,7 +80,7 @@ export class Group {
     this.ended = ended;
   }
 
-  /** Starts a command with a unique `mark` in its environment. It ignores the signals in `ignored`. */
+  /** Starts a command with a unique `mark` in its environment and the signals in `ignored` ignored. */
   static async start(
     words: readonly string[],
     env: NodeJS.ProcessEnv,
@@ -123,9 +122,7 @@ export class Group {
     return this.#id;
   }
 
-  /**
-   * Returns undefined unless the command is stopped. `handles` is true if it handles Ctrl-Z itself.
-   */
+  /** Returns undefined unless the command is suspended. `handles` is true if it catches SIGTSTP. */
   stopped(): { handles: boolean } | undefined {
     if (!hasProc || find(this.#id)?.state !== 'T') return undefined;
     let status = '';
@@ -193,7 +190,7 @@ export class Group {
     return { ended: ended.filter(({ pid }) => !denied.some((other) => other.pid === pid)), escaped, denied };
   }
 
-  /** For systems without /proc. The group's id is not reused while it has members. */
+  /** Implements `finish` on systems without /proc, by signalling the process group. */
   async #finishGroup(all: boolean): Promise<void> {
     const isGone = (): boolean => {
       try {
@@ -214,8 +211,8 @@ export class Group {
 }
 
 /**
- * Closes this process's stdin and stdout, which now belong to the command: when the command closes them, the
- * other end must notice.
+ * Closes this process's copies of stdin and stdout, so that the other end of a pipe notices when
+ * the command closes its own.
  */
 export function closeStdio(): void {
   for (const descriptor of [0, 1]) {

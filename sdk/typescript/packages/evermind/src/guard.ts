@@ -13,14 +13,14 @@ import { now, type Watch } from './watch.js';
 const TERM_GRACE_MAX = 5_000;
 /** Time between SIGKILL and the lease's expiry in ms; less for a short lease. */
 const KILL_GRACE_MAX = 250;
-/** The longest timer in ms. Timers stop while the machine sleeps, but leases do not. */
+/** The maximum timer delay in ms. Timers pause during system suspend, but leases keep running. */
 const TICK = 200;
-/** After a Ctrl-Z: how often to check whether the command is stopped, and for how long, in ms. */
+/** The polling interval and timeout, in ms, for detecting that Ctrl-Z has suspended the command. */
 const STOP_TICK = 10;
 const STOP_MAX = 1_000;
-/** A larger change of the remaining time, in ms, means that the wall clock was set. */
+/** A drop in the remaining lease of more than this many ms is taken for a wall-clock jump. */
 const STEP = 100;
-/** A smaller change of the deadline, in ms, is not sent to the watchdog. */
+/** The minimum change of the deadline, in ms, that is sent to the watchdog. */
 const DEADLINE_STEP = 20;
 /** Time for the client to confirm with the cluster that the lock is still held, in ms. */
 const DOUBT_MAX = 1_200;
@@ -33,11 +33,11 @@ export class Guard {
   readonly #termGrace: number;
   readonly #killGrace: number;
   #timer: NodeJS.Timeout | undefined;
-  /** The newest deadline before the lock was lost (ms of the monotonic clock). */
+  /** The lease's last known deadline, in ms of the monotonic clock. */
   #until = -Infinity;
   /** The last deadline sent to the watchdog, on the watchdog's clock. */
   #sentUntil = -Infinity;
-  /** Time until which the remaining lease is uncertain, because the wall clock was set. */
+  /** After a wall-clock jump, the deadline for the cluster to confirm that the lock is held. */
   #doubtUntil: number | undefined;
   /**
    * The reason for losing the lock, and the time to kill the command (ms of the monotonic clock).
@@ -94,7 +94,7 @@ export class Guard {
     if (!(await this.#watcher.reachedGroup(signal))) this.#group.forward(signal);
   }
 
-  /** After a Ctrl-Z, or SIGTSTP to this process only: stops when the command stops. */
+  /** Handles SIGTSTP (Ctrl-Z): suspends this process once the command is suspended. */
   readonly #onStop = (): void => {
     void (async () => {
       // SIGTSTP has no effect on a process group without a terminal.
@@ -185,11 +185,11 @@ export class Guard {
   }
 
   /**
-   * The remaining time of the lease in ms. A lost lock reports 0, so the time for the command to exit is
-   * taken from its last deadline.
+   * Returns the remaining lease in ms. For a lost lock, returns the time until its last known
+   * deadline, which is the time that the command has to exit.
    *
-   * If the wall clock was set forward, or the machine slept, the client asks the cluster. Until it has an
-   * answer, the last deadline counts.
+   * After a wall-clock jump or a system suspend, also uses that deadline until the cluster confirms
+   * the lock.
    */
   #remaining(): number {
     const time = performance.now();
@@ -210,8 +210,8 @@ export class Guard {
   }
 
   /**
-   * Releases the lock, and adds a warning if that failed and `must` is set. Resolves to the reason if it was
-   * lost.
+   * Releases the lock. If it was already lost, resolves to the reason. If the release fails and
+   * `must` is set, adds a warning.
    */
   async #release(must: boolean): Promise<string | undefined> {
     let why = 'no response within 2 s';

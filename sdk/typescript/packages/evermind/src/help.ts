@@ -1,10 +1,10 @@
 import { EXIT_CODES } from './exit.js';
 import { type CommandName, type Options, OPTIONS } from './options.js';
 
-/** The text of a command's help in addition to its options. */
+/** The parts of a command's help other than its options. */
 interface Text {
   readonly summary: string;
-  /** The arguments in its usage line. */
+  /** The arguments in the command's usage line. */
   readonly usage: string;
   readonly details?: string;
 }
@@ -46,7 +46,7 @@ command has no controlling terminal, and Ctrl-Z stops it with its process group.
   },
 };
 
-/** The column of the descriptions. */
+/** The column at which the descriptions start in the help text. */
 const COLUMN = 24;
 
 /** The general help, or the help of one command. */

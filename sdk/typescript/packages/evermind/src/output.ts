@@ -22,7 +22,7 @@ export function write(text: string): Promise<void> {
   });
 }
 
-/** Keeps the process alive if stdout or stderr cannot be written: the reader is gone, or the disk is full. */
+/** Ignores write errors on stdout and stderr, such as a closed pipe or a full disk. */
 export function ignoreErrors(): void {
   for (const stream of [process.stderr, process.stdout]) stream.on('error', () => undefined);
 }

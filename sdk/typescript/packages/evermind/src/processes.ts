@@ -6,7 +6,7 @@ export interface Process {
   readonly name: string;
   readonly parent: number;
   readonly session: number;
-  /** `T` if it is stopped. */
+  /** The process state from /proc, for example `T` (stopped). */
   readonly state: string;
   /**
    * Start time in ticks since boot. Together with `pid` it identifies a process, also after the pid is
@@ -41,7 +41,7 @@ export function find(pid: number | string): Process | undefined {
   };
 }
 
-/** The environment variable with the marks of the `lock run` commands that are ancestors of a process. */
+/** The environment variable that lists the unique ids (marks) of all enclosing `lock run` commands. */
 export const MARKS = 'EVERMIND_LOCK_RUNS';
 
 /**

@@ -12,7 +12,7 @@ import { withNotice } from './output.js';
 import { killBy, exitCode, ignoredAtStart, FORWARDED } from './signals.js';
 import { now, Watch } from './watch.js';
 
-/** The shortest lease in ms. The round trip to the cluster would take too much of a shorter one. */
+/** The minimum lease in ms. With a shorter lease, extensions might not reach the cluster in time. */
 const LEASE_MIN = 1_000;
 /** Removed from the command's environment unless --pass-api-key is set. */
 const CREDENTIALS = ['EVERMIND_API_KEY', 'EVERMIND_LICENCE_KEY', 'EVERMIND_ADMIN_TOKEN'];

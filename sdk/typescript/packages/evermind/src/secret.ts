@@ -7,13 +7,13 @@ const KINDS = {
 
 export type SecretKind = keyof typeof KINDS;
 
-/** Base32 digits (RFC 4648, lower case) of 32 random bytes and their CRC-32. */
+/** The length of a key without its prefix: 32 random bytes and their CRC-32, in base32 (RFC 4648). */
 const DIGITS = 58;
 const ALPHABET = 'abcdefghijklmnopqrstuvwxyz234567';
 
 /**
- * Finds a mistyped key before it is sent. Returns undefined if the key may be valid: an operator can choose
- * an API key of another form.
+ * Describes the typing error in a key, or returns undefined if the key may be valid. Unknown
+ * formats are accepted, because operators can choose their own API keys.
  */
 export function findMistake(kind: SecretKind, text: string): { message: string; hint: string } | undefined {
   const { prefix, name, source } = KINDS[kind];

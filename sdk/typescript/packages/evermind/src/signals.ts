@@ -23,7 +23,7 @@ const NAMES = [
 /** The forwarded signals that this system supports. */
 export const FORWARDED: readonly NodeJS.Signals[] = NAMES.filter((name) => name in constants.signals);
 
-/** Signals that write a core file. This process must not write one. */
+/** Signals whose default action is a core dump, which this process must avoid. */
 const CORE_SIGNALS: readonly string[] = [
   'SIGQUIT',
   'SIGILL',
@@ -43,8 +43,8 @@ export function exitCode(signal: NodeJS.Signals): number {
 }
 
 /**
- * Kills this process with the signal: after a Ctrl-C, a shell aborts a script or loop only if it sees that its
- * command was killed by the signal.
+ * Kills this process with the signal. After a Ctrl-C, a shell aborts a script or loop only if its
+ * command was killed by SIGINT.
  */
 export function killBy(signal: NodeJS.Signals): void {
   process.exitCode = exitCode(signal);
@@ -63,8 +63,9 @@ export function restore(signal: NodeJS.Signals): void {
 }
 
 /**
- * The signals that were ignored at the start and must stay ignored. Node resets them before any script runs,
- * so only `nohup` can be recognised: shells set `_` to the binary that they start.
+ * Returns the signals that were ignored at startup and must stay ignored. Node resets signal
+ * handlers before any script runs, so only `nohup` can be detected, through the shell's `_`
+ * variable.
  */
 export function ignoredAtStart(): NodeJS.Signals[] {
   return /(^|\/)nohup$/.test(process.env['_'] ?? '') ? ['SIGHUP'] : [];

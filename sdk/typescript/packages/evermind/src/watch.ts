@@ -35,7 +35,7 @@ interface Order {
   readonly ping?: number;
 }
 
-/** ms of the monotonic clock, the same in all processes. */
+/** Returns the time in ms on the monotonic clock that all processes share. */
 export function now(): number {
   return Number(process.hrtime.bigint() / 1_000n) / 1_000;
 }
@@ -194,7 +194,10 @@ export async function watch(mark: string): Promise<void> {
     send('SIGCONT');
     isTerminated = true;
   };
-  /** A job that is stopped as a whole does nothing. It is terminated only when it resumes. */
+  /**
+   * Returns true if the guard and all of the command's processes are suspended. They do no work
+   * then, so they are terminated only when they resume.
+   */
   const isStopped = (): boolean =>
     hasProc && find(guard)?.state === 'T' && members().every(({ state }) => state === 'T');
   const enforce = (): void => {

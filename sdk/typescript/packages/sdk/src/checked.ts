@@ -6,10 +6,10 @@ export function invalid(message: string): InvalidRequestError {
 }
 
 /**
- * Returns a request body unchanged.
+ * Validates a request body, and returns it unchanged.
  *
- * @throws {@link InvalidRequestError} for NaN and Infinity: JSON turns them into null, which the server
- * treats as missing.
+ * @throws {@link InvalidRequestError} for NaN and Infinity: JSON turns them into null, which the
+ * server treats as missing.
  */
 export function sendable<T extends object>(body: T): T {
   for (const [name, value] of Object.entries(body)) {
@@ -21,10 +21,10 @@ export function sendable<T extends object>(body: T): T {
 }
 
 /**
- * Returns a string for a URL query unchanged.
+ * Validates a string for a URL query, and returns it unchanged.
  *
- * @throws {@link InvalidRequestError} if it is not a string, or has an unpaired surrogate: URL encoding would
- * replace that character, and so change the key.
+ * @throws {@link InvalidRequestError} if it is not a string, or has an unpaired surrogate: URL
+ * encoding would replace that character, and so change the key.
  */
 export function text(name: string, value: unknown): string {
   if (typeof value !== 'string') throw invalid(`${name} must be a string`);

@@ -83,8 +83,8 @@ export interface OptimizeOptions extends CallOptions {
 export type LockStatistics = Schemas['LockStatistics'];
 
 /**
- * The attempts charged for waits at one node, with retry settings that wait equally long for fewer
- * attempts.
+ * The quota that waiting acquires have used on one node, and cheaper retry settings with the same
+ * maximum wait.
  */
 export type RetryCosts = Schemas['RetryCosts'];
 

@@ -69,7 +69,7 @@ export class EvermindError extends Error implements ErrorDetails {
  * (`evicted`: do not retry automatically). `body.holder` describes the holder.
  */
 export class LockNotAcquiredError extends EvermindError {}
-/** Another uuid holds the lock, or this one is still waiting for it (`not_owner`). */
+/** Another uuid holds the lock, or the caller's uuid is still waiting for it (`not_owner`). */
 export class NotOwnerError extends EvermindError {}
 /** The lock is free: it was never acquired, was released, or has expired (`lock_not_found`). */
 export class LockNotFoundError extends EvermindError {}
@@ -101,7 +101,7 @@ export class OutcomeUnknownError extends EvermindError {}
  */
 export class InvalidRequestError extends EvermindError {}
 
-/** The names are strings, because minifiers change the names of classes. */
+/** The error classes by name. The names are listed explicitly, because minifiers rename classes. */
 const CLASSES = {
   EvermindError,
   LockNotAcquiredError,

@@ -59,7 +59,7 @@ export interface EvermindOptions {
   readonly fetch?: Fetch | undefined;
 }
 
-/** Options without `softFail`: the call resolves only to a success. */
+/** Options without `softFail`: every failure rejects the call. */
 interface Hard {
   readonly softFail?: false | null | undefined;
 }
@@ -82,7 +82,7 @@ const RETRY_DELAY = 500;
 export class Evermind {
   readonly #transport: Transport;
   readonly #prefix: string;
-  /** Keys and uuids of this client's locks with `adopt`, held or requested. */
+  /** The keys and uuids of the locks that this client holds or is acquiring with `adopt`. */
   readonly #adopted = new Set<string>();
 
   /** @throws TypeError for invalid options. */
@@ -326,8 +326,8 @@ export class Evermind {
   }
 
   /**
-   * Returns retry settings that wait equally long for fewer charged attempts, based on the waits
-   * that one node has served.
+   * Returns cheaper retry settings with the same maximum wait, based on the waiting acquires that
+   * one node has served.
    */
   retryCosts({ prefix, signal }: OptimizeOptions = {}): Promise<RetryCosts> {
     return this.#read(
@@ -426,8 +426,8 @@ function isGrant(reply: Reply): boolean {
 }
 
 /**
- * Returns true if the lock may be held despite the error. Only a refusal rules that out: a proxy
- * may have replaced the response, and 429 and 503 reject only the last attempt.
+ * Returns true if the lock may have been granted despite the error. A proxy may have replaced the
+ * response, and 429 and 503 do not rule out that an earlier attempt succeeded.
  */
 function isUnsure(error: EvermindError | undefined): boolean {
   const status = error?.status ?? 0;

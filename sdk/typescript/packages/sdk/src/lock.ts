@@ -12,18 +12,18 @@ import type { Transport } from './http/transport.js';
  */
 const EXTEND_HEDGE_MIN = 250;
 const EXTEND_HEDGE_MAX = 1_000;
-/** The longest lease after an extension, in ms: the server rejects more than a day by its own clock. */
+/** The maximum remaining lease to extend to, in ms: 1 min below the server's limit of 24 h. */
 const FILL_MAX = 86_340_000;
 /** Delay after an extension that failed for a reason other than the network, in ms. */
 const EXTEND_AGAIN = 500;
-/** The longest timer in ms. Timers stop while the machine sleeps, but leases do not. */
+/** The maximum timer delay in ms. Timers pause during system suspend, but leases keep running. */
 export const TICK = 200;
 /**
  * Time in ms for the cluster to confirm the lock after only the wall clock has passed the deadline.
  * This happens if the wall clock was set, or the machine slept and the monotonic clock stopped.
  */
 export const DOUBT_MAX = 1_000;
-/** Hedge delay of that confirmation, in ms: short enough to reach three nodes. */
+/** Hedge delay of the request that confirms a lock, in ms: short enough to try three nodes. */
 const DOUBT_HEDGE = 250;
 /** Timeout of a release, in ms. */
 const RELEASE_MAX = 2_000;
@@ -42,9 +42,9 @@ export interface HeldLock extends Reliance {
   /** Identifies the holder. Keep it secret: it authorizes extending and releasing the lock. */
   readonly uuid: string;
   /**
-   * Higher than the token of every earlier grant in the cluster. Pass it on to the resource that the lock
-   * protects, which should reject tokens below the highest `fenceFrom` it has seen: a paused process cannot
-   * know that its lease has expired.
+   * The fencing token, higher than the token of every earlier grant in the cluster. Send it to the
+   * protected resource, which should reject tokens below the highest `fenceFrom` it has seen. This
+   * stops a paused process whose lease has expired.
    */
   readonly fencingToken: number;
   /**
@@ -67,9 +67,9 @@ export interface HeldLock extends Reliance {
   readonly signal: AbortSignal;
 }
 
-/** The context of a lock. */
+/** The settings that a {@link Lock} gets from the client that acquired it. */
 export interface Terms {
-  /** The client that acquired it. */
+  /** The client that acquired the lock. */
   readonly owner: object;
   /** True if the uuid was generated for this lock, so that no other grant has it. */
   readonly ours: boolean;
@@ -101,7 +101,7 @@ export class Lock implements HeldLock {
   #extending: Promise<void> | undefined;
   #extendAgainAt = -Infinity;
   #trouble: unknown;
-  /** When the wall clock was found to have passed the deadline (monotonic). */
+  /** The monotonic time at which the wall clock was first seen to be past the deadline. */
   #doubted: number | undefined;
   #lost: LockLostError | undefined;
   #released: Promise<boolean> | undefined;
@@ -126,7 +126,7 @@ export class Lock implements HeldLock {
     return this.#routine.signal;
   }
 
-  /** Bound, because routines destructure their lock: `({ signal, remaining }) => …`. */
+  /** Returns the time in ms for which the lock is guaranteed to be held. Safe to destructure. */
   readonly remaining = (): number => {
     const ms = left(this.#deadline);
     // If the cluster reported that the grant has ended, the deadline does not matter.

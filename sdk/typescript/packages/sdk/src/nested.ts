@@ -12,7 +12,7 @@ interface Process {
 
 let storage: Storage | null | undefined;
 
-/** Records the locks under which code runs. Available in Node, Deno, Bun, and optionally in workerd. */
+/** Returns the async context that tracks the enclosing locks, or null if the runtime has none. */
 function context(): Storage | null {
   if (storage === undefined) {
     const { process } = globalThis as unknown as { process?: Process };
@@ -22,7 +22,7 @@ function context(): Storage | null {
   return storage;
 }
 
-/** A lock on one of these keys that `owner` acquired and under which the calling code runs. */
+/** Returns the lock on one of `keys`, if any, that `owner` holds around the calling code. */
 export function around(owner: object, keys: readonly unknown[]): Lock | undefined {
   return context()
     ?.getStore()

@@ -20,7 +20,7 @@ export class Session implements Reliance {
   readonly #end = new AbortController();
   readonly #ttl: number;
   #deadline!: Moment;
-  /** When the wall clock was found to have passed the deadline (monotonic). */
+  /** The monotonic time at which the wall clock was first seen to be past the deadline. */
   #doubted: number | undefined;
   #keeping = false;
   #stopTicking: () => void = () => undefined;

@@ -26,7 +26,7 @@ export function pause(ms: number, signal: AbortSignal): Promise<void> {
   });
 }
 
-/** For runtimes without `AbortSignal.throwIfAborted`. */
+/** Throws the signal's reason if it is aborted. Some runtimes lack `AbortSignal.throwIfAborted`. */
 export function throwIfAborted(signal: AbortSignal | null | undefined): void {
   if (signal?.aborted) throw signal.reason ?? new DOMException('This operation was aborted', 'AbortError');
 }
@@ -42,7 +42,7 @@ export function follow(controller: AbortController, signal: AbortSignal | null |
   });
 }
 
-/** The tasks for each signal. */
+/** The abort callbacks that are registered for each signal. */
 const tasks = new WeakMap<AbortSignal, Set<() => void>>();
 
 /**

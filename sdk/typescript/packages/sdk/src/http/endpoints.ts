@@ -2,14 +2,14 @@
 const DEFAULT = ['http://127.0.0.1:7601', 'http://127.0.0.1:7602', 'http://127.0.0.1:7603'];
 
 /**
- * The endpoints of a cluster, and the choice for the next call. An endpoint's number keeps growing
- * each time the list wraps around, so a higher number is a later choice.
+ * The endpoints of a cluster in round-robin order. Endpoints are identified by a counter that never
+ * wraps (the index is the counter modulo their number), so a higher value is a more recent choice.
  */
 export class Endpoints {
   #bases: readonly string[];
   #current: number;
 
-  /** One address or several, as `http://host:port`, with a path if a proxy needs one. */
+  /** Takes one or more addresses as `http://host:port`, optionally with a proxy's path prefix. */
   constructor(endpoint: string | readonly string[] = DEFAULT) {
     this.#bases = (typeof endpoint === 'string' ? [endpoint] : endpoint).map(base);
     if (this.#bases.length === 0) throw new TypeError('no endpoint given');
@@ -46,10 +46,7 @@ export class Endpoints {
     this.#current = (Math.floor(this.#current / count) + 1) * count;
   }
 
-  /**
-   * Records that an endpoint responded. Later calls use it, unless a later choice was made
-   * meanwhile.
-   */
+  /** Makes later calls use this endpoint, which responded, unless the client has since moved past it. */
   stay(endpoint: number): void {
     this.#current = Math.max(this.#current, endpoint);
   }
@@ -61,7 +58,7 @@ export class Endpoints {
     if (this.#current === endpoint) this.#current += 1;
   }
 
-  /** The next endpoint for a call that failed at this one. */
+  /** Returns the endpoint to try after a call has failed at `endpoint`. */
   after(endpoint: number): number {
     return Math.max(endpoint + 1, this.#current);
   }
@@ -77,7 +74,7 @@ function base(text: string): string {
   return url.origin + url.pathname.replace(/\/+$/, '');
 }
 
-/** For runtimes without `URL.canParse`. */
+/** Parses a URL, or returns undefined. Some runtimes lack `URL.canParse`. */
 function parse(text: string): URL | undefined {
   try {
     return new URL(text);

@@ -37,7 +37,7 @@ export interface Reply {
   readonly received: Moment;
 }
 
-/** Some runtimes reject the option `cache` (workerd before 2024-11). */
+/** Disables the `fetch` cache, unless the runtime rejects that option (workerd before 2024-11). */
 const NO_STORE =
   typeof Request === 'function' && 'cache' in Request.prototype ? ({ cache: 'no-store' } as const) : {};
 
@@ -52,8 +52,8 @@ export interface Outcome {
 }
 
 /**
- * Sends a request once and reads the response, for at most `limit` ms, until `end` is aborted or `stop` is.
- * Never rejects.
+ * Sends a request once and reads the response. Gives up after `limit` ms, or when `end` or `stop`
+ * is aborted. Never rejects.
  */
 export async function exchange(
   fetch: Fetch | undefined,
@@ -105,7 +105,7 @@ export function hasNumbers({ body }: Reply, ...names: string[]): boolean {
   return names.every((name) => Number.isFinite(numbers[name]));
 }
 
-/** The error for a success without the expected fields. */
+/** Creates the error for a successful response that lacks the expected fields. */
 export function notUnderstood(): EvermindError {
   return errorOf('the response is not from an Evermind node', { code: 'not_understood' });
 }

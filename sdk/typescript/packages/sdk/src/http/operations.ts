@@ -2,8 +2,8 @@ import { type Moment, left, moment } from '../clock.js';
 import { randomHex } from '../uuid.js';
 
 /**
- * Maximum operations in flight per counter. The settled operations between them then fit into the
- * 16 ranges that a request may have.
+ * The maximum number of operations in flight per client id. It ensures that the settled operations
+ * fit into the 16 ranges that the `Evermind-Operation` header allows.
  */
 const IN_FLIGHT_MAX = 16;
 /**
@@ -14,10 +14,10 @@ const SILENCE_MAX = 30_000;
 /** A client id and its sequence of operation numbers. */
 export class Counter {
   readonly id = randomHex();
-  /** In ascending order. */
+  /** The sequence numbers of the operations in flight, in ascending order. */
   readonly inFlight = new Set<number>();
   next = 1;
-  /** True once the cluster has had a record of this id. An id is opened only once. */
+  /** True once the cluster has registered this client id. Requests then omit the `open` flag. */
   known = false;
   heard: Moment = moment();
 }
@@ -28,7 +28,7 @@ export class Operation {
   #counter!: Counter;
   #sequence!: number;
 
-  /** Takes a number from the client's `counters`. There are several only under high concurrency. */
+  /** Takes a sequence number from one of `counters`, and adds a counter if none is available. */
   constructor(counters: Set<Counter>) {
     this.#counters = counters;
     this.#begin();
@@ -72,10 +72,7 @@ export class Operation {
     this.#counter.heard = moment();
   }
 
-  /**
-   * Renumbers the operation under another counter, because the cluster's record of this one
-   * expired.
-   */
+  /** Gives the operation a new client id and number, because the cluster has expired the old id. */
   restart(): void {
     this.#counter.known = true;
     this.#counters.delete(this.#counter);
@@ -83,7 +80,7 @@ export class Operation {
     this.#begin();
   }
 
-  /** Settles the operation: once that is reported, the cluster no longer applies it. */
+  /** Marks the operation as finished. Later requests tell the cluster not to apply it any more. */
   end(): void {
     this.#counter.inFlight.delete(this.#sequence);
   }

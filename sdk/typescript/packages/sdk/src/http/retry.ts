@@ -3,7 +3,7 @@ export const TROUBLE_MAX = 30_000;
 /** Backoff ceiling in ms: its initial value, which doubles after each failure, and its maximum. */
 const BACKOFF_FIRST = 50;
 const BACKOFF_MAX = 2_000;
-/** A connection that lasted this long, in ms, before it broke was waiting in the queue, not failing. */
+/** A connection that breaks after this many ms counts as having waited in the queue, not as a failure. */
 const WAITING_MIN = 1_000;
 
 /** Decides whether and when a call is tried again. All times are ms of the monotonic clock. */

@@ -1,8 +1,8 @@
 import { onAbort } from '../timers.js';
 
 /**
- * The number of calls in this process that can wait for a lock at once. Each has two or three open requests.
- * Bun allows 256 in all, and the others are for extensions and other calls.
+ * The maximum number of calls in this process that wait for a lock at once. Each keeps two or three
+ * requests open, and Bun allows only 256 open requests, including extensions and other calls.
  */
 const WAITS_MAX = 'Bun' in globalThis ? 80 : 1_000;
 

@@ -16,28 +16,28 @@ import { RetrySchedule } from './retry.js';
 import { waitSlots } from './slots.js';
 import { follow, later, pause, throwIfAborted } from '../timers.js';
 
-/** A server responds within the waiting window plus 10 s. The other 2 s are for the network. */
+/** The response timeout in ms, excluding any wait: the server's 10 s, plus 2 s for the network. */
 const GRACE = 12_000;
 /** The longest wait of one request in ms: proxies and fetch implementations close idle ones. */
 const SLICE = 25_000;
 /**
- * Time in ms after which a waiting request is overlapped by a new one. Both share one queue
- * position for the rest of the slice, so the wait always has a connected request and is never
- * skipped. With several endpoints, two nodes always have a request, so the position survives a node
- * that is powered off without closing its connections.
+ * The time in ms after which a waiting acquire sends its next request, while the previous one is
+ * still open. Both share one queue position, so the waiter is always connected and is never
+ * skipped. With several endpoints they go to different nodes, so the position survives a node's
+ * power loss.
  */
 const OVERLAP_AFTER = 12_000;
 const OVERLAP_AFTER_ALONE = 24_000;
 /** Lower bound of the overlap delay in ms, for proxies that close waiting requests early. */
 const OVERLAP_AFTER_MIN = 1_000;
 /**
- * The time in ms without a response after which another node gets the same request: a frozen node must cost
- * less than a third of a lease. Doubled for each further node.
+ * The hedge delay in ms: a request without a response is then also sent to another node, so that a
+ * frozen node delays a call by less than a third of a lease. Doubled for each further node.
  */
 const HEDGE = 1_000;
 /** Age in ms after which a node's failure is no longer reported, because it may have recovered. */
 const SETBACK = 40_000;
-/** The time in ms for which a `fetch` may hang after its abort. */
+/** The extra time in ms that a `fetch` gets to settle after it has been aborted. */
 const HANG = 1_000;
 
 /** Minimum interval between two moves by {@link Transport.moveOn}, in ms. */
@@ -101,12 +101,12 @@ export class Transport {
   }
 
   /**
-   * Sends a call until a node responds, to one endpoint after the other. Retries after network errors, 429,
-   * 503, 504 and errors of a proxy that cannot reach its node, for at most 30 s. After a second without a
-   * response the next node gets the same request, and the first response counts.
+   * Sends a call to each endpoint in turn until a node responds. Retries for at most 30 s after
+   * network errors, 429, 503, 504 and proxy errors. After 1 s without a response, the request is
+   * also sent to the next node (hedged), and the first response wins.
    *
-   * A long wait is split into slices. Each repeats the same operation, so the server joins it to the existing
-   * wait, does not change that wait (its window, cost and position), and answers both.
+   * A long wait is split into several requests with the same operation number. The server attaches
+   * them all to the existing wait, without changing its timeout, cost or queue position.
    *
    * @throws the signal's reason after an abort; {@link UnavailableError} if no node responds.
    */
@@ -290,9 +290,8 @@ export class Transport {
 }
 
 /**
- * Waits for the first of: a response to either of two requests of one wait, a failure of the newer one, or
- * the end of `patience`. A failure of the older one does not matter, because the newer one continues the
- * wait.
+ * Races two overlapping requests of one wait. Resolves when either gets a response, the newer one
+ * fails, or `patience` ms have passed. A failure of the older request is ignored.
  */
 async function firstOf(
   newer: Try,
@@ -319,8 +318,8 @@ async function firstOf(
 }
 
 /**
- * True if another attempt may succeed: after the API's 429, 503 and 504, also with `softFail`, and after any
- * error of a proxy that cannot reach its node.
+ * Returns true if a retry may succeed: after the API's 429, 503 and 504 (also with `softFail`), and
+ * after any error from a proxy that cannot reach its node.
  */
 function isTemporary({ reply, error }: Outcome): boolean {
   const status = error?.status ?? 0;
