@@ -74,7 +74,6 @@ pub struct Site {
     page: &'static str,
     /// The value of the page's `Content-Security-Policy` header.
     pub policy: &'static str,
-    /// The name, media type and content of each file.
     files: &'static [(&'static str, &'static str, Content)],
     version: OnceLock<String>,
 }
