@@ -1,27 +1,19 @@
 //! `/admin/licences`, the routes of the operator.
 
 use evermind_api::SecretKind;
-use evermind_lock::outcome::{Outcome, Refusal};
+use evermind_lock::outcome::Refusal;
 use evermind_raft::api::NodeError;
 use serde_json::json;
 
 use crate::support::fake::Answer;
 use crate::support::fixtures::ACME;
 use crate::support::script::API_KEY;
-use crate::support::server::{ADMIN_TOKEN, Reply, Server};
-
-async fn admin(server: &Server, method: &str, path: &str, body: Option<&str>) -> Reply {
-    server.call(method, path, ADMIN_TOKEN, body).await
-}
+use crate::support::server::{Server, refuse};
 
 /// Checks that a body is rejected with a message that contains `words`.
 async fn is_invalid(server: &Server, method: &str, path: &str, body: &str, words: &str) {
-    let reply = admin(server, method, path, Some(body)).await;
-    assert_eq!(
-        (reply.status, &*reply.code()),
-        (400, "invalid_request"),
-        "{body}"
-    );
+    let reply = server.admin(method, path, Some(body)).await;
+    assert_eq!(reply.error(), (400, "invalid_request"), "{body}");
     assert!(
         reply.message().contains(words),
         "{body}: {}",
@@ -33,7 +25,7 @@ async fn is_invalid(server: &Server, method: &str, path: &str, body: &str, words
 async fn a_new_licence_key_is_shown_once() {
     let server = Server::start(Answer::Grant).await;
     let body = r#"{"name":"acme team","identity":"acme","limit":1000,"period":"none","expires":"2999-01-31"}"#;
-    let reply = admin(&server, "POST", "/admin/licences", Some(body)).await;
+    let reply = server.admin("POST", "/admin/licences", Some(body)).await;
     assert_eq!(reply.status, 201);
     let issued = reply.json();
     assert_eq!(
@@ -45,7 +37,9 @@ async fn a_new_licence_key_is_shown_once() {
     assert_eq!(SecretKind::LicenceKey.fault(key), None);
 
     // The defaults: a new identity, no limit, monthly periods, no expiry.
-    let issued = admin(&server, "POST", "/admin/licences", Some(r#"{"name":"b"}"#)).await;
+    let issued = server
+        .admin("POST", "/admin/licences", Some(r#"{"name":"b"}"#))
+        .await;
     let identity = issued.json()["identity"].as_str().unwrap().to_owned();
     assert_eq!(identity.len(), "id-".len() + 16);
     assert_eq!(
@@ -89,19 +83,23 @@ async fn invalid_licences() {
 #[tokio::test]
 async fn a_page_of_licences_leads_to_the_next() {
     let server = Server::start(Answer::Grant).await;
-    let page = admin(&server, "GET", "/admin/licences?limit=2", None)
+    let page = server
+        .admin("GET", "/admin/licences?limit=2", None)
         .await
         .json();
     assert_eq!(page["licences"].as_array().unwrap().len(), 2);
     assert_eq!(page["cursor"], "lic_2");
     assert!(page["licences"][0].get("keys").is_none());
-    let last = admin(&server, "GET", "/admin/licences?cursor=lic_4", None)
+    let last = server
+        .admin("GET", "/admin/licences?cursor=lic_4", None)
         .await
         .json();
     assert_eq!(last["licences"][0]["id"], "lic_5");
     assert_eq!(last["cursor"], json!(null));
     for query in ["cursor=5", "limit=0", "limit=1001", "prefix=a"] {
-        let reply = admin(&server, "GET", &format!("/admin/licences?{query}"), None).await;
+        let reply = server
+            .admin("GET", &format!("/admin/licences?{query}"), None)
+            .await;
         assert_eq!(reply.status, 400, "{query}");
     }
 }
@@ -112,7 +110,7 @@ async fn one_licence_its_keys_and_its_usage() {
     for key in 0..10 {
         server.fake.claim(ACME, &key.to_string(), "u");
     }
-    let shown = admin(&server, "GET", "/admin/licences/lic_3", None).await;
+    let shown = server.admin("GET", "/admin/licences/lic_3", None).await;
     assert_eq!(
         shown.json(),
         json!({
@@ -124,7 +122,9 @@ async fn one_licence_its_keys_and_its_usage() {
                 "name": null, "expires": null, "prefix": null, "permissions": ["acquire", "read"]}]
         })
     );
-    let usage = admin(&server, "GET", "/admin/licences/lic_3/usage", None).await;
+    let usage = server
+        .admin("GET", "/admin/licences/lic_3/usage", None)
+        .await;
     assert_eq!(
         usage.json(),
         json!({
@@ -133,12 +133,10 @@ async fn one_licence_its_keys_and_its_usage() {
         })
     );
     for path in ["lic_9", "lic_9/usage", "3", "lic_03"] {
-        let reply = admin(&server, "GET", &format!("/admin/licences/{path}"), None).await;
-        assert_eq!(
-            (reply.status, &*reply.code()),
-            (404, "licence_not_found"),
-            "{path}"
-        );
+        let reply = server
+            .admin("GET", &format!("/admin/licences/{path}"), None)
+            .await;
+        assert_eq!(reply.error(), (404, "licence_not_found"), "{path}");
     }
 }
 
@@ -152,7 +150,7 @@ async fn an_update_changes_the_fields_that_it_has() {
         r#"{"limit":null,"expires":"2999-01-31"}"#,
         r#"{"expires":null,"softFail":true}"#,
     ] {
-        let reply = admin(&server, "PATCH", path, Some(body)).await;
+        let reply = server.admin("PATCH", path, Some(body)).await;
         assert_eq!((reply.status, &*reply.body), (204, ""), "{body}");
         assert_eq!(reply.header("evermind-log-index"), Some("7"));
     }
@@ -202,10 +200,11 @@ async fn invalid_updates() {
             "create another",
         ),
     ] {
-        let outcome = Outcome::Refused(refusal);
-        server.fake.answer(Answer::Outcome(outcome));
-        let reply = admin(&server, "PATCH", "/admin/licences/lic_9", Some(update)).await;
-        assert_eq!((reply.status, &*reply.code()), (status, code));
+        server.fake.answer(refuse(refusal));
+        let reply = server
+            .admin("PATCH", "/admin/licences/lic_9", Some(update))
+            .await;
+        assert_eq!(reply.error(), (status, code));
         assert!(reply.message().contains(words), "{}", reply.message());
     }
 }
@@ -213,19 +212,20 @@ async fn invalid_updates() {
 #[tokio::test]
 async fn a_licence_is_revoked() {
     let server = Server::start(Answer::Grant).await;
-    let reply = admin(&server, "DELETE", "/admin/licences/lic_3", None).await;
+    let reply = server.admin("DELETE", "/admin/licences/lic_3", None).await;
     assert_eq!((reply.status, &*reply.body), (204, ""));
     assert_eq!(server.fake.commands(), ["revoke 3"]);
-    let unknown = Outcome::Refused(Refusal::LicenceNotFound);
-    server.fake.answer(Answer::Outcome(unknown));
-    let reply = admin(&server, "DELETE", "/admin/licences/lic_99", None).await;
-    assert_eq!((reply.status, &*reply.code()), (404, "licence_not_found"));
+    server.fake.answer(refuse(Refusal::LicenceNotFound));
+    let reply = server.admin("DELETE", "/admin/licences/lic_99", None).await;
+    assert_eq!(reply.error(), (404, "licence_not_found"));
 }
 
 #[tokio::test]
 async fn a_key_is_deleted_by_its_id() {
     let server = Server::start(Answer::Grant).await;
-    let reply = admin(&server, "DELETE", "/admin/licences/lic_3/keys/key_12", None).await;
+    let reply = server
+        .admin("DELETE", "/admin/licences/lic_3/keys/key_12", None)
+        .await;
     assert_eq!((reply.status, &*reply.body), (204, ""));
     assert_eq!(server.fake.commands(), ["delete key 12 of 3"]);
     for (path, code) in [
@@ -233,22 +233,22 @@ async fn a_key_is_deleted_by_its_id() {
         ("3/keys/key_12", "licence_not_found"),
     ] {
         let path = format!("/admin/licences/{path}");
-        let reply = admin(&server, "DELETE", &path, None).await;
-        assert_eq!((reply.status, &*reply.code()), (404, code), "{path}");
+        let reply = server.admin("DELETE", &path, None).await;
+        assert_eq!(reply.error(), (404, code), "{path}");
     }
 }
 
 #[tokio::test]
 async fn a_backup_is_sent_as_it_is() {
     let server = Server::start(Answer::Grant).await;
-    let reply = admin(&server, "GET", "/admin/backup", None).await;
+    let reply = server.admin("GET", "/admin/backup", None).await;
     // Chunked encoding (RFC 9112, section 7.1), because the length is not known in advance.
     let chunks = "3\r\nthe\r\n7\r\n backup\r\n0\r\n\r\n";
     assert_eq!((reply.status, &*reply.body), (200, chunks));
     let stopping = Answer::Error(NodeError::Stopping);
     server.fake.answer(stopping);
-    let reply = admin(&server, "GET", "/admin/backup", None).await;
-    assert_eq!((reply.status, &*reply.code()), (503, "stopping"));
+    let reply = server.admin("GET", "/admin/backup", None).await;
+    assert_eq!(reply.error(), (503, "stopping"));
 }
 
 #[tokio::test]
@@ -262,16 +262,12 @@ async fn only_the_admin_token_opens_these_routes() {
     ] {
         for bearer in ["", API_KEY, "fedcba9876543210fedcba9876543210"] {
             let reply = server.call("GET", path, bearer, None).await;
-            assert_eq!(
-                (reply.status, &*reply.code()),
-                (401, "unauthorized"),
-                "{path}"
-            );
+            assert_eq!(reply.error(), (401, "unauthorized"), "{path}");
             assert_eq!(reply.header("www-authenticate"), Some("Bearer"));
         }
     }
     assert!(server.fake.linearizable_reads() == 0 && server.fake.commands().is_empty());
     // The admin token is not an API key.
-    let reply = server.call("GET", "/v1/cluster", ADMIN_TOKEN, None).await;
+    let reply = server.admin("GET", "/v1/cluster", None).await;
     assert_eq!(reply.status, 401);
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use evermind_api::{AuditFile, Limits};
 use evermind_lock::command::Action;
 use evermind_lock::limits::AUDIT_EVENTS_MAX;
-use evermind_lock::outcome::{Outcome, Refusal};
+use evermind_lock::outcome::Refusal;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use tracing::subscriber::DefaultGuard;
 use crate::support::fake::Answer;
 use crate::support::fixtures::TESTS;
 use crate::support::script::LICENCE_KEY;
-use crate::support::server::{ADMIN_TOKEN, BODY, Server, read_to_close, within};
+use crate::support::server::{ADMIN_TOKEN, BODY, Server, read_to_close, refuse, within};
 
 /// Captures the log of this thread, which also runs the server.
 #[derive(Clone, Default)]
@@ -152,7 +152,7 @@ async fn every_change_is_one_line_without_secrets() {
         ),
     ] {
         let before = log.changes().len();
-        let reply = server.call(method, path, ADMIN_TOKEN, body).await;
+        let reply = server.admin(method, path, body).await;
         log.until(before + 1).await;
         let mut expected = json!({
             "level": "INFO", "target": "evermind::audit", "outcome": "done",
@@ -176,19 +176,15 @@ async fn a_change_without_a_known_outcome_is_a_line_too() {
         answer_margin: Duration::from_millis(500),
         ..Limits::default()
     };
-    let server = Server::with(
-        Answer::Outcome(Outcome::Refused(Refusal::LicenceNotFound)),
-        limits,
-    )
-    .await;
+    let server = Server::with(refuse(Refusal::LicenceNotFound), limits).await;
     let path = "/admin/licences/lic_99";
-    server.call("DELETE", path, ADMIN_TOKEN, None).await;
+    server.admin("DELETE", path, None).await;
     log.until(1).await;
     assert_eq!(log.changes()[0]["outcome"], "licence_not_found");
 
     // The client disconnects, and the cluster never decides.
     server.fake.answer(Answer::Wait);
-    let call = server.call("DELETE", path, ADMIN_TOKEN, None);
+    let call = server.admin("DELETE", path, None);
     tokio::select! {
         _ = call => panic!("nothing was decided"),
         () = async {
@@ -208,11 +204,10 @@ async fn a_change_without_a_known_outcome_is_a_line_too() {
 #[tokio::test]
 async fn the_outcome_is_recorded_after_the_client_disconnected() {
     let server = Server::start(Answer::Wait).await;
-    let mut stream = server.connect().await;
     let request = format!(
         "DELETE /admin/locks/acme/k?fencingToken=1 HTTP/1.1\r\nhost: t\r\nauthorization: Bearer {ADMIN_TOKEN}\r\n\r\n"
     );
-    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut stream = server.send(request).await;
     until(|| !server.fake.commands().is_empty()).await;
     stream.shutdown().await.unwrap();
     assert_eq!(read_to_close(&mut stream).await, b"");
@@ -256,9 +251,7 @@ async fn long_names_do_not_displace_other_details() {
         ),
     ] {
         let body = body.map(|body| body.to_string());
-        let reply = server
-            .call(method, &path, ADMIN_TOKEN, body.as_deref())
-            .await;
+        let reply = server.admin(method, &path, body.as_deref()).await;
         assert!(reply.status < 300, "{reply:?}");
         let details = server.fake.audited().pop().unwrap().entry.details;
         assert!(details.as_str().ends_with(&end), "{}", details.as_str());
@@ -272,7 +265,7 @@ async fn refused_requests_are_one_warning_for_each_licence() {
         limit: 7,
         next_period_ms: None,
     };
-    let server = Server::start(Answer::Outcome(Outcome::Refused(quota))).await;
+    let server = Server::start(refuse(quota)).await;
     for _ in 0..20 {
         let reply = server.post("/lock/acquire", BODY).await;
         assert_eq!(reply.status, 402);
@@ -287,9 +280,7 @@ async fn refused_requests_are_one_warning_for_each_licence() {
     assert!(detail.contains("quota of 7"), "{detail}");
 
     // Other refusals are not logged.
-    server
-        .fake
-        .answer(Answer::Outcome(Outcome::Refused(Refusal::NotOwner)));
+    server.fake.answer(refuse(Refusal::NotOwner));
     server.post("/lock/acquire", BODY).await;
     assert_eq!(log.lines("level", "WARN").len(), 1);
 }
@@ -300,22 +291,16 @@ async fn every_change_is_an_event_of_the_cluster_and_lines_of_a_file() {
     let server = Server::audited_by(file.clone(), Answer::Grant).await;
     let path = "/admin/licences/lic_3";
     let body = Some(r#"{"limit":5}"#);
-    let done = server.call("PATCH", path, ADMIN_TOKEN, body).await;
+    let done = server.admin("PATCH", path, body).await;
     let body = Some(r#"{"name":"a"}"#);
-    server
-        .call("POST", "/admin/licences", ADMIN_TOKEN, body)
-        .await;
-    server
-        .fake
-        .answer(Answer::Outcome(Outcome::Refused(Refusal::LicenceNotFound)));
-    server.call("DELETE", path, ADMIN_TOKEN, None).await;
+    server.admin("POST", "/admin/licences", body).await;
+    server.fake.answer(refuse(Refusal::LicenceNotFound));
+    server.admin("DELETE", path, None).await;
     while file.lines().len() < 6 {
         tokio::task::yield_now().await;
     }
 
-    let page = server
-        .call("GET", "/admin/audit?after=0", ADMIN_TOKEN, None)
-        .await;
+    let page = server.admin("GET", "/admin/audit?after=0", None).await;
     let expected = json!({
         "id": 1, "time": "2033-05-18T03:33:20Z", "by": "admin", "address": "127.0.0.1",
         "requestId": done.header("x-request-id"), "action": "update-licence",
@@ -334,10 +319,8 @@ async fn every_change_is_an_event_of_the_cluster_and_lines_of_a_file() {
     assert_eq!(done["requestId"], begun["requestId"]);
 
     // A client's cursor can be ahead of the log after a restore from an older backup.
-    let ahead = server
-        .call("GET", "/admin/audit?after=9", ADMIN_TOKEN, None)
-        .await;
-    assert_eq!((ahead.status, &*ahead.code()), (400, "invalid_request"));
+    let ahead = server.admin("GET", "/admin/audit?after=9", None).await;
+    assert_eq!(ahead.error(), (400, "invalid_request"));
 
     // Fill the log until events 1 and 2 are dropped. A table with many locks is faster, because it
     // skips the invariant check after each entry.
@@ -346,11 +329,9 @@ async fn every_change_is_an_event_of_the_cluster_and_lines_of_a_file() {
     for _ in 3..AUDIT_EVENTS_MAX + 2 {
         server.fake.apply(Action::BeginAudit(entry.clone()));
     }
-    let dropped = server
-        .call("GET", "/admin/audit?after=1", ADMIN_TOKEN, None)
-        .await;
-    assert_eq!((dropped.status, &*dropped.code()), (410, "audit_dropped"));
-    let message = dropped.json()["message"].as_str().unwrap().to_owned();
+    let dropped = server.admin("GET", "/admin/audit?after=1", None).await;
+    assert_eq!(dropped.error(), (410, "audit_dropped"));
+    let message = dropped.message();
     assert!(message.contains("after=2"), "{message}");
 }
 
@@ -360,8 +341,8 @@ async fn nothing_is_changed_while_the_file_cannot_be_written() {
     file.0.lock().unwrap().take();
     let server = Server::audited_by(file, Answer::Grant).await;
     let path = "/admin/licences/lic_3";
-    let refused = server.call("DELETE", path, ADMIN_TOKEN, None).await;
-    assert_eq!((refused.status, &*refused.code()), (503, "not_ready"));
+    let refused = server.admin("DELETE", path, None).await;
+    assert_eq!(refused.error(), (503, "not_ready"));
     assert!(server.fake.commands().is_empty() && server.fake.audited().is_empty());
     assert_eq!(server.post("/lock/acquire", BODY).await.status, 200);
 }

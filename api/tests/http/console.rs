@@ -22,11 +22,14 @@ async fn send(server: &Server, head: &str, more: &str, body: &str) -> (u16, Stri
     (status, text)
 }
 
+async fn status_of(server: &Server, head: &str, more: &str) -> u16 {
+    send(server, head, more, "").await.0
+}
+
 #[tokio::test]
 async fn the_page_loads_its_files_from_this_server() {
     let server = Server::start(Answer::Grant).await;
-    let (status, _) = send(&server, "GET /console", "", "").await;
-    assert_eq!(status, 308);
+    assert_eq!(status_of(&server, "GET /console", "").await, 308);
     let (status, page) = send(&server, "GET /console/", "", "").await;
     assert_eq!(status, 200);
     assert!(
@@ -52,7 +55,7 @@ async fn the_page_loads_its_files_from_this_server() {
         at += 1;
     }
     assert_eq!(files.len(), 11, "{files:?}");
-    assert_eq!(send(&server, "GET /console/other.js", "", "").await.0, 404);
+    assert_eq!(status_of(&server, "GET /console/other.js", "").await, 404);
 }
 
 #[tokio::test]
@@ -74,23 +77,12 @@ async fn a_browser_logs_in_with_a_key_or_a_token() {
         let (_, cookie) = reply.split_once("set-cookie: ").unwrap();
         let cookie = cookie.split(';').next().unwrap();
         let with = format!("{FROM}cookie: {cookie}\r\n");
-        assert_eq!(
-            send(&server, &format!("GET {path}"), &with, "").await.0,
-            200
-        );
+        let (read, log_out) = (format!("GET {path}"), "DELETE /console/session");
+        assert_eq!(status_of(&server, &read, &with).await, 200);
         let alone = format!("cookie: {cookie}\r\n");
-        assert_eq!(
-            send(&server, &format!("GET {path}"), &alone, "").await.0,
-            401
-        );
-        assert_eq!(
-            send(&server, "DELETE /console/session", &with, "").await.0,
-            204
-        );
-        assert_eq!(
-            send(&server, &format!("GET {path}"), &with, "").await.0,
-            401
-        );
+        assert_eq!(status_of(&server, &read, &alone).await, 401);
+        assert_eq!(status_of(&server, log_out, &with).await, 204);
+        assert_eq!(status_of(&server, &read, &with).await, 401);
     }
     // Logging out closes the browser's event streams.
     let body = json!({ "secret": ADMIN_TOKEN }).to_string();

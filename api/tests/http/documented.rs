@@ -228,7 +228,7 @@ async fn exactly_the_documented_operations_exist() {
     let server = Server::start(Answer::Grant).await;
     for (path, item) in paths {
         // The response to an unsupported method lists the supported ones.
-        let reply = server.call("OPTIONS", path, ADMIN_TOKEN, None).await;
+        let reply = server.admin("OPTIONS", path, None).await;
         let methods: BTreeSet<String> = reply
             .header("allow")
             .unwrap()
@@ -280,9 +280,17 @@ async fn exactly_the_required_parameters_are_marked_required() {
     }
 }
 
+/// Returns the credential that a path needs in the `Authorization` header, if any.
+fn bearer_for(path: &str) -> &'static str {
+    match path.split('/').nth(1) {
+        Some("admin") => ADMIN_TOKEN,
+        Some("lock" | "v1") => API_KEY,
+        _ => "",
+    }
+}
+
 /// Includes optional properties, which [`check`] allows to be absent.
 #[tokio::test]
-#[allow(clippy::too_many_lines, reason = "a table of requests")]
 async fn successful_responses_have_every_documented_property() {
     let server = Server::start(Answer::Apply).await;
     for acquire in [
@@ -295,96 +303,65 @@ async fn successful_responses_have_every_documented_property() {
         assert_eq!(server.post("/lock/acquire", acquire).await.status, 200);
     }
     server.fake.advance(2);
-    let licence = r#"{"name":"a"}"#;
     let mut seen: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    for (method, path, bearer, body, name) in [
+    for (request, body, name) in [
         (
-            "POST",
-            "/lock/acquire",
-            API_KEY,
-            Some(r#"{"key":"shared","mode":"shared"}"#),
+            "POST /lock/acquire",
+            r#"{"key":"shared","mode":"shared"}"#,
             "AcquireResponse",
         ),
         (
-            "POST",
-            "/lock/extend",
-            API_KEY,
-            Some(r#"{"keys":["l","m"],"uuid":"u","extendBy":1}"#),
+            "POST /lock/extend",
+            r#"{"keys":["l","m"],"uuid":"u","extendBy":1}"#,
             "ExtendResponse",
         ),
         (
-            "POST",
-            "/lock/release",
-            API_KEY,
-            Some(r#"{"keys":["l","m"],"uuid":"u"}"#),
+            "POST /lock/release",
+            r#"{"keys":["l","m"],"uuid":"u"}"#,
             "ReleaseResponse",
         ),
+        ("POST /v1/sessions", r#"{"ttl":5000}"#, "SessionResponse"),
+        ("GET /v1/locks", "", "LocksPage"),
+        ("GET /v1/locks/k", "", "LockView"),
+        ("GET /v1/locks/semaphore", "", "LockView"),
+        ("GET /v1/locks/shared", "", "LockView"),
         (
-            "POST",
-            "/v1/sessions",
-            API_KEY,
-            Some(r#"{"ttl":5000}"#),
-            "SessionResponse",
-        ),
-        ("GET", "/v1/locks", API_KEY, None, "LocksPage"),
-        ("GET", "/v1/locks/k", API_KEY, None, "LockView"),
-        ("GET", "/v1/locks/semaphore", API_KEY, None, "LockView"),
-        ("GET", "/v1/locks/shared", API_KEY, None, "LockView"),
-        (
-            "POST",
-            "/lock/extend",
-            API_KEY,
-            Some(r#"{"key":"shared","uuid":"u","extendBy":1}"#),
+            "POST /lock/extend",
+            r#"{"key":"shared","uuid":"u","extendBy":1}"#,
             "ExtendResponse",
         ),
-        ("GET", "/v1/locks/delayed", API_KEY, None, "LockView"),
-        ("GET", "/v1/locks/several", API_KEY, None, "LockView"),
+        ("GET /v1/locks/delayed", "", "LockView"),
+        ("GET /v1/locks/several", "", "LockView"),
         (
-            "DELETE",
-            "/admin/locks/tests/k?fencingToken=1",
-            ADMIN_TOKEN,
-            None,
+            "DELETE /admin/locks/tests/k?fencingToken=1",
+            "",
             "ForceReleaseResponse",
         ),
-        ("GET", "/v1/cluster", API_KEY, None, "ClusterStatus"),
-        ("GET", "/v1/optimize", API_KEY, None, "RetryCosts"),
-        ("GET", "/v1/stats/keys", API_KEY, None, "LockStatistics"),
-        ("GET", "/v1/stats/arrivals?key=k", API_KEY, None, "Arrivals"),
-        ("GET", "/livez", "", None, "Liveness"),
-        ("GET", "/readyz", "", None, "Readiness"),
+        ("GET /v1/cluster", "", "ClusterStatus"),
+        ("GET /v1/optimize", "", "RetryCosts"),
+        ("GET /v1/stats/keys", "", "LockStatistics"),
+        ("GET /v1/stats/arrivals?key=k", "", "Arrivals"),
+        ("GET /livez", "", "Liveness"),
+        ("GET /readyz", "", "Readiness"),
         (
-            "POST",
-            "/api-key",
-            "",
-            Some(r#"{"licenceKey":"evl_right"}"#),
+            "POST /api-key",
+            r#"{"licenceKey":"evl_right"}"#,
             "ApiKeyResponse",
         ),
         (
-            "POST",
-            "/admin/licences",
-            ADMIN_TOKEN,
-            Some(licence),
+            "POST /admin/licences",
+            r#"{"name":"a"}"#,
             "CreateLicenceResponse",
         ),
-        (
-            "POST",
-            "/admin/cluster/tokens",
-            ADMIN_TOKEN,
-            Some("{}"),
-            "JoinTokenResponse",
-        ),
-        ("GET", "/admin/cluster", ADMIN_TOKEN, None, "ClusterStatus"),
-        ("GET", "/admin/licences", ADMIN_TOKEN, None, "LicencesPage"),
-        ("GET", "/admin/licences/lic_1", ADMIN_TOKEN, None, "Licence"),
-        (
-            "GET",
-            "/admin/licences/lic_1/usage",
-            ADMIN_TOKEN,
-            None,
-            "Usage",
-        ),
+        ("POST /admin/cluster/tokens", "{}", "JoinTokenResponse"),
+        ("GET /admin/cluster", "", "ClusterStatus"),
+        ("GET /admin/licences", "", "LicencesPage"),
+        ("GET /admin/licences/lic_1", "", "Licence"),
+        ("GET /admin/licences/lic_1/usage", "", "Usage"),
     ] {
-        let reply = server.call(method, path, bearer, body).await;
+        let (method, path) = request.split_once(' ').unwrap();
+        let body = (!body.is_empty()).then_some(body);
+        let reply = server.call(method, path, bearer_for(path), body).await;
         let shown = format!("{method} {path}: {reply:?}");
         assert!(reply.status < 300, "{shown}");
         let answer = reply.json();
@@ -405,50 +382,31 @@ async fn successful_responses_have_every_documented_property() {
 #[tokio::test]
 async fn bounds_are_where_they_are_documented() {
     let server = Server::start(Answer::Grant).await;
-    for (path, bearer, name, plain) in [
+    for (path, name, plain) in [
         // The limit on the waiting window is lower than the product of the limits on its fields.
         (
             "/lock/acquire",
-            API_KEY,
             "AcquireRequest",
             json!({"key": "k", "retryAttempts": 1, "retryDelay": 0, "lease": 1}),
         ),
         (
             "/lock/extend",
-            API_KEY,
             "ExtendRequest",
             json!({"key": "k", "uuid": "u", "extendBy": 1}),
         ),
         (
             "/lock/release",
-            API_KEY,
             "ReleaseRequest",
             json!({"key": "k", "uuid": "u"}),
         ),
-        (
-            "/v1/sessions",
-            API_KEY,
-            "SessionRequest",
-            json!({"ttl": 1_000}),
-        ),
+        ("/v1/sessions", "SessionRequest", json!({"ttl": 1_000})),
         (
             "/admin/licences",
-            ADMIN_TOKEN,
             "CreateLicenceRequest",
             json!({"name": "n"}),
         ),
-        (
-            "/admin/cluster/tokens",
-            ADMIN_TOKEN,
-            "JoinTokenRequest",
-            json!({}),
-        ),
-        (
-            "/admin/cluster/leader",
-            ADMIN_TOKEN,
-            "LeaderRequest",
-            json!({}),
-        ),
+        ("/admin/cluster/tokens", "JoinTokenRequest", json!({})),
+        ("/admin/cluster/leader", "LeaderRequest", json!({})),
     ] {
         let schema = &VALUE["components"]["schemas"][name];
         let ask = async |field: &str, value: Value| {
@@ -467,10 +425,10 @@ async fn bounds_are_where_they_are_documented() {
                 body.as_object_mut().unwrap().remove("lease");
             }
             let reply = server
-                .call("POST", path, bearer, Some(&body.to_string()))
+                .call("POST", path, bearer_for(path), Some(&body.to_string()))
                 .await;
             // A valid node id need not belong to a member.
-            reply.status < 300 || reply.code() == "member_not_found"
+            reply.status < 300 || reply.code == "member_not_found"
         };
         for (field, written) in schema["properties"].as_object().unwrap() {
             let shown = format!("{name} {field}");

@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
-use evermind_api::Limits;
 use evermind_lock::claim::LockMode;
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, WaitEnd};
 use evermind_lock::names::{IdentityId, Key, Metadata, Owner, Resource};
 use evermind_lock::outcome::HeldReason;
 use evermind_raft::api::NodeError;
 use serde_json::json;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 use crate::support::fake::{Answer, Fake};
 use crate::support::fixtures::TESTS;
 use crate::support::script::API_KEY;
-use crate::support::server::{ADMIN_TOKEN, Server, read_to_close, short, within};
+use crate::support::server::{Server, read_to_close, short, within};
 
 /// Appends an event of `tests`, the identity of [`API_KEY`].
 fn happens(fake: &Fake, log_index: u64, key: &str, change: LockChange) {
@@ -45,10 +44,15 @@ fn happens_to(fake: &Fake, log_index: u64, identity: &str, key: &str, change: Lo
 }
 
 async fn open(server: &Server, path: &str, lines: &str) -> TcpStream {
-    let mut stream = server.connect().await;
     let head =
         format!("GET {path} HTTP/1.1\r\nhost: t\r\nauthorization: Bearer {API_KEY}\r\n{lines}\r\n");
-    stream.write_all(head.as_bytes()).await.unwrap();
+    server.send(head).await
+}
+
+/// Opens a stream, and reads it up to its first `progress` event.
+async fn watch(server: &Server, path: &str) -> TcpStream {
+    let mut stream = open(server, path, "").await;
+    read_until(&mut stream, "progress").await;
     stream
 }
 
@@ -134,7 +138,7 @@ async fn a_snapshot_comes_before_the_changes() {
     // More than 4 MiB of locks.
     (0..7_000).for_each(|key| server.fake.claim(TESTS, &format!("many{key:500}"), "u"));
     let many = server.get("/v1/events?snapshot=true&prefix=many").await;
-    assert_eq!((many.status, many.code().as_str()), (429, "limit_reached"));
+    assert_eq!(many.error(), (429, "limit_reached"));
     let state = server.fake.state.borrow();
     let limits: Vec<_> = state.listings.iter().map(|listing| listing.limit).collect();
     assert_eq!(limits, [usize::MAX, 1, usize::MAX]);
@@ -157,7 +161,7 @@ async fn a_request_can_wait_for_events() {
     assert_eq!(reply.json()["events"][1], json!(null));
 
     let path = "/admin/events?wait=0&after=c1c1c1c1-10";
-    let reply = server.call("GET", path, ADMIN_TOKEN, None).await;
+    let reply = server.admin("GET", path, None).await;
     assert_eq!(reply.json()["events"][0]["identity"], "tests");
 }
 
@@ -166,7 +170,7 @@ async fn unavailable_cursors_and_invalid_parameters_are_refused() {
     let server = Server::start(Answer::Grant).await;
     for gone in ["c1c1c1c1-3", "c2c2c2c2-9"] {
         let reply = server.get(&format!("/v1/events?after={gone}")).await;
-        assert_eq!((reply.status, reply.code().as_str()), (410, "cursor_gone"));
+        assert_eq!(reply.error(), (410, "cursor_gone"));
     }
     happens(&server.fake, 12, "k", LockChange::Released(1));
     let gone = server.get("/v1/events?after=c1c1c1c1-3").await.json();
@@ -185,19 +189,14 @@ async fn unavailable_cursors_and_invalid_parameters_are_refused() {
         "key=",
     ] {
         let reply = server.get(&format!("/v1/events?{wrong}")).await;
-        assert_eq!(
-            (reply.status, reply.code().as_str()),
-            (400, "invalid_request"),
-            "{wrong}"
-        );
+        assert_eq!(reply.error(), (400, "invalid_request"), "{wrong}");
     }
 }
 
 #[tokio::test]
 async fn a_stream_ends_with_its_api_key() {
     let server = Server::start(Answer::Grant).await;
-    let mut stream = open(&server, "/v1/events", "").await;
-    read_until(&mut stream, "progress").await;
+    let mut stream = watch(&server, "/v1/events").await;
     server.fake.revoke_licences();
     happens(&server.fake, 10, "k", LockChange::Granted(4, None));
     // The last chunk is empty, and the connection can be used again.
@@ -209,8 +208,7 @@ async fn a_stream_ends_with_its_api_key() {
 #[tokio::test]
 async fn a_quiet_stream_stays_open_and_ends_first_in_a_shutdown() {
     let mut server = Server::with(Answer::Grant, short()).await;
-    let mut stream = open(&server, "/v1/events", "").await;
-    read_until(&mut stream, "progress").await;
+    let mut stream = watch(&server, "/v1/events").await;
     // Longer than an idle connection may live.
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     happens(&server.fake, 10, "k", LockChange::Granted(4, None));
@@ -228,13 +226,8 @@ async fn a_quiet_stream_stays_open_and_ends_first_in_a_shutdown() {
 
 #[tokio::test]
 async fn a_stream_keeps_its_connection_when_others_need_one() {
-    let limits = Limits {
-        connections_max: 2,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Grant, limits).await;
-    let mut stream = open(&server, "/v1/events", "").await;
-    read_until(&mut stream, "progress").await;
+    let server = Server::with_slots(Answer::Grant, 2).await;
+    let mut stream = watch(&server, "/v1/events").await;
     for _ in 0..4 {
         assert_eq!(server.get("/v1/locks/k").await.status, 200);
     }
@@ -245,8 +238,7 @@ async fn a_stream_keeps_its_connection_when_others_need_one() {
 #[tokio::test]
 async fn the_client_of_a_quiet_lock_gets_a_newer_cursor_while_others_fill_the_log() {
     let server = Server::start(Answer::Grant).await;
-    let mut stream = open(&server, "/v1/events?key=mine", "").await;
-    read_until(&mut stream, "progress").await;
+    let mut stream = watch(&server, "/v1/events?key=mine").await;
     let waiting = server.get("/v1/events?key=mine&wait=60000&after=c1c1c1c1-9");
     let others = async {
         for index in 10..40_000 {
@@ -264,8 +256,7 @@ async fn the_client_of_a_quiet_lock_gets_a_newer_cursor_while_others_fill_the_lo
 #[tokio::test]
 async fn events_of_other_types_do_not_postpone_a_newer_cursor() {
     let server = Server::start(Answer::Grant).await;
-    let mut stream = open(&server, "/v1/events?types=expired", "").await;
-    read_until(&mut stream, "progress").await;
+    let mut stream = watch(&server, "/v1/events?types=expired").await;
     let waiting = server.get("/v1/events?types=expired&wait=60000&after=c1c1c1c1-9");
     let others = async {
         for index in 10..21_000 {
@@ -285,19 +276,17 @@ async fn events_of_other_types_do_not_postpone_a_newer_cursor() {
 #[tokio::test]
 async fn a_node_without_a_leader_closes_its_streams() {
     let server = Server::start(Answer::Grant).await;
-    let mut stream = open(&server, "/v1/events", "").await;
-    read_until(&mut stream, "progress").await;
+    let mut stream = watch(&server, "/v1/events").await;
     server.fake.answer(Answer::Error(NodeError::Unknown));
     let reply = server.get("/v1/events?wait=60000").await;
-    assert_eq!((reply.status, reply.code().as_str()), (503, "not_ready"));
+    assert_eq!(reply.error(), (503, "not_ready"));
     read_until(&mut stream, "0\r\n\r\n").await;
 }
 
 #[tokio::test]
 async fn a_client_that_reads_too_slowly_learns_that_it_missed_events() {
     let server = Server::start(Answer::Grant).await;
-    let mut stream = open(&server, "/v1/events", "").await;
-    read_until(&mut stream, "progress").await;
+    let mut stream = watch(&server, "/v1/events").await;
     // More events than the node buffers, before the stream can read any.
     for index in 10..70_000 {
         happens(&server.fake, index, "k", LockChange::Released(index));
@@ -311,8 +300,7 @@ async fn a_client_that_stops_reading_resumes_without_a_gap() {
     use tokio::io::{AsyncBufReadExt as _, BufReader};
 
     let server = Server::start(Answer::Grant).await;
-    let mut stream = open(&server, "/v1/events", "").await;
-    read_until(&mut stream, "progress").await;
+    let stream = watch(&server, "/v1/events").await;
     // 12 MB: more than the socket buffer, but less than the node's event buffer.
     let (key, mut tokens) = ("k".repeat(500), 10..20_000);
     for index in tokens.clone() {

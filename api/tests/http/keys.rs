@@ -3,12 +3,12 @@
 use std::num::NonZeroU32;
 
 use evermind_api::{Limits, SecretKind};
-use evermind_lock::outcome::{Limit, Outcome, Refusal};
+use evermind_lock::outcome::{Limit, Refusal};
 use serde_json::json;
 
 use crate::support::fake::{Answer, Fake};
 use crate::support::script::LICENCE_KEY;
-use crate::support::server::{Reply, Server};
+use crate::support::server::{Reply, Server, refuse};
 
 const RIGHT: &str = r#"{"licenceKey":"evl_right"}"#;
 const DELETE: &str = r#"{"licenceKey":"evl_right","apiKey":"evk_any"}"#;
@@ -57,7 +57,7 @@ async fn an_unknown_licence_proposes_nothing() {
     ] {
         let body = json!({ "licenceKey": key, "apiKey": "evk_any" }).to_string();
         let reply = delete(&server, &body).await;
-        assert_eq!((reply.status, &*reply.code()), (401, "licence_inactive"));
+        assert_eq!(reply.error(), (401, "licence_inactive"));
         assert_eq!(reply.header("www-authenticate"), Some("Bearer"));
         assert!(reply.message().contains(words), "{}", reply.message());
         assert!(!reply.body.contains(key), "a key is never repeated");
@@ -65,7 +65,7 @@ async fn an_unknown_licence_proposes_nothing() {
     for deactivate in [Fake::expire_licences, Fake::revoke_licences] {
         deactivate(&server.fake);
         let reply = create(&server, RIGHT).await;
-        assert_eq!((reply.status, &*reply.code()), (403, "licence_inactive"));
+        assert_eq!(reply.error(), (403, "licence_inactive"));
     }
     assert!(server.fake.commands().is_empty());
 }
@@ -83,11 +83,9 @@ async fn refusals_of_the_table() {
             "limit_reached",
         ),
     ] {
-        server
-            .fake
-            .answer(Answer::Outcome(Outcome::Refused(refusal)));
+        server.fake.answer(refuse(refusal));
         for reply in [create(&server, RIGHT).await, delete(&server, DELETE).await] {
-            assert_eq!((reply.status, &*reply.code()), (status, code));
+            assert_eq!(reply.error(), (status, code));
             assert_eq!(
                 reply.header("content-type"),
                 Some("application/problem+json")
@@ -95,10 +93,9 @@ async fn refusals_of_the_table() {
         }
     }
     let soft = r#"{"licenceKey":"evl_right","apiKey":"evk_any","softFail":true}"#;
-    let not_found = Outcome::Refused(Refusal::ApiKeyNotFound);
-    server.fake.answer(Answer::Outcome(not_found));
+    server.fake.answer(refuse(Refusal::ApiKeyNotFound));
     let reply = delete(&server, soft).await;
-    assert_eq!((reply.status, &*reply.code()), (200, "api_key_not_found"));
+    assert_eq!(reply.error(), (200, "api_key_not_found"));
 }
 
 #[tokio::test]
@@ -124,11 +121,7 @@ async fn bad_bodies() {
         ),
     ] {
         let reply = create(&server, body).await;
-        assert_eq!(
-            (reply.status, &*reply.code()),
-            (400, "invalid_request"),
-            "{body}"
-        );
+        assert_eq!(reply.error(), (400, "invalid_request"), "{body}");
         assert!(reply.message().contains(words), "{}", reply.message());
         assert!(!reply.message().contains("12345678"), "{}", reply.message());
     }
@@ -155,7 +148,7 @@ async fn the_key_routes_are_limited_by_address() {
         }
     }
     let refused = refused.expect("20 requests take less than 10 s");
-    assert_eq!((refused.status, &*refused.code()), (429, "rate_limited"));
+    assert_eq!(refused.error(), (429, "rate_limited"));
     assert_eq!(refused.header("retry-after"), Some("1"));
     assert_eq!(
         refused.header("ratelimit-policy"),
@@ -190,7 +183,7 @@ async fn each_licence_has_the_configured_rate() {
     while reply.status == 200 {
         reply = server.post("/lock/acquire", soft).await;
     }
-    assert_eq!((reply.status, &*reply.code()), (429, "rate_limited"));
+    assert_eq!(reply.error(), (429, "rate_limited"));
     assert_eq!(
         reply.header("ratelimit-policy"),
         Some("\"licence\";q=2;w=1")
@@ -220,16 +213,16 @@ async fn an_inactive_licence_is_reported_after_the_body_and_can_be_softened() {
     let server = Server::start(Answer::Grant).await;
     server.fake.revoke_licences();
     let reply = server.post("/lock/acquire", r#"{"key":"k"}"#).await;
-    assert_eq!((reply.status, &*reply.code()), (403, "licence_inactive"));
+    assert_eq!(reply.error(), (403, "licence_inactive"));
     assert_eq!(reply.json()["acquired"], false);
     assert_eq!(reply.json()["config"]["key"], "k");
     let reply = server
         .post("/lock/release", r#"{"key":"k","uuid":"u","softFail":true}"#)
         .await;
-    assert_eq!((reply.status, &*reply.code()), (200, "licence_inactive"));
+    assert_eq!(reply.error(), (200, "licence_inactive"));
     assert_eq!(server.get("/v1/locks/k").await.status, 403);
     assert_eq!(server.fake.ends().begun, 0, "nothing was proposed");
     // A licence key is not an API key.
     let licence = server.call("GET", "/v1/cluster", LICENCE_KEY, None).await;
-    assert_eq!((licence.status, &*licence.code()), (401, "unauthorized"));
+    assert_eq!(licence.error(), (401, "unauthorized"));
 }

@@ -1,12 +1,12 @@
 //! Owner labels, waiter lists, forced releases, evictions and semaphore limits.
 
-use evermind_lock::outcome::{CurrentGrant, HeldReason, Outcome, Refusal};
+use evermind_lock::outcome::{CurrentGrant, HeldReason, Refusal};
 use serde_json::json;
 
 use crate::support::fake::Answer;
 use crate::support::fixtures::ACME;
 use crate::support::script::API_KEY;
-use crate::support::server::{ADMIN_TOKEN, Server};
+use crate::support::server::{Server, refuse};
 
 #[tokio::test]
 async fn a_refused_client_learns_who_holds_the_lock() {
@@ -19,7 +19,7 @@ async fn a_refused_client_learns_who_holds_the_lock() {
             waiting: 2,
         }),
     };
-    let server = Server::start(Answer::Outcome(Outcome::Refused(refusal))).await;
+    let server = Server::start(refuse(refusal)).await;
     let reply = server.post("/lock/acquire", r#"{"key":"k"}"#).await;
     let holder = json!({
         "expiresIn": 900, "fencingToken": 1, "waiting": 2, "owner": "ann@desk:12", "metadata": { "job": 7 },
@@ -49,11 +49,7 @@ async fn an_acquire_can_have_an_owner_and_metadata() {
         let reply = server
             .post("/lock/acquire", &format!(r#"{{"key":"k",{wrong}}}"#))
             .await;
-        assert_eq!(
-            (reply.status, reply.code().as_str()),
-            (400, "invalid_request"),
-            "{wrong}"
-        );
+        assert_eq!(reply.error(), (400, "invalid_request"), "{wrong}");
     }
 }
 
@@ -65,22 +61,18 @@ async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
     }
     server.fake.advance(1_500);
     let lock = "/admin/locks/acme/a%2Fb";
-    assert_eq!(
-        server.call("GET", lock, ADMIN_TOKEN, None).await.json()["key"],
-        "a/b"
-    );
+    assert_eq!(server.admin("GET", lock, None).await.json()["key"], "a/b");
     let waiters = server
-        .call("GET", &format!("{lock}/waiters?limit=1"), ADMIN_TOKEN, None)
+        .admin("GET", &format!("{lock}/waiters?limit=1"), None)
         .await;
     assert_eq!(
         waiters.body,
         r#"{"waiters":[{"ticket":1,"waited":1500,"fifo":true,"connected":true,"owner":"ann@desk:12","metadata":{"job":7}}],"cursor":"1"}"#
     );
     let released = server
-        .call(
+        .admin(
             "DELETE",
             &format!("{lock}?fencingToken=42&reason=it+hangs"),
-            ADMIN_TOKEN,
             None,
         )
         .await;
@@ -89,7 +81,7 @@ async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
         r#"{"released":true,"fencingToken":42,"owner":"bob"}"#
     );
     let evicted = server
-        .call("DELETE", &format!("{lock}/waiters/8"), ADMIN_TOKEN, None)
+        .admin("DELETE", &format!("{lock}/waiters/8"), None)
         .await;
     assert_eq!(evicted.status, 204);
     assert_eq!(
@@ -114,7 +106,7 @@ async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
         "/admin/locks/a%20b/k",
     ] {
         assert_eq!(
-            server.call("DELETE", path, ADMIN_TOKEN, None).await.status,
+            server.admin("DELETE", path, None).await.status,
             400,
             "{path}"
         );
@@ -127,11 +119,7 @@ async fn an_api_key_needs_a_permission_to_force_a_release() {
     assert_eq!(server.get("/v1/locks/k/waiters").await.status, 200);
     for path in ["/v1/locks/k?fencingToken=42", "/v1/locks/k/waiters/8"] {
         let reply = server.call("DELETE", path, API_KEY, None).await;
-        assert_eq!(
-            (reply.status, reply.code().as_str()),
-            (403, "forbidden"),
-            "{path}"
-        );
+        assert_eq!(reply.error(), (403, "forbidden"), "{path}");
     }
     assert_eq!(server.fake.commands(), [""; 0]);
 }
@@ -140,9 +128,7 @@ async fn an_api_key_needs_a_permission_to_force_a_release() {
 async fn a_semaphore_limit_can_be_changed() {
     let server = Server::start(Answer::Grant).await;
     let pool = "/admin/locks/acme/pool";
-    let changed = server
-        .call("PATCH", pool, ADMIN_TOKEN, Some(r#"{"limit":3}"#))
-        .await;
+    let changed = server.admin("PATCH", pool, Some(r#"{"limit":3}"#)).await;
     assert_eq!(
         (changed.status, changed.body.as_str()),
         (200, r#"{"key":"pool","limit":3,"permitsInUse":5}"#)
@@ -153,7 +139,7 @@ async fn a_semaphore_limit_can_be_changed() {
         r#"{"limit":1000001}"#,
         r#"{"limit":null}"#,
     ] {
-        let refused = server.call("PATCH", pool, ADMIN_TOKEN, Some(wrong)).await;
+        let refused = server.admin("PATCH", pool, Some(wrong)).await;
         assert_eq!(refused.status, 400, "{wrong}");
     }
     let forbidden = server
@@ -174,7 +160,7 @@ async fn the_response_has_the_pinned_limit() {
     let server = Server::start(Answer::Apply).await;
     let limit = Some(r#"{"limit":8}"#);
     server
-        .call("PATCH", "/admin/locks/tests/pinned", ADMIN_TOKEN, limit)
+        .admin("PATCH", "/admin/locks/tests/pinned", limit)
         .await;
     for (key, limit) in [("pinned", 8), ("other", 3)] {
         let body = format!(r#"{{"key":"{key}","limit":3,"permits":2}}"#);
@@ -189,10 +175,7 @@ async fn the_reason_of_a_forced_release_can_be_in_the_body() {
     let path = "/admin/locks/acme/k?fencingToken=42";
     for (body, status) in [(r#"{"reason":"it hangs"}"#, 200), (r#"{"why":"x"}"#, 400)] {
         assert_eq!(
-            server
-                .call("DELETE", path, ADMIN_TOKEN, Some(body))
-                .await
-                .status,
+            server.admin("DELETE", path, Some(body)).await.status,
             status
         );
     }

@@ -10,7 +10,7 @@ use evermind_raft::api::NodeError;
 use serde_json::{Value, json};
 
 use crate::support::fake::{Answer, WALL_MS};
-use crate::support::server::{Reply, Server, right_headers};
+use crate::support::server::{Reply, Server, refuse, right_headers};
 
 const ACQUIRE: (&str, &str) = (
     "/lock/acquire",
@@ -153,17 +153,13 @@ type Row = (
     &'static str,
 );
 
-fn refused(refusal: Refusal) -> Answer {
-    Answer::Outcome(Outcome::Refused(refusal))
-}
-
 fn held(reason: HeldReason, expires_in_ms: u64) -> Answer {
     let current = Some(CurrentGrant {
         fencing_token: 41,
         expires_in_ms,
         waiting: 3,
     });
-    refused(Refusal::LockHeld {
+    refuse(Refusal::LockHeld {
         reason,
         attempts: 6,
         current,
@@ -174,27 +170,27 @@ fn held(reason: HeldReason, expires_in_ms: u64) -> Answer {
 fn rows() -> Vec<Row> {
     let no_leader = NodeError::NoLeader { retry_after: Duration::from_millis(1_001) };
     vec![
-        (refused(Refusal::NotOwner), 409, "not_owner", true, None, "another uuid"),
-        (refused(Refusal::LockNotFound), 404, "lock_not_found", true, None, "not held"),
-        (refused(Refusal::ExtendPastLimit { left_ms: 86_399_000 }), 400, "invalid_request", true, None, "extendBy would extend the lease beyond 86400000 ms (24 h): 86399000 ms are left now, so at most 1000"),
-        (refused(Refusal::Unauthorized), 401, "unauthorized", false, None, "API key"),
-        (refused(Refusal::LicenceInactive), 403, "licence_inactive", true, None, "expired or was revoked"),
-        (refused(Refusal::QuotaExceeded { limit: 9, next_period_ms: None }), 402, "quota_exceeded", true, None, "quota of 9 attempts is used up; it is never renewed"),
-        (refused(Refusal::QuotaExceeded { limit: 9, next_period_ms: Some(0) }), 402, "quota_exceeded", true, Some("1"), "it is renewed at 1970-01-01T00:00:00Z"),
-        (refused(Refusal::QuotaExceeded { limit: 9, next_period_ms: Some(WALL_MS + 90_000) }), 402, "quota_exceeded", true, Some("90"), "it is renewed at 2033-05-18T03:34:50Z"),
-        (refused(Refusal::KeyRevoked { reason: RevokeReason::KeyDeleted, attempts: 0 }), 401, "unauthorized", false, None, "was deleted while"),
-        (refused(Refusal::KeyRevoked { reason: RevokeReason::LicenceInactive, attempts: 0 }), 403, "licence_inactive", true, None, "revoked while"),
-        (refused(Refusal::LimitReached(Limit::WaitersPerResource)), 429, "limit_reached", false, Some("1"), "at most 10000 waiters for one lock"),
-        (refused(Refusal::LimitReached(Limit::IdempotencyKeys)), 429, "limit_reached", false, Some("1"), "at most 1048576 Idempotency-Keys"),
-        (refused(Refusal::LimitReached(Limit::IdempotencyKeysPerWaiter)), 429, "limit_reached", false, Some("1"), "at most 4 Idempotency-Keys and numbered operations"),
-        (refused(Refusal::LimitReached(Limit::OpenOperations)), 429, "rate_limited", false, Some("1"), "at most 65536 requests"),
-        (refused(Refusal::IdempotencyMismatch), 422, "idempotency_mismatch", true, None, "another request"),
-        (refused(Refusal::ClientExpired), 409, "client_expired", true, None, "expired after 60 s"),
-        (refused(Refusal::OperationStale), 409, "operation_stale", true, None, "settled"),
-        (refused(Refusal::LimitReached(Limit::Clients)), 429, "limit_reached", false, Some("1"), "at most 1048576 Evermind-Clients"),
-        (refused(Refusal::LimitReached(Limit::ClientOperations)), 429, "limit_reached", false, Some("1"), "at most 1024 unsettled operations"),
-        (refused(Refusal::GrantEnded { attempts: 0 }), 409, "grant_ended", true, None, "has since expired or been released"),
-        (refused(Refusal::Restoring { left_ms: 1_500_000 }), 503, "restoring", true, Some("1500"), "restored from a backup"),
+        (refuse(Refusal::NotOwner), 409, "not_owner", true, None, "another uuid"),
+        (refuse(Refusal::LockNotFound), 404, "lock_not_found", true, None, "not held"),
+        (refuse(Refusal::ExtendPastLimit { left_ms: 86_399_000 }), 400, "invalid_request", true, None, "extendBy would extend the lease beyond 86400000 ms (24 h): 86399000 ms are left now, so at most 1000"),
+        (refuse(Refusal::Unauthorized), 401, "unauthorized", false, None, "API key"),
+        (refuse(Refusal::LicenceInactive), 403, "licence_inactive", true, None, "expired or was revoked"),
+        (refuse(Refusal::QuotaExceeded { limit: 9, next_period_ms: None }), 402, "quota_exceeded", true, None, "quota of 9 attempts is used up; it is never renewed"),
+        (refuse(Refusal::QuotaExceeded { limit: 9, next_period_ms: Some(0) }), 402, "quota_exceeded", true, Some("1"), "it is renewed at 1970-01-01T00:00:00Z"),
+        (refuse(Refusal::QuotaExceeded { limit: 9, next_period_ms: Some(WALL_MS + 90_000) }), 402, "quota_exceeded", true, Some("90"), "it is renewed at 2033-05-18T03:34:50Z"),
+        (refuse(Refusal::KeyRevoked { reason: RevokeReason::KeyDeleted, attempts: 0 }), 401, "unauthorized", false, None, "was deleted while"),
+        (refuse(Refusal::KeyRevoked { reason: RevokeReason::LicenceInactive, attempts: 0 }), 403, "licence_inactive", true, None, "revoked while"),
+        (refuse(Refusal::LimitReached(Limit::WaitersPerResource)), 429, "limit_reached", false, Some("1"), "at most 10000 waiters for one lock"),
+        (refuse(Refusal::LimitReached(Limit::IdempotencyKeys)), 429, "limit_reached", false, Some("1"), "at most 1048576 Idempotency-Keys"),
+        (refuse(Refusal::LimitReached(Limit::IdempotencyKeysPerWaiter)), 429, "limit_reached", false, Some("1"), "at most 4 Idempotency-Keys and numbered operations"),
+        (refuse(Refusal::LimitReached(Limit::OpenOperations)), 429, "rate_limited", false, Some("1"), "at most 65536 requests"),
+        (refuse(Refusal::IdempotencyMismatch), 422, "idempotency_mismatch", true, None, "another request"),
+        (refuse(Refusal::ClientExpired), 409, "client_expired", true, None, "expired after 60 s"),
+        (refuse(Refusal::OperationStale), 409, "operation_stale", true, None, "settled"),
+        (refuse(Refusal::LimitReached(Limit::Clients)), 429, "limit_reached", false, Some("1"), "at most 1048576 Evermind-Clients"),
+        (refuse(Refusal::LimitReached(Limit::ClientOperations)), 429, "limit_reached", false, Some("1"), "at most 1024 unsettled operations"),
+        (refuse(Refusal::GrantEnded { attempts: 0 }), 409, "grant_ended", true, None, "has since expired or been released"),
+        (refuse(Refusal::Restoring { left_ms: 1_500_000 }), 503, "restoring", true, Some("1500"), "restored from a backup"),
         (Answer::Error(no_leader), 503, "no_leader", true, Some("2"), ""),
         (Answer::Error(NodeError::Stopping), 503, "stopping", true, Some("1"), ""),
         (Answer::Error(NodeError::TooManyOperations), 429, "rate_limited", false, Some("1"), ""),
@@ -326,7 +322,7 @@ async fn held_by_another_client() {
         attempts: 1,
         current: None,
     };
-    server.fake.answer(refused(free));
+    server.fake.answer(refuse(free));
     let reply = ask(&server, ACQUIRE, false).await;
     assert_eq!(
         (reply.header("retry-after"), reply.json().get("holder")),
@@ -349,7 +345,7 @@ async fn a_key_that_cannot_be_looked_up_is_503_and_can_be_softened() {
     let soft = server
         .post_with("/lock/acquire", &headers, r#"{"key":"k","softFail":true}"#)
         .await;
-    assert_eq!((soft.status, soft.code().as_str()), (200, "no_leader"));
+    assert_eq!(soft.error(), (200, "no_leader"));
     assert_eq!(soft.json()["config"]["key"], "k");
     assert!(server.fake.acquires().is_empty());
 }
@@ -360,7 +356,7 @@ async fn an_ended_wait_reports_its_cost() {
         reason: RevokeReason::KeyDeleted,
         attempts: 3,
     };
-    let server = Server::start(refused(cut_off)).await;
+    let server = Server::start(refuse(cut_off)).await;
     let reply = ask(&server, ACQUIRE, false).await;
     assert_eq!(reply.status, 401);
     assert_eq!(reply.json()["lockAcquisitionAttempts"], 3);

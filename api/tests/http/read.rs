@@ -31,7 +31,7 @@ async fn one_lock() {
     assert_eq!((stale.status, server.fake.linearizable_reads()), (200, 1));
 
     let free = server.get("/v1/locks/free").await;
-    assert_eq!((free.status, free.code().as_str()), (404, "lock_not_found"));
+    assert_eq!(free.error(), (404, "lock_not_found"));
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn one_lock_by_query_for_every_key() {
     assert_eq!((stale.status, server.fake.linearizable_reads()), (200, 5));
 
     let free = server.get("/v1/locks?key=free").await;
-    assert_eq!((free.status, free.code().as_str()), (404, "lock_not_found"));
+    assert_eq!(free.error(), (404, "lock_not_found"));
 }
 
 #[tokio::test]
@@ -130,11 +130,7 @@ async fn an_invalid_parameter_is_400_and_named() {
         ("/v1/locks?key=a&consistency=strong", "consistency"),
     ] {
         let reply = server.get(path).await;
-        assert_eq!(
-            (reply.status, reply.code().as_str()),
-            (400, "invalid_request"),
-            "{path}"
-        );
+        assert_eq!(reply.error(), (400, "invalid_request"), "{path}");
         assert!(
             reply.message().contains(named),
             "{path}: {}",
@@ -184,7 +180,7 @@ async fn reads_need_a_key_and_health_checks_do_not() {
         (reply.status, reply.header("retry-after")),
         (503, Some("1"))
     );
-    assert_eq!(reply.code(), "not_ready");
+    assert_eq!(reply.code, "not_ready");
 }
 
 #[tokio::test]
@@ -198,86 +194,31 @@ async fn the_outcome_of_a_read_is_never_unknown() {
         ("/admin/licences/lic_1/usage", ADMIN_TOKEN),
     ] {
         let reply = server.call("GET", path, bearer, None).await;
-        assert_eq!(
-            (reply.status, reply.code().as_str()),
-            (503, "no_leader"),
-            "{path}"
-        );
+        assert_eq!(reply.error(), (503, "no_leader"), "{path}");
     }
 }
 
 #[tokio::test]
 async fn unknown_paths_and_methods_are_problems() {
     let server = Server::start(Answer::Grant).await;
-    for (method, path, status, code, allow) in [
-        ("GET", "/", 404, "not_found", None),
-        ("GET", "/v1/locks/", 404, "not_found", None),
-        ("GET", "/v1/locks/a/b", 404, "not_found", None),
-        ("POST", "/lock/acquire/", 404, "not_found", None),
-        ("POST", "/lock//acquire", 404, "not_found", None),
-        (
-            "GET",
-            "/lock/acquire",
-            405,
-            "method_not_allowed",
-            Some("POST"),
-        ),
-        (
-            "PUT",
-            "/lock/extend",
-            405,
-            "method_not_allowed",
-            Some("POST"),
-        ),
-        (
-            "OPTIONS",
-            "/lock/release",
-            405,
-            "method_not_allowed",
-            Some("POST"),
-        ),
-        (
-            "TRACE",
-            "/lock/acquire",
-            405,
-            "method_not_allowed",
-            Some("POST"),
-        ),
-        (
-            "BREW",
-            "/lock/acquire",
-            405,
-            "method_not_allowed",
-            Some("POST"),
-        ),
-        (
-            "POST",
-            "/v1/locks",
-            405,
-            "method_not_allowed",
-            Some("GET,HEAD"),
-        ),
-        (
-            "DELETE",
-            "/v1/locks/k/waiters",
-            405,
-            "method_not_allowed",
-            Some("GET,HEAD"),
-        ),
-        (
-            "POST",
-            "/livez",
-            405,
-            "method_not_allowed",
-            Some("GET,HEAD"),
-        ),
+    for (method, path, allow) in [
+        ("GET", "/", None),
+        ("GET", "/v1/locks/", None),
+        ("GET", "/v1/locks/a/b", None),
+        ("POST", "/lock/acquire/", None),
+        ("POST", "/lock//acquire", None),
+        ("GET", "/lock/acquire", Some("POST")),
+        ("PUT", "/lock/extend", Some("POST")),
+        ("OPTIONS", "/lock/release", Some("POST")),
+        ("TRACE", "/lock/acquire", Some("POST")),
+        ("BREW", "/lock/acquire", Some("POST")),
+        ("POST", "/v1/locks", Some("GET,HEAD")),
+        ("DELETE", "/v1/locks/k/waiters", Some("GET,HEAD")),
+        ("POST", "/livez", Some("GET,HEAD")),
     ] {
         let reply = server.anonymous(method, path).await;
-        assert_eq!(
-            (reply.status, reply.code().as_str()),
-            (status, code),
-            "{method} {path}"
-        );
+        let expected = allow.map_or((404, "not_found"), |_| (405, "method_not_allowed"));
+        assert_eq!(reply.error(), expected, "{method} {path}");
         assert_eq!(reply.header("allow"), allow, "{method} {path}");
         assert_eq!(
             reply.header("content-type"),

@@ -1,19 +1,17 @@
 //! `/v1/sessions`, and acquires that belong to a session.
 
-use evermind_lock::outcome::{Outcome, Refusal};
+use evermind_lock::outcome::Refusal;
 
 use crate::support::fake::Answer;
 use crate::support::script::API_KEY;
-use crate::support::server::Server;
+use crate::support::server::{Server, refuse};
 
 const OPEN: &str = r#"{"ttl":5000,"owner":"ann"}"#;
 
 #[tokio::test]
 async fn a_session_is_opened_kept_and_closed_under_one_id() {
     let server = Server::start(Answer::Grant).await;
-    let opened = server
-        .call("POST", "/v1/sessions", API_KEY, Some(OPEN))
-        .await;
+    let opened = server.post("/v1/sessions", OPEN).await;
     assert_eq!(opened.status, 200, "{opened:?}");
     let body = opened.json();
     let id = body["id"].as_str().unwrap();
@@ -47,7 +45,7 @@ async fn a_session_is_opened_kept_and_closed_under_one_id() {
 async fn two_sessions_have_two_ids() {
     let server = Server::start(Answer::Grant).await;
     let open = async || {
-        let opened = server.call("POST", "/v1/sessions", API_KEY, Some(OPEN));
+        let opened = server.post("/v1/sessions", OPEN);
         opened.await.json()["id"].clone()
     };
     assert_ne!(open().await, open().await);
@@ -57,62 +55,26 @@ async fn two_sessions_have_two_ids() {
 async fn invalid_requests_about_sessions_are_refused() {
     let server = Server::start(Answer::Grant).await;
     let id = "evs_000102030405060708090a0b0c0d0e0f";
-    for (method, path, body, status, code) in [
-        ("POST", "/v1/sessions", Some("{}"), 400, "invalid_request"),
-        (
-            "POST",
-            "/v1/sessions",
-            Some(r#"{"ttl":999}"#),
-            400,
-            "invalid_request",
-        ),
-        (
-            "POST",
-            "/v1/sessions/close",
-            Some("{}"),
-            400,
-            "invalid_request",
-        ),
-        (
-            "POST",
-            "/v1/sessions/keepalive",
-            Some(r#"{"session":"7"}"#),
-            404,
-            "session_not_found",
-        ),
-        (
-            "POST",
-            "/v1/sessions/close",
-            Some(r#"{"session":"7","softFail":true}"#),
-            200,
-            "session_not_found",
-        ),
-        ("DELETE", "/v1/sessions/7", None, 404, "session_not_found"),
-        (
-            "POST",
-            "/v1/sessions/evs_00/keepalive",
-            None,
-            404,
-            "session_not_found",
-        ),
-        (
-            "POST",
-            "/lock/acquire",
-            Some(r#"{"key":"k","session":"7"}"#),
-            400,
-            "invalid_request",
-        ),
-        (
-            "POST",
-            "/lock/acquire",
-            Some(&*format!(r#"{{"key":"k","session":"{id}","lease":1000}}"#)),
-            400,
-            "invalid_request",
-        ),
+    let with_lease = format!(r#"{{"key":"k","session":"{id}","lease":1000}}"#);
+    for (path, body) in [
+        ("/v1/sessions", "{}"),
+        ("/v1/sessions", r#"{"ttl":999}"#),
+        ("/v1/sessions/close", "{}"),
+        ("/lock/acquire", r#"{"key":"k","session":"7"}"#),
+        ("/lock/acquire", with_lease.as_str()),
+    ] {
+        let reply = server.post(path, body).await;
+        assert_eq!(reply.error(), (400, "invalid_request"), "{path} {body}");
+    }
+    let (hard, soft) = (r#"{"session":"7"}"#, r#"{"session":"7","softFail":true}"#);
+    for (method, path, body, status) in [
+        ("POST", "/v1/sessions/keepalive", Some(hard), 404),
+        ("POST", "/v1/sessions/close", Some(soft), 200),
+        ("DELETE", "/v1/sessions/7", None, 404),
+        ("POST", "/v1/sessions/evs_00/keepalive", None, 404),
     ] {
         let reply = server.call(method, path, API_KEY, body).await;
-        let got = (reply.status, reply.code());
-        assert_eq!(got, (status, code.to_owned()), "{method} {path} {body:?}");
+        assert_eq!(reply.error(), (status, "session_not_found"), "{path}");
     }
     let reply = server.call("POST", "/v1/sessions", "evk_wrong", Some(OPEN));
     assert_eq!(reply.await.status, 401);
@@ -121,17 +83,13 @@ async fn invalid_requests_about_sessions_are_refused() {
 #[tokio::test]
 async fn refusals_of_sessions_have_their_codes() {
     let over = Refusal::SessionNotFound { attempts: 0 };
-    let server = Server::start(Answer::Outcome(Outcome::Refused(over))).await;
+    let server = Server::start(refuse(over)).await;
     let path = "/v1/sessions/evs_000102030405060708090a0b0c0d0e0f/keepalive";
     let reply = server.call("POST", path, API_KEY, None).await;
-    let got = (reply.status, reply.code());
-    assert_eq!(got, (404, "session_not_found".to_owned()));
+    assert_eq!(reply.error(), (404, "session_not_found"));
 
-    server
-        .fake
-        .answer(Answer::Outcome(Outcome::Refused(Refusal::SessionLock)));
+    server.fake.answer(refuse(Refusal::SessionLock));
     let extension = r#"{"key":"k","uuid":"u","extendBy":1}"#;
     let reply = server.post("/lock/extend", extension).await;
-    let got = (reply.status, reply.code());
-    assert_eq!(got, (409, "session_lock".to_owned()));
+    assert_eq!(reply.error(), (409, "session_lock"));
 }

@@ -1,10 +1,10 @@
 //! Requests and responses for shared locks, semaphores and multi-key locks.
 
-use evermind_lock::outcome::{Outcome, Refusal};
+use evermind_lock::outcome::Refusal;
 use serde_json::json;
 
 use crate::support::fake::Answer;
-use crate::support::server::Server;
+use crate::support::server::{Server, refuse};
 
 #[tokio::test]
 async fn a_request_selects_a_lock_mode() {
@@ -63,8 +63,7 @@ async fn terms_that_contradict_each_other_are_refused() {
     ] {
         let body = format!(r#"{{"key":"k",{wrong}}}"#);
         let reply = server.post("/lock/acquire", &body).await;
-        let got = (reply.status, reply.code());
-        assert_eq!(got, (400, "invalid_request".to_owned()), "{wrong}");
+        assert_eq!(reply.error(), (400, "invalid_request"), "{wrong}");
     }
 }
 
@@ -82,9 +81,9 @@ async fn refusals_of_shared_locks_have_their_codes() {
         (Refusal::UuidInUse, "uuid_in_use"),
         (Refusal::WouldDeadlock, "would_deadlock"),
     ] {
-        let server = Server::start(Answer::Outcome(Outcome::Refused(refusal))).await;
+        let server = Server::start(refuse(refusal)).await;
         let reply = server.post("/lock/acquire", r#"{"key":"k"}"#).await;
-        assert_eq!((reply.status, reply.code()), (409, code.to_owned()));
+        assert_eq!(reply.error(), (409, code));
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_api::{Access, AdminTokens, App, AuditFile, Limits, serve};
+use evermind_lock::outcome::{Outcome, Refusal};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -39,6 +40,14 @@ impl Server {
 
     pub(crate) async fn with(answer: Answer, limits: Limits) -> Self {
         Self::open_to(&[], answer, limits).await
+    }
+
+    pub(crate) async fn with_slots(answer: Answer, connections_max: usize) -> Self {
+        let limits = Limits {
+            connections_max,
+            ..Limits::default()
+        };
+        Self::with(answer, limits).await
     }
 
     /// Starts a server that allows these origins.
@@ -95,6 +104,29 @@ impl Server {
         TcpStream::connect(self.address).await.unwrap()
     }
 
+    /// Connects, and writes the bytes.
+    pub(crate) async fn send(&self, bytes: impl AsRef<[u8]>) -> TcpStream {
+        let mut stream = self.connect().await;
+        stream.write_all(bytes.as_ref()).await.unwrap();
+        stream
+    }
+
+    /// Sends an acquire, and returns when the node has received it.
+    pub(crate) async fn begin_acquire(&self) -> TcpStream {
+        let before = self.fake.ends().begun;
+        let acquire = post("/lock/acquire", &right_headers(), BODY);
+        let stream = self.send(acquire).await;
+        self.fake.until(|ends| ends.begun == before + 1).await;
+        stream
+    }
+
+    /// Opens a connection without credentials that is idle after one response.
+    pub(crate) async fn idle(&self) -> TcpStream {
+        let mut stream = self.send("GET /livez HTTP/1.1\r\nhost: t\r\n\r\n").await;
+        assert_eq!(read_one(&mut stream).await.status, 200);
+        stream
+    }
+
     /// Connects with a small receive buffer.
     pub(crate) async fn connect_with_small_buffer(&self) -> TcpStream {
         let socket = TcpSocket::new_v4().unwrap();
@@ -146,6 +178,10 @@ impl Server {
         reply
     }
 
+    pub(crate) async fn admin(&self, method: &str, path: &str, body: Option<&str>) -> Reply {
+        self.call(method, path, ADMIN_TOKEN, body).await
+    }
+
     /// Sends a request without credentials.
     pub(crate) async fn anonymous(&self, method: &str, path: &str) -> Reply {
         let head = format!("{method} {path} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n");
@@ -160,6 +196,10 @@ impl Server {
         documented::check("GET", path, &reply);
         reply
     }
+}
+
+pub(crate) fn refuse(refusal: Refusal) -> Answer {
+    Answer::Outcome(Outcome::Refused(refusal))
 }
 
 /// Returns limits with timeouts short enough for a test.
@@ -178,6 +218,11 @@ pub(crate) fn head(lines: &str) -> String {
     format!(
         "POST /lock/acquire HTTP/1.1\r\nauthorization: Bearer {API_KEY}\r\ncontent-type: application/json\r\n{lines}\r\n\r\n"
     )
+}
+
+/// An acquire that keeps its connection open.
+pub(crate) fn acquire() -> String {
+    head("host: t\r\ncontent-length: 11") + BODY
 }
 
 pub(crate) fn right_headers() -> Vec<String> {
@@ -241,6 +286,8 @@ pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) body: String,
+    /// The error code in the body; empty if there is none.
+    pub(crate) code: String,
 }
 
 impl Reply {
@@ -262,10 +309,12 @@ impl Reply {
             let (name, value) = line.split_once(": ").unwrap();
             (name.to_ascii_lowercase(), value.to_owned())
         });
+        let json = serde_json::from_str::<Value>(body).unwrap_or_default();
         let reply = Self {
             status,
             headers: headers.collect(),
             body: body.to_owned(),
+            code: json["code"].as_str().unwrap_or_default().to_owned(),
         };
         assert!(reply.header("content-encoding").is_some() || str::from_utf8(bytes).is_ok());
         reply
@@ -282,8 +331,9 @@ impl Reply {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.body))
     }
 
-    pub(crate) fn code(&self) -> String {
-        self.json()["code"].as_str().unwrap_or_default().to_owned()
+    /// Returns the status and the error code.
+    pub(crate) fn error(&self) -> (u16, &str) {
+        (self.status, self.code.as_str())
     }
 
     pub(crate) fn message(&self) -> String {

@@ -54,7 +54,7 @@ async fn a_body_that_is_not_one_json_object_is_400() {
         for (name, body, fragment) in &rows {
             let reply = server.post(path, body).await;
             assert_eq!(reply.status, 400, "{path} {name}: {reply:?}");
-            assert_eq!(reply.code(), "invalid_request", "{path} {name}");
+            assert_eq!(reply.code, "invalid_request", "{path} {name}");
             let message = reply.message();
             assert!(message.contains(fragment), "{path} {name}: {message}");
         }
@@ -186,7 +186,7 @@ async fn an_invalid_field_is_400_and_named() {
         let shown: String = fields.chars().take(80).collect();
         let hard = server.post(path, format!("{{{fields}}}")).await;
         assert_eq!(hard.status, 400, "{shown}: {hard:?}");
-        assert_eq!(hard.code(), "invalid_request", "{shown}");
+        assert_eq!(hard.code, "invalid_request", "{shown}");
         assert_eq!(
             hard.header("content-type"),
             Some("application/problem+json"),
@@ -255,10 +255,7 @@ async fn over_64_kib_is_413() {
         let body = format!(r#"{{"softFail":true,"key":"k"{}}}"#, " ".repeat(size - 27));
         assert_eq!(body.len(), size);
         let reply = server.post(ACQUIRE, &body).await;
-        assert_eq!(
-            (reply.status, reply.code().as_str()),
-            (413, "body_too_large")
-        );
+        assert_eq!(reply.error(), (413, "body_too_large"));
         assert_eq!(reply.json()["acquired"], false);
     }
     untouched(&server.fake);

@@ -5,9 +5,16 @@ use evermind_lock::names::IdempotencyKey;
 
 use crate::support::fake::Answer;
 use crate::support::script::API_KEY;
-use crate::support::server::{Server, right_headers};
+use crate::support::server::{Reply, Server, right_headers};
 
 const BODY: &str = r#"{"key":"k","softFail":true}"#;
+
+/// Sends an acquire with valid headers and these additional lines.
+async fn acquire(server: &Server, lines: &[&str], body: &str) -> Reply {
+    let mut headers = right_headers();
+    headers.extend(lines.iter().map(|line| (*line).to_owned()));
+    server.post_with("/lock/acquire", &headers, body).await
+}
 
 #[tokio::test]
 async fn a_request_needs_exactly_one_valid_key() {
@@ -37,11 +44,7 @@ async fn a_request_needs_exactly_one_valid_key() {
         let shown = format!("{headers:?}");
         headers.push("content-type: application/json".into());
         let reply = server.post_with("/lock/acquire", &headers, BODY).await;
-        assert_eq!(
-            (reply.status, reply.code().as_str()),
-            (401, "unauthorized"),
-            "{shown}"
-        );
+        assert_eq!(reply.error(), (401, "unauthorized"), "{shown}");
         assert_eq!(reply.header("www-authenticate"), Some("Bearer"), "{shown}");
         assert_eq!(reply.json()["acquired"], false, "{shown}");
         assert!(!reply.body.contains("evk_"), "{shown}: a key came back");
@@ -103,7 +106,7 @@ async fn anything_but_plain_utf8_json_is_415() {
         let reply = server.post_with("/lock/acquire", &headers, BODY).await;
         assert_eq!(reply.status, *status, "{lines:?}: {reply:?}");
         if *status == 415 {
-            assert_eq!(reply.code(), "unsupported_media_type");
+            assert_eq!(reply.code, "unsupported_media_type");
         }
     }
 }
@@ -119,22 +122,14 @@ async fn an_idempotency_key_is_validated() {
         &["idempotency-key: \u{e9}"],
         &[&long],
     ] {
-        let mut headers = right_headers();
-        headers.extend(lines.iter().map(|line| (*line).to_owned()));
-        let hard = server
-            .post_with("/lock/acquire", &headers, r#"{"key":"k"}"#)
-            .await;
-        assert_eq!(
-            (hard.status, hard.code().as_str()),
-            (400, "invalid_request"),
-            "{lines:?}"
-        );
+        let hard = acquire(&server, lines, r#"{"key":"k"}"#).await;
+        assert_eq!(hard.error(), (400, "invalid_request"), "{lines:?}");
         assert!(
             (hard.message().to_lowercase()).contains("idempotency-key"),
             "{}",
             hard.message()
         );
-        let soft = server.post_with("/lock/acquire", &headers, BODY).await;
+        let soft = acquire(&server, lines, BODY).await;
         assert_eq!(soft.status, 200, "{lines:?}");
     }
     assert!(server.fake.acquires().is_empty());
@@ -160,13 +155,7 @@ async fn an_idempotency_key_is_validated() {
 async fn a_numbered_operation_needs_both_headers_and_no_key() {
     let server = Server::start(Answer::Grant).await;
     let client = format!("evermind-client: {}", "a1".repeat(16));
-    let send = async |lines: &[&str]| {
-        let mut headers = right_headers();
-        headers.extend(lines.iter().map(|line| (*line).to_owned()));
-        server
-            .post_with("/lock/acquire", &headers, r#"{"key":"k"}"#)
-            .await
-    };
+    let send = async |lines: &[&str]| acquire(&server, lines, r#"{"key":"k"}"#).await;
     for lines in [
         &[client.as_str()][..],
         &["evermind-operation: 1/1"],
@@ -175,8 +164,7 @@ async fn a_numbered_operation_needs_both_headers_and_no_key() {
         &["evermind-client: a1", "evermind-operation: 1/1"],
     ] {
         let reply = send(lines).await;
-        let refused = (reply.status, reply.code());
-        assert_eq!(refused, (400, "invalid_request".to_owned()), "{lines:?}");
+        assert_eq!(reply.error(), (400, "invalid_request"), "{lines:?}");
     }
     assert!(server.fake.acquires().is_empty());
 
@@ -194,17 +182,14 @@ async fn a_numbered_operation_needs_both_headers_and_no_key() {
 #[tokio::test]
 async fn a_valid_request_id_is_returned_and_any_other_is_replaced() {
     let server = Server::start(Answer::Grant).await;
-    let mut headers = right_headers();
-    headers.push("x-request-id: mine-1".into());
-    let reply = server.post_with("/lock/acquire", &headers, "{}").await;
+    let reply = acquire(&server, &["x-request-id: mine-1"], "{}").await;
     assert_eq!(reply.header("x-request-id"), Some("mine-1"));
     assert_eq!(reply.json()["requestId"], "mine-1");
 
     // Without `X-Request-Id`, the trace id is used: W3C Trace Context, section 3.2.
     let traced = async |parent: &str| {
-        let mut headers = right_headers();
-        headers.push(format!("traceparent: {parent}"));
-        let reply = server.post_with("/lock/acquire", &headers, "{}").await;
+        let line = format!("traceparent: {parent}");
+        let reply = acquire(&server, &[line.as_str()], "{}").await;
         reply.json()["requestId"].as_str().unwrap().to_owned()
     };
     let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
@@ -224,9 +209,7 @@ async fn a_valid_request_id_is_returned_and_any_other_is_replaced() {
         &[&long],
         &["x-request-id: a", "x-request-id: b"],
     ] {
-        let mut headers = right_headers();
-        headers.extend(unfit.iter().map(|line| (*line).to_owned()));
-        let reply = server.post_with("/lock/acquire", &headers, "{}").await;
+        let reply = acquire(&server, unfit, "{}").await;
         let id = reply.header("x-request-id").unwrap().to_owned();
         assert_eq!((id.len(), id.as_bytes()[14]), (36, b'7'), "{unfit:?}: {id}");
         assert_eq!(reply.json()["requestId"], id.as_str());

@@ -9,40 +9,37 @@ use tokio::net::{TcpSocket, TcpStream};
 use crate::support::fake::Answer;
 use crate::support::script::{API_KEY, LICENCE_KEY};
 use crate::support::server::{
-    BODY, Reply, Server, head, post, read_one, read_to_close, right_headers, within,
+    BODY, Reply, Server, acquire, head, post, read_one, read_to_close, right_headers, within,
 };
 
 /// Opens `count` connections, each with an acquire that waits.
 async fn waits(server: &Server, count: usize) -> Vec<TcpStream> {
     let mut waiting = Vec::new();
-    for begun in 1..=count {
-        let mut stream = server.connect().await;
-        let acquire = post("/lock/acquire", &right_headers(), BODY);
-        stream.write_all(&acquire).await.unwrap();
-        server.fake.until(|ends| ends.begun == begun).await;
-        waiting.push(stream);
+    for _ in 0..count {
+        waiting.push(server.begin_acquire().await);
     }
     waiting
 }
 
 const READ: &str = "GET /v1/locks/k HTTP/1.1\r\nhost: t\r\n";
 
+/// Reads a lock with a valid key, and keeps the connection open.
+async fn read_lock(stream: &mut TcpStream) {
+    let request = format!("{READ}authorization: Bearer {API_KEY}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    assert_eq!(read_one(stream).await.status, 200);
+}
+
 /// Opens a connection that has shown a valid key and is idle.
 async fn with_key(server: &Server) -> TcpStream {
     let mut stream = server.connect().await;
-    let request = format!("{READ}authorization: Bearer {API_KEY}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.unwrap();
-    assert_eq!(read_one(&mut stream).await.status, 200);
+    read_lock(&mut stream).await;
     stream
 }
 
 #[tokio::test]
 async fn beyond_the_limit_only_health_checks_are_answered() {
-    let limits = Limits {
-        connections_max: 2,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Wait, limits).await;
+    let server = Server::with_slots(Answer::Wait, 2).await;
     let mut waiting = waits(&server, 2).await;
     assert_eq!(server.get("/v1/locks/k").await.status, 503);
     for path in ["/livez", "/readyz"] {
@@ -56,52 +53,32 @@ async fn beyond_the_limit_only_health_checks_are_answered() {
 
 #[tokio::test]
 async fn if_all_have_shown_a_key_the_longest_idle_is_evicted() {
-    let limits = Limits {
-        connections_max: 3,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Wait, limits).await;
+    let server = Server::with_slots(Answer::Wait, 3).await;
     let mut waiting = waits(&server, 1).await;
     let mut idle = with_key(&server).await;
     let mut kept = with_key(&server).await;
     assert_eq!(server.get("/v1/locks/k").await.status, 200);
     assert!(read_to_close(&mut idle).await.is_empty());
-    let request = format!("{READ}authorization: Bearer {API_KEY}\r\n\r\n");
-    kept.write_all(request.as_bytes()).await.unwrap();
-    assert_eq!(read_one(&mut kept).await.status, 200);
+    read_lock(&mut kept).await;
     server.fake.answer(Answer::Grant);
     assert_eq!(read_one(&mut waiting[0]).await.status, 200);
 }
 
 #[tokio::test]
 async fn a_connection_without_a_key_is_evicted_first() {
-    let limits = Limits {
-        connections_max: 2,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Grant, limits).await;
+    let server = Server::with_slots(Answer::Grant, 2).await;
     let mut kept = with_key(&server).await;
     for _ in 0..3 {
-        let mut idle = server.connect().await;
-        idle.write_all(b"GET /livez HTTP/1.1\r\nhost: t\r\n\r\n")
-            .await
-            .unwrap();
-        assert_eq!(read_one(&mut idle).await.status, 200);
+        let mut idle = server.idle().await;
         assert_eq!(server.get("/v1/locks/k").await.status, 200);
         assert!(read_to_close(&mut idle).await.is_empty());
     }
-    let request = format!("{READ}authorization: Bearer {API_KEY}\r\n\r\n");
-    kept.write_all(request.as_bytes()).await.unwrap();
-    assert_eq!(read_one(&mut kept).await.status, 200);
+    read_lock(&mut kept).await;
 }
 
 #[tokio::test]
 async fn a_waiting_connection_keeps_its_slot() {
-    let limits = Limits {
-        connections_max: 4,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Wait, limits).await;
+    let server = Server::with_slots(Answer::Wait, 4).await;
     let mut waiting = waits(&server, 3).await;
     // Only the connection in the last slot is evicted.
     for _ in 0..3 {
@@ -117,18 +94,12 @@ async fn a_waiting_connection_keeps_its_slot() {
 
 #[tokio::test]
 async fn the_waits_of_one_licence_leave_10_percent_of_the_connections() {
-    let limits = Limits {
-        connections_max: 10,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Wait, limits).await;
+    let server = Server::with_slots(Answer::Wait, 10).await;
     let mut waiting = waits(&server, 9).await;
-    let mut refused = server.connect().await;
     let acquire = post("/lock/acquire", &right_headers(), BODY);
-    refused.write_all(&acquire).await.unwrap();
-    let refused = read_one(&mut refused).await;
-    assert_eq!(refused.status, 429);
-    assert_eq!(refused.json()["code"], "limit_reached");
+    let mut stream = server.send(acquire).await;
+    let refused = read_one(&mut stream).await;
+    assert_eq!(refused.error(), (429, "limit_reached"));
     assert_eq!(server.get("/v1/locks/k").await.status, 200);
     server.fake.answer(Answer::Grant);
     for stream in &mut waiting {
@@ -138,11 +109,7 @@ async fn the_waits_of_one_licence_leave_10_percent_of_the_connections() {
 
 #[tokio::test]
 async fn a_connection_with_a_request_is_not_the_longest_idle() {
-    let limits = Limits {
-        connections_max: 2,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Grant, limits).await;
+    let server = Server::with_slots(Answer::Grant, 2).await;
     let mut asking = server.connect().await;
     let mut silent = server.connect().await;
     let request = head("host: t\r\ncontent-length: 2").replace("/lock/acquire", "/api-key");
@@ -157,11 +124,7 @@ async fn a_connection_with_a_request_is_not_the_longest_idle() {
 
 #[tokio::test]
 async fn one_address_can_use_all_free_slots_at_once() {
-    let limits = Limits {
-        connections_max: 8,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Grant, limits).await;
+    let server = Server::with_slots(Answer::Grant, 8).await;
     let mut all = Vec::new();
     for _ in 0..8 {
         all.push(server.connect().await);
@@ -170,9 +133,7 @@ async fn one_address_can_use_all_free_slots_at_once() {
     assert_eq!(server.get("/livez").await.status, 200);
     assert!(read_to_close(&mut all.remove(0)).await.is_empty());
     for stream in &mut all {
-        let request = format!("{READ}authorization: Bearer {API_KEY}\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.unwrap();
-        assert_eq!(read_one(stream).await.status, 200);
+        read_lock(stream).await;
     }
 }
 
@@ -184,19 +145,11 @@ async fn a_connection_without_a_key_has_a_shorter_timeout() {
     };
     let server = Server::with(Answer::Grant, limits).await;
     let mut kept = with_key(&server).await;
-    let mut idle = server.connect().await;
     let wrong = format!("{READ}authorization: Bearer evk_wrong\r\n\r\n");
-    idle.write_all(wrong.as_bytes()).await.unwrap();
+    let mut idle = server.send(wrong).await;
     assert_eq!(read_one(&mut idle).await.status, 401);
     assert!(read_to_close(&mut idle).await.is_empty());
-    let request = format!("{READ}authorization: Bearer {API_KEY}\r\n\r\n");
-    kept.write_all(request.as_bytes()).await.unwrap();
-    assert_eq!(read_one(&mut kept).await.status, 200);
-}
-
-/// An acquire that keeps its connection open.
-fn acquire() -> String {
-    head("host: t\r\ncontent-length: 11") + BODY
+    read_lock(&mut kept).await;
 }
 
 /// Opens `count` idle connections that have shown a key.
@@ -210,11 +163,7 @@ async fn with_keys(server: &Server, count: usize) -> Vec<TcpStream> {
 
 #[tokio::test]
 async fn a_newcomer_is_served_soon_after_a_connection_becomes_idle() {
-    let limits = Limits {
-        connections_max: 2,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Wait, limits).await;
+    let server = Server::with_slots(Answer::Wait, 2).await;
     let mut busy = with_keys(&server, 2).await;
     for (at, stream) in busy.iter_mut().enumerate() {
         stream.write_all(acquire().as_bytes()).await.unwrap();
@@ -231,11 +180,7 @@ async fn a_newcomer_is_served_soon_after_a_connection_becomes_idle() {
 
 #[tokio::test]
 async fn a_connection_is_idle_since_its_response_not_since_its_request() {
-    let limits = Limits {
-        connections_max: 2,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Wait, limits).await;
+    let server = Server::with_slots(Answer::Wait, 2).await;
     let mut waited = with_key(&server).await;
     waited.write_all(acquire().as_bytes()).await.unwrap();
     server.fake.until(|ends| ends.begun == 1).await;
@@ -251,11 +196,7 @@ async fn a_connection_is_idle_since_its_response_not_since_its_request() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn connections_from_one_address_do_not_displace_a_newcomer_from_another() {
-    let limits = Limits {
-        connections_max: 100,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Grant, limits).await;
+    let server = Server::with_slots(Answer::Grant, 100).await;
     let _idle = with_keys(&server, 100).await;
     let mut flood = Vec::new();
     for _ in 0..5 {
@@ -281,11 +222,7 @@ async fn heads_without_bodies_leave_slots_for_others() {
         ("/lock/release", 19),
         ("/api-key", 0),
     ] {
-        let limits = Limits {
-            connections_max: 20,
-            ..Limits::default()
-        };
-        let server = Server::with(Answer::Grant, limits).await;
+        let server = Server::with_slots(Answer::Grant, 20).await;
         let mut halted = with_keys(&server, 20).await;
         for stream in &mut halted {
             let request = head(body).replace("/lock/acquire", path);
@@ -293,7 +230,7 @@ async fn heads_without_bodies_leave_slots_for_others() {
         }
         for refused in halted.iter_mut().skip(protected) {
             if protected > 0 {
-                assert_eq!(read_one(refused).await.code(), "limit_reached", "{path}");
+                assert_eq!(read_one(refused).await.code, "limit_reached", "{path}");
             }
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -315,25 +252,14 @@ async fn a_connection_loses_its_key_by_a_softened_refusal_too() {
     let request = head(&format!("host: t\r\ncontent-length: {}", body.len())) + body;
     revoked.write_all(request.as_bytes()).await.unwrap();
     let reply = read_one(&mut revoked).await;
-    assert_eq!(
-        (reply.status, reply.code().as_str()),
-        (200, "licence_inactive")
-    );
+    assert_eq!(reply.error(), (200, "licence_inactive"));
     assert!(read_to_close(&mut revoked).await.is_empty());
 }
 
 #[tokio::test]
 async fn a_request_that_arrives_at_its_eviction_is_not_carried_out() {
-    let limits = Limits {
-        connections_max: 1,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Grant, limits).await;
-    let mut idle = server.connect().await;
-    idle.write_all(b"GET /livez HTTP/1.1\r\nhost: t\r\n\r\n")
-        .await
-        .unwrap();
-    assert_eq!(read_one(&mut idle).await.status, 200);
+    let server = Server::with_slots(Answer::Grant, 1).await;
+    let mut idle = server.idle().await;
     // The server runs on this thread, so it sees both at once: first the newcomer, which takes the
     // only slot, then the request.
     let _newcomer = std::net::TcpStream::connect(server.address).unwrap();

@@ -7,6 +7,7 @@ use crate::support::script::API_KEY;
 use crate::support::server::{ADMIN_TOKEN, BODY, Reply, Server};
 
 const APP: &str = "https://app.example";
+const FROM_APP: &str = "origin: https://app.example\r\n";
 
 async fn open_to(origins: &[&str]) -> Server {
     Server::open_to(origins, Answer::Grant, Limits::default()).await
@@ -50,7 +51,7 @@ async fn cors_is_off_by_default() {
     let reply = preflight(&server, "/lock/acquire", APP).await;
     assert_eq!((reply.status, reply.header("allow")), (405, Some("POST")));
     assert_eq!(cors_headers(&reply), []);
-    let reply = acquire(&server, &format!("origin: {APP}\r\n")).await;
+    let reply = acquire(&server, FROM_APP).await;
     assert_eq!((reply.status, cors_headers(&reply)), (200, vec![]));
 }
 
@@ -87,14 +88,7 @@ async fn a_preflight_returns_the_methods_of_the_path() {
     }
     assert_eq!(preflight(&server, "/nowhere", APP).await.status, 404);
     // An OPTIONS request that is not a preflight.
-    let plain = ask(
-        &server,
-        "OPTIONS",
-        "/lock/acquire",
-        &format!("origin: {APP}\r\n"),
-        "",
-    )
-    .await;
+    let plain = ask(&server, "OPTIONS", "/lock/acquire", FROM_APP, "").await;
     assert_eq!(plain.status, 405);
     assert!(server.fake.acquires().is_empty());
 }
@@ -110,17 +104,10 @@ async fn an_allowed_origin_can_read_the_response() {
         ("access-control-allow-origin", APP),
         ("vary", "origin"),
     ];
-    let reply = acquire(&server, &format!("origin: {APP}\r\n")).await;
+    let reply = acquire(&server, FROM_APP).await;
     assert_eq!((reply.status, cors_headers(&reply)), (200, shown.to_vec()));
     // Failures too.
-    let reply = ask(
-        &server,
-        "POST",
-        "/lock/acquire",
-        &format!("origin: {APP}\r\n"),
-        "",
-    )
-    .await;
+    let reply = ask(&server, "POST", "/lock/acquire", FROM_APP, "").await;
     assert_eq!((reply.status, cors_headers(&reply)), (401, shown.to_vec()));
 }
 

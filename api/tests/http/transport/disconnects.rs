@@ -14,28 +14,15 @@ use evermind_lock::outcome::{Granted, Outcome};
 use http::Request;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 use crate::support::fake::{Answer, Ends, Fake};
 use crate::support::script::API_KEY;
 use crate::support::server::{
-    BODY, Server, head, post, read_one, read_to_close, right_headers, within,
+    BODY, Server, acquire, post, read_one, read_to_close, right_headers, within,
 };
 
 const NEARBY: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-
-/// Connects a client whose acquire waits.
-async fn waiting(server: &Server) -> TcpStream {
-    let before = server.fake.ends().begun;
-    let mut stream = server.connect().await;
-    stream
-        .write_all(&post("/lock/acquire", &right_headers(), BODY))
-        .await
-        .unwrap();
-    server.fake.until(|ends| ends.begun == before + 1).await;
-    stream
-}
 
 async fn is_abandoned_within_a_second(server: &Server) {
     let began = Instant::now();
@@ -51,14 +38,14 @@ async fn is_abandoned_within_a_second(server: &Server) {
 #[tokio::test]
 async fn closing_the_connection_ends_the_wait() {
     let server = Server::start(Answer::Wait).await;
-    drop(waiting(&server).await);
+    drop(server.begin_acquire().await);
     is_abandoned_within_a_second(&server).await;
 }
 
 #[tokio::test]
 async fn a_reset_ends_the_wait() {
     let server = Server::start(Answer::Wait).await;
-    let stream = waiting(&server).await;
+    let stream = server.begin_acquire().await;
     stream.set_zero_linger().unwrap();
     drop(stream);
     is_abandoned_within_a_second(&server).await;
@@ -70,7 +57,7 @@ async fn a_disconnect_after_pipelined_bytes_ends_the_wait() {
     for sent_ahead in ["\r\n", "G", &requests[..60], &requests[..12_000], &requests] {
         for resets in [false, true] {
             let server = Server::start(Answer::Wait).await;
-            let mut stream = waiting(&server).await;
+            let mut stream = server.begin_acquire().await;
             stream.write_all(sent_ahead.as_bytes()).await.unwrap();
             if resets {
                 stream.set_zero_linger().unwrap();
@@ -84,9 +71,7 @@ async fn a_disconnect_after_pipelined_bytes_ends_the_wait() {
 #[tokio::test]
 async fn a_request_sent_during_a_wait_is_answered_after_it() {
     let server = Server::start(Answer::Wait).await;
-    let mut stream = server.connect().await;
-    let acquire = head("host: t\r\ncontent-length: 11") + BODY;
-    stream.write_all(acquire.as_bytes()).await.unwrap();
+    let mut stream = server.send(acquire()).await;
     server.fake.until(|ends| ends.begun == 1).await;
     for part in [
         "GET /livez HTTP/1.1\r\nho",
@@ -114,7 +99,7 @@ fn granted_after_a_wait() -> Answer {
 #[tokio::test]
 async fn a_grant_after_a_wait_is_delivered_once() {
     let server = Server::start(Answer::Wait).await;
-    let mut stream = waiting(&server).await;
+    let mut stream = server.begin_acquire().await;
     server.fake.answer(granted_after_a_wait());
     assert_eq!(read_one(&mut stream).await.status, 200);
     server.fake.until(|ends| ends.delivered == 1).await;
@@ -222,7 +207,7 @@ async fn a_grant_after_a_wait_is_not_written_to_a_half_closed_connection() {
 #[tokio::test]
 async fn a_half_close_ends_the_wait() {
     let server = Server::start(Answer::Wait).await;
-    let mut stream = waiting(&server).await;
+    let mut stream = server.begin_acquire().await;
     stream.shutdown().await.unwrap();
     is_abandoned_within_a_second(&server).await;
 }
@@ -235,7 +220,7 @@ async fn a_half_closed_connection_still_gets_a_fast_response() {
         ..Limits::default()
     };
     let server = Server::with(Answer::Wait, limits).await;
-    let mut stream = waiting(&server).await;
+    let mut stream = server.begin_acquire().await;
     stream.shutdown().await.unwrap();
     server.fake.answer(Answer::Grant);
     assert_eq!(read_one(&mut stream).await.status, 200);
@@ -243,11 +228,10 @@ async fn a_half_closed_connection_still_gets_a_fast_response() {
 
     // The client closes before the server reads the request.
     for _ in 0..20 {
-        let mut stream = server.connect().await;
         let request = format!(
             "GET /v1/locks/k HTTP/1.1\r\nhost: t\r\nauthorization: Bearer {API_KEY}\r\n\r\n"
         );
-        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut stream = server.send(request).await;
         stream.shutdown().await.unwrap();
         assert_eq!(read_one(&mut stream).await.status, 200);
     }
@@ -256,7 +240,7 @@ async fn a_half_closed_connection_still_gets_a_fast_response() {
 #[tokio::test]
 async fn a_response_is_delivered_when_it_is_written() {
     let server = Server::start(Answer::Wait).await;
-    let mut stream = waiting(&server).await;
+    let mut stream = server.begin_acquire().await;
     assert_eq!(server.fake.ends().delivered, 0);
     server.fake.answer(Answer::Grant);
     assert_eq!(read_one(&mut stream).await.status, 200);
@@ -266,18 +250,9 @@ async fn a_response_is_delivered_when_it_is_written() {
 
 #[tokio::test]
 async fn a_request_without_its_whole_body_has_no_effect() {
-    let limits = Limits {
-        connections_max: 1,
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Grant, limits).await;
-    let mut stream = server.connect().await;
+    let server = Server::with_slots(Answer::Grant, 1).await;
     let request = post("/lock/acquire", &right_headers(), BODY);
-    stream
-        .write_all(&request[..request.len() - 1])
-        .await
-        .unwrap();
-    drop(stream);
+    drop(server.send(&request[..request.len() - 1]).await);
     // The only slot is free again, so the server has finished with the connection.
     within(async { while server.get("/v1/locks/k").await.status == 503 {} }).await;
     assert!(server.fake.acquires().is_empty());
@@ -295,36 +270,20 @@ async fn a_response_that_is_dropped_abandons_the_acquire() {
             .body(Body::from(BODY))
             .unwrap()
     };
+    let ends = |begun, delivered, abandoned| Ends {
+        begun,
+        delivered,
+        abandoned,
+    };
     let answer = app.call(request(), NEARBY).await;
-    assert_eq!(
-        fake.ends(),
-        Ends {
-            begun: 1,
-            delivered: 0,
-            abandoned: 0
-        }
-    );
+    assert_eq!(fake.ends(), ends(1, 0, 0));
     drop(answer);
-    assert_eq!(
-        fake.ends(),
-        Ends {
-            begun: 1,
-            delivered: 0,
-            abandoned: 1
-        }
-    );
+    assert_eq!(fake.ends(), ends(1, 0, 1));
 
     let mut body = app.call(request(), NEARBY).await.into_body();
     let length = body.size_hint().exact();
     let frame = body.frame().await.unwrap().unwrap();
     assert_eq!(length, frame.data_ref().map(|data| data.len() as u64));
-    assert_eq!(
-        fake.ends(),
-        Ends {
-            begun: 2,
-            delivered: 1,
-            abandoned: 1
-        }
-    );
+    assert_eq!(fake.ends(), ends(2, 1, 1));
     assert!(body.is_end_stream() && body.frame().await.is_none());
 }

@@ -1,6 +1,6 @@
 //! Malformed and unusual HTTP.
 
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::support::fake::Answer;
 use crate::support::server::{
@@ -84,14 +84,13 @@ async fn malformed_and_unusual_requests() {
 #[tokio::test]
 async fn pipelined_requests_are_answered_in_order() {
     let server = Server::with(Answer::Grant, short()).await;
-    let mut stream = server.connect().await;
     let one = |id: u8| {
         head(&format!(
             "host: t\r\nx-request-id: {id}\r\ncontent-length: 11"
         )) + BODY
     };
     let all: String = (1..=3).map(one).collect();
-    stream.write_all(all.as_bytes()).await.unwrap();
+    let mut stream = server.send(all).await;
     let text = String::from_utf8(read_to_close(&mut stream).await).unwrap();
     let ids: Vec<&str> = text
         .lines()
@@ -141,15 +140,10 @@ async fn a_client_that_expects_100_continue_can_be_refused_before_it_sends_the_b
         let reply = Reply::parse(&server.raw(head(lines)).await);
         assert_eq!(reply.status, status, "{lines}");
     }
-    let mut stream = server.connect().await;
-    stream
-        .write_all(head("host: t\r\ncontent-length: 11\r\nexpect: 100-continue").as_bytes())
-        .await
-        .unwrap();
+    let request = head("host: t\r\ncontent-length: 11\r\nexpect: 100-continue");
+    let mut stream = server.send(request).await;
     let mut go_on = [0; 25];
-    within(tokio::io::AsyncReadExt::read_exact(&mut stream, &mut go_on))
-        .await
-        .unwrap();
+    within(stream.read_exact(&mut go_on)).await.unwrap();
     assert_eq!(&go_on, b"HTTP/1.1 100 Continue\r\n\r\n");
     stream.write_all(BODY.as_bytes()).await.unwrap();
     assert_eq!(read_one(&mut stream).await.status, 200);

@@ -7,21 +7,14 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use crate::support::fake::Answer;
-use crate::support::server::{Server, post, read_one, read_to_close, right_headers};
+use crate::support::server::{BODY, Server, post, read_one, read_to_close, right_headers};
 
 #[tokio::test]
 async fn open_requests_finish_and_idle_connections_close() {
     let mut server = Server::start(Answer::Wait).await;
-    let mut waiting = server.connect().await;
-    waiting
-        .write_all(&post("/lock/acquire", &right_headers(), r#"{"key":"k"}"#))
-        .await
-        .unwrap();
-    let mut idle = server.connect().await;
-    idle.write_all(b"GET /livez HTTP/1.1\r\nhost: t\r\n\r\n")
-        .await
-        .unwrap();
-    assert_eq!(read_one(&mut idle).await.status, 200);
+    let acquire = post("/lock/acquire", &right_headers(), BODY);
+    let mut waiting = server.send(acquire).await;
+    let mut idle = server.idle().await;
     let mut fresh = server.connect().await;
     server.fake.until(|ends| ends.begun == 1).await;
 
@@ -71,16 +64,10 @@ async fn a_wait_that_does_not_end_in_time_is_answered() {
         ..Limits::default()
     };
     let mut server = Server::with(Answer::Wait, limits).await;
-    let mut waiting = server.connect().await;
-    waiting
-        .write_all(&post("/lock/acquire", &right_headers(), r#"{"key":"k"}"#))
-        .await
-        .unwrap();
-    server.fake.until(|ends| ends.begun == 1).await;
+    let mut waiting = server.begin_acquire().await;
     server.begin_shutdown();
     let answer = read_one(&mut waiting).await;
-    assert_eq!(answer.status, 503);
-    assert_eq!(answer.json()["code"], "stopping");
+    assert_eq!(answer.error(), (503, "stopping"));
     let fake = server.fake.clone();
     server.ended().await;
     assert_eq!((fake.ends().delivered, fake.ends().abandoned), (0, 1));

@@ -8,18 +8,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::support::fake::Answer;
 use crate::support::script::API_KEY;
 use crate::support::server::{
-    BODY, Reply, Server, head, post, read_one, read_to_close, right_headers, short, within,
+    Reply, Server, acquire, head, read_one, read_to_close, short, within,
 };
 
 #[tokio::test]
 async fn an_incomplete_head_is_408() {
     let server = Server::with(Answer::Grant, short()).await;
     let mut silent = server.connect().await;
-    let mut halted = server.connect().await;
-    halted
-        .write_all(b"GET /livez HTTP/1.1\r\nhos")
-        .await
-        .unwrap();
+    let mut halted = server.send("GET /livez HTTP/1.1\r\nhos").await;
     assert!(read_to_close(&mut silent).await.is_empty());
     assert_eq!(Reply::parse(&read_to_close(&mut halted).await).status, 408);
 
@@ -32,11 +28,7 @@ async fn an_incomplete_head_is_408() {
         }
     });
     let mut bytes = Vec::new();
-    let _ = within(tokio::io::AsyncReadExt::read_to_end(
-        &mut reader,
-        &mut bytes,
-    ))
-    .await;
+    let _ = within(reader.read_to_end(&mut bytes)).await;
     assert!(began.elapsed() < Duration::from_secs(3));
     within(trickle).await.unwrap();
 }
@@ -55,11 +47,7 @@ async fn an_incomplete_body_is_408() {
             .strip_prefix("HTTP/1.1 100 Continue\r\n\r\n")
             .unwrap_or(&text);
         let reply = Reply::parse(text.as_bytes());
-        assert_eq!(
-            (reply.status, reply.code().as_str()),
-            (408, "request_timeout"),
-            "{lines}"
-        );
+        assert_eq!(reply.error(), (408, "request_timeout"), "{lines}");
         assert_eq!(reply.header("connection"), Some("close"));
     }
     assert!(server.fake.acquires().is_empty());
@@ -73,13 +61,11 @@ async fn an_idle_connection_is_closed_after_its_timeout() {
         ..Limits::default()
     };
     let server = Server::with(Answer::Grant, limits).await;
-    let mut stream = server.connect().await;
-    let request = head("host: t\r\ncontent-length: 11") + BODY;
-    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut stream = server.send(acquire()).await;
     assert_eq!(read_one(&mut stream).await.status, 200);
     // Longer than the timeout for heads, shorter than the one for idle connections.
     tokio::time::sleep(Duration::from_millis(500)).await;
-    stream.write_all(request.as_bytes()).await.unwrap();
+    stream.write_all(acquire().as_bytes()).await.unwrap();
     assert_eq!(read_one(&mut stream).await.status, 200);
     let idle_since = Instant::now();
     assert!(read_to_close(&mut stream).await.is_empty());
@@ -89,12 +75,7 @@ async fn an_idle_connection_is_closed_after_its_timeout() {
 #[tokio::test]
 async fn a_waiting_request_is_not_idle() {
     let server = Server::with(Answer::Wait, short()).await;
-    let mut stream = server.connect().await;
-    stream
-        .write_all(&post("/lock/acquire", &right_headers(), BODY))
-        .await
-        .unwrap();
-    server.fake.until(|ends| ends.begun == 1).await;
+    let mut stream = server.begin_acquire().await;
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     server.fake.answer(Answer::Grant);
     assert_eq!(read_one(&mut stream).await.status, 200);
@@ -107,11 +88,7 @@ async fn an_incomplete_second_head_is_408_too() {
         ..Limits::default()
     };
     let server = Server::with(Answer::Grant, limits).await;
-    let mut stream = server.connect().await;
-    stream
-        .write_all((head("host: t\r\ncontent-length: 11") + BODY).as_bytes())
-        .await
-        .unwrap();
+    let mut stream = server.send(acquire()).await;
     assert_eq!(read_one(&mut stream).await.status, 200);
     stream.write_all(b"POST").await.unwrap();
     // With the timeout for idle connections this would take 75 s.
@@ -129,10 +106,7 @@ async fn a_node_that_never_answers_is_504() {
     let began = Instant::now();
     let reply = server.post("/lock/acquire", acquire).await;
     assert!(began.elapsed() >= Duration::from_millis(400));
-    assert_eq!(
-        (reply.status, reply.code().as_str()),
-        (504, "outcome_unknown")
-    );
+    assert_eq!(reply.error(), (504, "outcome_unknown"));
     assert!(reply.json()["acquired"].is_null());
     let reply = server
         .post("/lock/release", r#"{"key":"k","uuid":"u"}"#)
