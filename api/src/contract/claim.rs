@@ -2,6 +2,7 @@
 
 use evermind_lock::command::SessionId;
 use evermind_lock::limits::PERMITS_MAX;
+use evermind_protocol::Mode;
 
 use super::fields::Fields;
 use super::ids::parse_session;
@@ -14,23 +15,14 @@ pub(crate) const MAX_HOLD: &str = "maxHold";
 pub(crate) const LOCK_DELAY: &str = "lockDelay";
 pub(crate) const SESSION: &str = "session";
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
-    Exclusive,
-    Shared,
-}
-
-impl Mode {
-    pub(crate) fn read<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<Self>, Problem> {
-        match fields
-            .optional_text(MODE, &"exclusive or shared")?
-            .as_deref()
-        {
-            None => Ok(None),
-            Some("exclusive") => Ok(Some(Self::Exclusive)),
-            Some("shared") => Ok(Some(Self::Shared)),
-            Some(_) => Err(Problem::invalid("mode must be exclusive or shared")),
-        }
+/// Reads the lock mode. Never returns [`Mode::Other`].
+pub(crate) fn mode<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<Mode>, Problem> {
+    let text = fields.optional_text(MODE, &"exclusive or shared")?;
+    match text.as_deref() {
+        None => Ok(None),
+        Some("exclusive") => Ok(Some(Mode::Exclusive)),
+        Some("shared") => Ok(Some(Mode::Shared)),
+        Some(_) => Err(Problem::invalid("mode must be exclusive or shared")),
     }
 }
 
@@ -62,11 +54,11 @@ pub(crate) fn count<const N: usize>(
 
 /// Rejects options that contradict each other.
 pub(crate) fn check(
-    (mode, has_several): (Option<Mode>, bool),
+    (mode, has_several): (Option<&Mode>, bool),
     (limit, permits): (Option<u32>, Option<u32>),
     lock_delay_ms: u64,
 ) -> Result<(), Problem> {
-    let is_shared = mode == Some(Mode::Shared);
+    let is_shared = mode == Some(&Mode::Shared);
     let why = match limit {
         _ if has_several && (is_shared || limit.is_some() || lock_delay_ms > 0) => {
             "keys supports only exclusive locks without lockDelay: leave out mode, limit and lockDelay"

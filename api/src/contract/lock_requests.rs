@@ -7,8 +7,9 @@ use evermind_lock::limits::{
     WINDOW_MS_MAX,
 };
 use evermind_lock::names::{Holder, Key, Metadata, NameError, Owner};
+use evermind_protocol::Mode;
 
-use super::claim::{self, Mode};
+use super::claim;
 use super::fields::{Fields, SOFT_FAIL};
 use super::idempotency::Fingerprint;
 use super::ids::session_text;
@@ -94,7 +95,7 @@ impl AcquireBody {
             fifo: fields.flag(FIFO)?,
             owner: owner(fields)?,
             metadata: metadata(fields)?,
-            mode: Mode::read(fields)?,
+            mode: claim::mode(fields)?,
             limit: claim::count(fields, claim::LIMIT)?,
             permits: claim::count(fields, claim::PERMITS)?,
             max_hold_ms: fields.optional_number(claim::MAX_HOLD, 1..=LEASE_MS_MAX)?,
@@ -108,7 +109,7 @@ impl AcquireBody {
         }
         let has_several = body.keys.is_some();
         claim::check(
-            (body.mode, has_several),
+            (body.mode.as_ref(), has_several),
             (body.limit, body.permits),
             body.lock_delay_ms,
         )?;
@@ -133,7 +134,7 @@ impl AcquireBody {
     /// Returns the lock mode that `mode`, `limit` and `permits` describe.
     pub(crate) fn lock_mode(&self) -> LockMode {
         let permits = self.permits.unwrap_or(1);
-        match (self.mode, self.limit) {
+        match (&self.mode, self.limit) {
             (Some(Mode::Shared), _) => LockMode::Shared,
             (_, None) => LockMode::Exclusive,
             (_, Some(limit)) => LockMode::Permits { permits, limit },

@@ -220,13 +220,9 @@ async fn wait_for_grant<B: Backend>(
     let expires_in = granted.expires_in_ms;
     mutant!(FullLeaseReported: let expires_in = wanted.lease_ms);
     config.uuid = granted.holder;
-    let fence_from = wanted.mode.and_then(|_| {
-        fence_from(
-            state,
-            &resource(&caller.identity, &config.key),
-            share,
-            granted.fencing_token,
-        )
+    let fence_from = wanted.mode.as_ref().and_then(|_| {
+        let resource = resource(&caller.identity, &config.key);
+        fence_from(state, &resource, share, granted.fencing_token)
     });
     let bytes = json_bytes(&Grant {
         acquired: true,
