@@ -2,6 +2,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod backup;
+pub(crate) mod bypass;
 pub(crate) mod console;
 pub(crate) mod delivery;
 pub(crate) mod events;

@@ -1,5 +1,7 @@
 //! `GET /v1/events` and `/admin/events`: streams of lock events.
 
+mod encoding;
+
 use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
@@ -11,8 +13,8 @@ use axum::extract::{RawQuery, State};
 use bytes::Bytes;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockEvent;
-use evermind_lock::names::{IdentityId, Key};
-use evermind_lock::view::{GrantView, LockView, PageSize};
+use evermind_lock::names::IdentityId;
+use evermind_lock::view::PageSize;
 use evermind_protocol::{Code, EventType, EventsPage};
 use evermind_raft::api::Consistency;
 use evermind_raft::node::{
@@ -20,16 +22,16 @@ use evermind_raft::node::{
     SUBSCRIBERS_PER_IDENTITY_MAX, Subscription,
 };
 use futures_util::{StreamExt as _, stream};
-use http::header::{ACCEPT, CONTENT_TYPE};
+use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use tokio::time::{Instant, sleep_until};
 
+use self::encoding::{Format, Snapshot};
 use super::read::check_terms;
 use crate::admission::browsers::Browser;
-use crate::admission::pages::Page;
 use crate::backend::Backend;
 use crate::contract::decode;
-use crate::contract::encode::{json, json_bytes};
+use crate::contract::encode::json;
 use crate::contract::events::{self, EventCursor, EventReply, EventsQuery, OPTIONAL_TYPES, kind};
 use crate::contract::problem::{Facts, Problem};
 use crate::request::auth::check_key;
@@ -48,85 +50,10 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A stream is closed when its node has had no leader for this long, which is longer than an
 /// election takes.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
-/// The number of a snapshot's `held` events that are encoded without yielding.
-const HOLDERS_PER_STEP: usize = 256;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Disables response buffering in nginx.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Format {
-    /// One JSON object on each line.
-    Lines,
-    /// Server-sent events, for browsers: HTML standard, section 9.2.
-    ServerSent,
-}
-
-impl Format {
-    fn of(headers: &HeaderMap) -> Self {
-        let mut accepted = headers.get_all(ACCEPT).iter();
-        let is_server_sent = accepted.any(|value| {
-            let text = value.to_str().unwrap_or_default();
-            text.to_ascii_lowercase().contains("text/event-stream")
-        });
-        if is_server_sent {
-            Self::ServerSent
-        } else {
-            Self::Lines
-        }
-    }
-
-    fn media_type(self) -> HeaderValue {
-        HeaderValue::from_static(match self {
-            Self::Lines => "application/x-ndjson",
-            Self::ServerSent => "text/event-stream",
-        })
-    }
-
-    fn write(self, event: &EventReply<'_>, to: &mut Vec<u8>) {
-        if self == Self::ServerSent {
-            if let Some(cursor) = &event.cursor {
-                to.extend_from_slice(format!("id: {cursor}\n").as_bytes());
-            }
-            to.extend_from_slice(b"data: ");
-        }
-        to.extend_from_slice(&json_bytes(event));
-        to.extend_from_slice(if self == Self::ServerSent {
-            b"\n\n"
-        } else {
-            b"\n"
-        });
-    }
-}
-
-struct Snapshot {
-    holders: Box<dyn Iterator<Item = (Key, GrantView)> + Send + Sync>,
-    _reservation: Page,
-}
-
-impl Snapshot {
-    fn new(locks: Vec<LockView>, reservation: Page) -> Self {
-        // Skip locks in a lock delay: their `expired` event has already been emitted.
-        let held = locks.into_iter().filter(|lock| lock.holders > 0);
-        let holders = held.flat_map(|LockView { key, grants, .. }| {
-            grants.into_iter().map(move |grant| (key.clone(), grant))
-        });
-        Self {
-            holders: Box::new(holders),
-            _reservation: reservation,
-        }
-    }
-
-    /// Encodes the next holders. The result is empty after the last one.
-    fn next_part(&mut self, format: Format) -> Vec<u8> {
-        let mut text = Vec::new();
-        for (key, grant) in self.holders.by_ref().take(HOLDERS_PER_STEP) {
-            format.write(&events::held(&key, &grant), &mut text);
-        }
-        text
-    }
-}
 
 struct Feed<B> {
     state: Arc<AppState<B>>,

@@ -1,14 +1,12 @@
 //! `POST /lock/acquire`, `/lock/extend`, `/lock/release`.
 
-use std::future::Future;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
-use axum::response::IntoResponse;
 use bytes::Bytes;
 use evermind_advice::retry_costs::{RetrySettings, Wait};
 use evermind_lock::claim::LockMode;
@@ -33,7 +31,7 @@ use crate::contract::fields::read_body;
 use crate::contract::idempotency::idempotency;
 use crate::contract::lock_replies::{Config, share_fields};
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
-use crate::contract::problem::{LockOperation, Problem};
+use crate::contract::problem::Problem;
 use crate::request::auth::{Admitted, Authentication, authenticate};
 use crate::request::body;
 use crate::request::connection::ClientConnection;
@@ -47,57 +45,6 @@ const ADVICE: HeaderName = HeaderName::from_static("evermind-advice");
 /// A timed-out wait that is shorter than its window by more than this is taken for a hedged
 /// request, and is not counted again. Clients hedge after 1 s.
 const HEDGE_MIN: Duration = Duration::from_millis(500);
-
-/// Calls the lock handlers directly. Axum's router would add about 12 allocations per request.
-pub(crate) trait LockRoutes: Send + Sync {
-    /// Handles an acquire, extend or release.
-    ///
-    /// # Panics
-    ///
-    /// If `operation` is [`LockOperation::Other`].
-    fn answer(
-        self: Arc<Self>,
-        operation: LockOperation,
-        connection: ClientConnection,
-        request: Request<Body>,
-    ) -> Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
-
-    /// Fails every waiting acquire with 503, for shutdown.
-    fn end_waits(&self);
-
-    fn end_streams(&self);
-}
-
-impl<B: Backend> LockRoutes for AppState<B> {
-    fn answer(
-        self: Arc<Self>,
-        operation: LockOperation,
-        connection: ClientConnection,
-        request: Request<Body>,
-    ) -> Pin<Box<dyn Future<Output = Response<Body>> + Send>> {
-        let (state, connection) = (State(self), Extension(connection));
-        match operation {
-            LockOperation::Acquire => {
-                Box::pin(async { acquire(state, connection, request).await.into_response() })
-            }
-            LockOperation::Extend => {
-                Box::pin(async { extend(state, connection, request).await.into_response() })
-            }
-            LockOperation::Release => {
-                Box::pin(async { release(state, connection, request).await.into_response() })
-            }
-            LockOperation::Other => unreachable!("other operations go through the router"),
-        }
-    }
-
-    fn end_waits(&self) {
-        self.waits_end.reach();
-    }
-
-    fn end_streams(&self) {
-        self.streams_end.reach();
-    }
-}
 
 /// Acquire a lock, or wait for it
 ///

@@ -23,7 +23,7 @@ use crate::request::connection::{ClientConnection, full};
 use crate::request::respond::{method_not_allowed, not_found};
 use crate::request::state::AppState;
 use crate::routes::audit::RequestId;
-use crate::routes::locks::LockRoutes;
+use crate::routes::bypass::LockRoutes;
 use crate::routes::{Routes, routes};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");

@@ -12,6 +12,7 @@ mod lock_admin;
 mod metrics;
 #[path = "../../../fuzz/src/nested_json.rs"]
 mod nested_json;
+mod openapi;
 mod outcomes;
 mod read;
 mod sessions;

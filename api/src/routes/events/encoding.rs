@@ -1,0 +1,86 @@
+//! Encodes the events and the initial snapshot of a stream.
+
+use evermind_lock::names::Key;
+use evermind_lock::view::{GrantView, LockView};
+use http::header::ACCEPT;
+use http::{HeaderMap, HeaderValue};
+
+use crate::admission::pages::Page;
+use crate::contract::encode::json_bytes;
+use crate::contract::events::{self, EventReply};
+
+/// The number of a snapshot's `held` events that are encoded without yielding.
+const HOLDERS_PER_STEP: usize = 256;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Format {
+    /// One JSON object on each line.
+    Lines,
+    /// Server-sent events, for browsers: HTML standard, section 9.2.
+    ServerSent,
+}
+
+impl Format {
+    pub(super) fn of(headers: &HeaderMap) -> Self {
+        let mut accepted = headers.get_all(ACCEPT).iter();
+        let is_server_sent = accepted.any(|value| {
+            let text = value.to_str().unwrap_or_default();
+            text.to_ascii_lowercase().contains("text/event-stream")
+        });
+        if is_server_sent {
+            Self::ServerSent
+        } else {
+            Self::Lines
+        }
+    }
+
+    pub(super) fn media_type(self) -> HeaderValue {
+        HeaderValue::from_static(match self {
+            Self::Lines => "application/x-ndjson",
+            Self::ServerSent => "text/event-stream",
+        })
+    }
+
+    pub(super) fn write(self, event: &EventReply<'_>, to: &mut Vec<u8>) {
+        if self == Self::ServerSent {
+            if let Some(cursor) = &event.cursor {
+                to.extend_from_slice(format!("id: {cursor}\n").as_bytes());
+            }
+            to.extend_from_slice(b"data: ");
+        }
+        to.extend_from_slice(&json_bytes(event));
+        to.extend_from_slice(if self == Self::ServerSent {
+            b"\n\n"
+        } else {
+            b"\n"
+        });
+    }
+}
+
+pub(super) struct Snapshot {
+    holders: Box<dyn Iterator<Item = (Key, GrantView)> + Send + Sync>,
+    _reservation: Page,
+}
+
+impl Snapshot {
+    pub(super) fn new(locks: Vec<LockView>, reservation: Page) -> Self {
+        // Skip locks in a lock delay: their `expired` event has already been emitted.
+        let held = locks.into_iter().filter(|lock| lock.holders > 0);
+        let holders = held.flat_map(|LockView { key, grants, .. }| {
+            grants.into_iter().map(move |grant| (key.clone(), grant))
+        });
+        Self {
+            holders: Box::new(holders),
+            _reservation: reservation,
+        }
+    }
+
+    /// Encodes the next holders. The result is empty after the last one.
+    pub(super) fn next_part(&mut self, format: Format) -> Vec<u8> {
+        let mut text = Vec::new();
+        for (key, grant) in self.holders.by_ref().take(HOLDERS_PER_STEP) {
+            format.write(&events::held(&key, &grant), &mut text);
+        }
+        text
+    }
+}
