@@ -57,9 +57,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Reads one of the node's clocks, in ms.
     fn now_ms(&self, clock: Clock) -> u64;
 
-    /// Returns `true` if the node is a busy leader that asks clients to send their keep-alives to
-    /// another node.
-    fn sheds_keep_alives(&self) -> bool;
+    /// Returns the flags that requests check. Much cheaper than [`Backend::status`].
+    fn readiness(&self) -> Readiness;
 
     /// Creates a token that lets `uses` nodes join the cluster within `ttl`.
     fn join_token(
@@ -109,12 +108,19 @@ pub struct Events {
     pub statistics: Arc<SharedStatistics>,
 }
 
+/// A node's ability to serve requests.
+#[derive(Debug, Clone, Copy)]
+pub struct Readiness {
+    /// True if the node has a leader, has caught up since it started, and its disk is not stalled.
+    pub is_ready: bool,
+    /// True if the node is a busy leader that asks clients to send keep-alives to another node.
+    pub sheds_keep_alives: bool,
+}
+
 /// The status of a node at one point in time.
 pub struct NodeStatus {
     /// The node's view of the cluster.
     pub cluster: ClusterStatus,
-    /// True if the node has a leader, has caught up since it started, and its disk is not stalled.
-    pub is_ready: bool,
     /// The node's counters and gauges.
     pub metrics: NodeMetrics,
 }
@@ -177,7 +183,6 @@ impl Backend for Node {
     fn status(&self) -> NodeStatus {
         NodeStatus {
             cluster: Node::status(self),
-            is_ready: self.is_ready(),
             metrics: self.metrics(),
         }
     }
@@ -189,8 +194,11 @@ impl Backend for Node {
         }
     }
 
-    fn sheds_keep_alives(&self) -> bool {
-        Node::sheds_keep_alives(self)
+    fn readiness(&self) -> Readiness {
+        Readiness {
+            is_ready: self.is_ready(),
+            sheds_keep_alives: self.sheds_keep_alives(),
+        }
     }
 
     async fn join_token(

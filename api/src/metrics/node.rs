@@ -16,7 +16,11 @@ use crate::request::state::AppState;
 pub(crate) fn page<B: Backend>(state: &AppState<B>) -> Page {
     let mut page = Page::default();
     let status = state.backend.status();
-    write_cluster(&mut page, &status.cluster, status.is_ready);
+    write_cluster(
+        &mut page,
+        &status.cluster,
+        state.backend.readiness().is_ready,
+    );
     write_node(&mut page, status.metrics);
     state.http_metrics.write(&mut page);
     state.gauges.write(&mut page);

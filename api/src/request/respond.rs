@@ -44,10 +44,10 @@ pub(crate) async fn read_table<B: Backend, T>(
 
 /// Fails with 503 unless this node is ready.
 pub(crate) fn check_ready<B: Backend>(state: &AppState<B>) -> Result<(), Problem> {
-    let status = state.backend.status();
-    if status.is_ready {
+    if state.backend.readiness().is_ready {
         return Ok(());
     }
+    let status = state.backend.status();
     if status.cluster.disk_stalled {
         let detail = format!(
             "this node is not ready: the disk of node {} is stalled",

@@ -304,7 +304,7 @@ impl<B: Backend> Feed<B> {
     /// another node.
     fn is_leaderless(&mut self) -> bool {
         let now = Instant::now();
-        if self.state.backend.status().is_ready {
+        if self.state.backend.readiness().is_ready {
             self.led = now;
         }
         now - self.led >= LEADERLESS_MAX

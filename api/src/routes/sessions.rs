@@ -162,7 +162,7 @@ async fn decide<B: Backend>(
         json(&Session {
             id: session_text(id),
             expires_in_ms,
-            prefer_other_node: is_keep_alive && state.backend.sheds_keep_alives(),
+            prefer_other_node: is_keep_alive && state.backend.readiness().sheds_keep_alives,
         })
     };
     let reply = |outcome| match outcome {

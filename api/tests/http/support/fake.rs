@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
-use evermind_api::{Backend, Clock, Events, NewJoinToken, NodeStatus, PendingAcquire};
+use evermind_api::{Backend, Clock, Events, NewJoinToken, NodeStatus, PendingAcquire, Readiness};
 use evermind_lock::command::{
     Acquire, Action, Command, KeyId, LicenceId, NodeId, OpId, Operation, SessionStep, Stamp,
 };
@@ -301,7 +301,6 @@ impl Backend for Fake {
         };
         NodeStatus {
             cluster,
-            is_ready: self.check_available().is_ok(),
             metrics: NodeMetrics::default(),
         }
     }
@@ -313,8 +312,11 @@ impl Backend for Fake {
         }
     }
 
-    fn sheds_keep_alives(&self) -> bool {
-        false
+    fn readiness(&self) -> Readiness {
+        Readiness {
+            is_ready: self.check_available().is_ok(),
+            sheds_keep_alives: false,
+        }
     }
 
     async fn join_token(
