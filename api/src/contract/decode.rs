@@ -138,6 +138,10 @@ fn must_be(expected: &str) -> Error {
     Error::Invalid(format!("must be {expected}"))
 }
 
+/// The maximum number of stored entries of a body. No body has this many fields, so one of these
+/// entries is unknown or a duplicate, and the request fails.
+const ENTRIES_MAX: usize = 32;
+
 /// Splits a JSON object into names and unparsed values, and keeps duplicates.
 struct Entries;
 
@@ -152,6 +156,13 @@ impl<'de> Visitor<'de> for Entries {
         let mut entries = Vec::new();
         while let Some((name, value)) = map.next_entry::<_, &RawValue>()? {
             entries.push((name, value.get()));
+            if entries.len() == ENTRIES_MAX {
+                while map
+                    .next_entry::<de::IgnoredAny, de::IgnoredAny>()?
+                    .is_some()
+                {}
+                break;
+            }
         }
         Ok(entries)
     }
