@@ -91,9 +91,8 @@ pub(crate) async fn list<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(LicencesQuery { after, limit }): Query<LicencesQuery>,
 ) -> Result<Response<Body>, Problem> {
-    let wall_ms = state.wall_ms();
     // One more than requested shows whether there is another page.
-    let read = |table: &LockTable| table.licences(after, limit + 1, wall_ms);
+    let read = |table: &LockTable| table.licences(after, limit + 1, state.wall_ms());
     let mut licences = respond::read_table(&state, Linearizable, read).await?;
     let more = licences.len() > limit;
     licences.truncate(limit);
@@ -145,8 +144,8 @@ pub(super) async fn find<B: Backend>(
     state: &AppState<B>,
     id: LicenceId,
 ) -> Result<(LicenceView, Vec<ApiKeyView>), Problem> {
-    let wall_ms = state.wall_ms();
-    let read = |table: &LockTable| Some((table.licence(id, wall_ms)?, table.api_keys_of(id)));
+    let read =
+        |table: &LockTable| Some((table.licence(id, state.wall_ms())?, table.api_keys_of(id)));
     let found = respond::read_table(state, Linearizable, read).await?;
     Ok(found.ok_or(Refusal::LicenceNotFound)?)
 }
