@@ -7,6 +7,7 @@ use arbitrary::{Arbitrary, Unstructured};
 use evermind_lock::command::{Action, Command, OpId, Operation, Resume, Stamp};
 use evermind_lock::outcome::{Decision, Event, Outcome};
 use evermind_lock::table::{EntryContext, LockTable};
+use evermind_storage::codec::{decode, encode};
 
 pub(crate) use self::steps::Step;
 use self::steps::{What, action};
@@ -147,7 +148,8 @@ impl World {
         for (number, (at, command)) in self.log.iter().enumerate() {
             if number == half {
                 let frozen = replica.freeze();
-                replica = LockTable::restore(frozen.records()).expect("its own records");
+                let stored = frozen.records().map(|record| decode(&encode(&record)).expect("its own bytes"));
+replica = LockTable::restore(stored).expect("its own records");
             }
             replica.apply(*at, command.clone(), &mut Vec::new());
         }

@@ -12,6 +12,8 @@ use evermind_lock::table::{ApplyBudget, EntryContext, Frozen, LockTable};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseResult;
 
+use crate::formats::decoded;
+
 mod commands;
 mod grants;
 
@@ -249,7 +251,7 @@ impl World {
         for (key, record) in frozen.records() {
             prop_assert_eq!(frozen.record(&key), Some(record));
         }
-        let restored = LockTable::restore(frozen.records());
+        let restored = LockTable::restore(frozen.records().map(|record| decoded(&record)));
         let restored = restored.map_err(|why| TestCaseError::fail(why.to_string()))?;
         let restored = restored.with_budget(WHOLE);
         restored.check_invariants();
@@ -262,7 +264,8 @@ impl World {
         let mut table = LockTable::new().with_budget(WHOLE);
         for (number, (at, command)) in self.log.iter().enumerate() {
             if number == restored_at {
-                let restored = LockTable::restore(table.freeze().records());
+                let frozen = table.freeze();
+                let restored = LockTable::restore(frozen.records().map(|record| decoded(&record)));
                 let restored = restored.map_err(|why| TestCaseError::fail(why.to_string()))?;
                 table = restored.with_budget(WHOLE);
             }
