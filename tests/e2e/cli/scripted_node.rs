@@ -98,13 +98,21 @@ fn converse(stream: TcpStream, answers: Answers, log: &Mutex<Vec<(String, Value)
 
 /// A grant of the whole lease, with the fencing token 42.
 pub(crate) fn granted(body: &Value) -> (u16, Value) {
-    let config = json!({ "uuid": body["uuid"] });
+    let config = json!({ "key": "k", "uuid": body["uuid"], "fifo": false,
+        "retryAttempts": 0, "retryDelay": 0, "retryJitter": 0 });
     let lease = &body["lease"];
     (
         200,
-        json!({ "fencingToken": 42, "expiresIn": lease, "waited": 0,
-        "lockAcquisitionAttempts": 1, "config": config }),
+        json!({ "acquired": true, "message": null, "fencingToken": 42, "expiresIn": lease,
+        "waited": 0, "lockAcquisitionAttempts": 1, "config": config }),
     )
+}
+
+/// An extension that leaves `expires_in_ms` of the lease.
+fn extended(expires_in_ms: u64) -> (u16, Value) {
+    let body = json!({ "extended": true, "message": null, "fencingToken": 42,
+        "expiresIn": expires_in_ms });
+    (200, body)
 }
 
 /// Grants every request.
@@ -112,7 +120,7 @@ pub(crate) fn granted(body: &Value) -> (u16, Value) {
 pub(crate) fn obliging(path: &str, body: &Value) -> Option<(u16, Value)> {
     Some(match path {
         "/lock/acquire" => granted(body),
-        "/lock/extend" => (200, json!({ "fencingToken": 42, "expiresIn": 1000 })),
-        _ => (200, json!({ "released": true })),
+        "/lock/extend" => extended(1000),
+        _ => (200, json!({ "released": true, "message": null })),
     })
 }
