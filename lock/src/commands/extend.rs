@@ -74,7 +74,7 @@ fn extend_lease(
     Ok((outcome, Answer::Extended { fencing_token }))
 }
 
-/// Extends a lease that has expired, and that no entry has removed yet.
+/// Seeded bug: extends an expired lease that is still stored.
 #[cfg(evermind_mutants)]
 fn extend_expired(t: &mut Transition<'_>, extend: &Extend) -> Option<Outcome> {
     let resource = t.state.resource(extend.caller, extend.keys.first())?;

@@ -169,7 +169,7 @@ pub enum Refusal {
     LimitMismatch {
         /// The semaphore's limit.
         limit: u32,
-        /// The attempts billed for the wait, if the limit was lowered during one.
+        /// The attempts billed if the request was already waiting when the limit was lowered.
         attempts: u32,
     },
     /// The uuid already holds or waits for the lock with a different mode, session or key set.

@@ -23,7 +23,7 @@ use super::sync::{AtomicU64, Notify, Ordering, fence};
 
 const NEVER: u64 = u64::MAX;
 
-/// All times are cluster time in ms.
+/// Wakes the leader when the next deadline is due. Deadlines are in cluster time, in ms.
 pub(crate) struct DeadlineWaker {
     next_ms: AtomicU64,
     /// The loop's wake-up time, or 0 while the loop is awake.
