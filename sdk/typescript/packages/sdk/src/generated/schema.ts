@@ -4,6 +4,26 @@
  */
 
 export interface paths {
+    "/livez": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Check that the process is alive
+         * @description Does not check the cluster, because restarting a node does not restore a lost quorum.
+         */
+        get: operations["livez"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/lock/acquire": {
         parameters: {
             query?: never;
@@ -15,9 +35,15 @@ export interface paths {
         put?: never;
         /**
          * Acquire a lock, or wait for it
-         * @description If the lock is held, the request waits in its queue for up to the waiting window: the sum over `retryAttempts` of `retryDelay` and a random 0 to `retryJitter`, at most 10 minutes. Nothing is polled: a release and the grant to the next waiter are one step. A request by the uuid that holds the lock returns the same grant. A client that lost its connection can repeat the request with the same uuid within 3 s and keeps its position.
+         * @description If the lock is held, the request waits in the lock's queue. The maximum wait (the waiting
+         *     window) is `retryAttempts` times `retryDelay` plus a random 0 to `retryJitter` per attempt, and
+         *     at most 10 minutes. The server does not poll: a release grants the lock to the next waiter in
+         *     the same step. Repeating the request with the holder's uuid returns the existing grant. A client
+         *     that loses its connection keeps its queue position if it repeats the request with the same uuid
+         *     within 3 s.
          *
-         *     The client may rely on the lock until the moment before it sent the request + `waited` + `expiresIn`, less 1% for clock drift.
+         *     The client may rely on the lock for `waited` + `expiresIn` ms, counted from just before it sent
+         *     the request, minus 1% for clock drift.
          */
         post: operations["acquireLock"];
         delete?: never;
@@ -37,7 +63,8 @@ export interface paths {
         put?: never;
         /**
          * Extend a lease
-         * @description Adds to the current end of the lease, not to the time of the request. The rest of the lease may not exceed 24 h.
+         * @description Adds `extendBy` to the current expiry of the lease, not to the time of the request. The
+         *     remaining lease may not exceed 24 h.
          */
         post: operations["extendLock"];
         delete?: never;
@@ -57,7 +84,8 @@ export interface paths {
         put?: never;
         /**
          * Release a lock
-         * @description If the uuid is still waiting, this ends the wait, and the acquire returns 423.
+         * @description If the uuid is still waiting for the lock, it is removed from the queue, and its acquire returns
+         *     423.
          */
         post: operations["releaseLock"];
         delete?: never;
@@ -74,8 +102,11 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * List the held locks, or read one
-         * @description Without `key`: a page of the locks, ordered by key. With `key`: the same response as `/v1/locks/{key}`. This form works for every key, also for `.` and `..`, and for slashes behind a proxy that decodes `%2F`; `prefix`, `cursor` and `limit` are not allowed with it. Never shows the holder's uuid, which is the right to release the lock.
+         * List the held locks, or read one lock
+         * @description Without `key`, returns a page of locks, ordered by key. With `key`, returns the same response as
+         *     `/v1/locks/{key}`, and `prefix`, `cursor` and `limit` are not allowed. The `key` parameter also
+         *     works for the keys `.` and `..`, and for keys with slashes if a proxy decodes `%2F`. The
+         *     response never contains the holder's uuid, because the uuid authorises a release.
          */
         get: operations["listLocks"];
         put?: never;
@@ -95,26 +126,34 @@ export interface paths {
         };
         /**
          * Read one lock
-         * @description Never shows the holder's uuid, which is the right to release the lock.
+         * @description The response never contains the holder's uuid, because the uuid authorises a release.
          */
         get: operations["getLock"];
         put?: never;
         post?: never;
         /**
-         * Release a lock of someone else
-         * @description Ends the grant with this fencing token, and no later one. The next waiter gets the lock at once. The former holder does not notice before it extends or releases the lock: it then gets 409 `force_released` with the reason. So a resource that the lock protects should check fencing tokens. Needs an API key with the permission `force`, or the admin token. Repeating the request is safe.
+         * Force the release of a lock
+         * @description Releases the grant with this fencing token, never a later grant, so the request is safe to
+         *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
+         *     extend or release, which returns 409 `force_released` with the reason. The protected resource
+         *     should therefore check fencing tokens. Requires an API key with the `force` permission, or the
+         *     admin token.
          */
         delete: operations["forceReleaseLock"];
         options?: never;
         head?: never;
         /**
          * Change the limit of a semaphore
-         * @description A higher limit grants waiting requests at once. With a lower one, holders keep their permits, none is granted until enough are released, and requests that wait for more permits than the limit end with 409 `limit_mismatch`. The new limit overrides the one that requests send, until 24 h after the last use. Needs an API key with the permission `force`, or the admin token. Repeating the request is safe.
+         * @description Raising the limit grants waiting requests immediately. After lowering it, holders keep their
+         *     permits, nothing is granted until enough permits are released, and waiters that need more
+         *     permits than the limit fail with 409 `limit_mismatch`. The new limit overrides the `limit` field
+         *     of acquires until the semaphore has been unused for 24 h. The request is safe to repeat.
+         *     Requires an API key with the `force` permission, or the admin token.
          */
         patch: operations["setLimit"];
         trace?: never;
     };
-    "/v1/cluster": {
+    "/admin/locks/{identity}/{key}": {
         parameters: {
             query?: never;
             header?: never;
@@ -122,376 +161,32 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Read the state of the cluster
-         * @description As this node sees it.
+         * Read a lock of any identity
+         * @description Returns the same response as `/v1/locks/{key}`, but requires the admin token.
          */
-        get: operations["getCluster"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/optimize": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Read which settings would cost less
-         * @description `settings`: the waits that this node has answered, with retries that would have waited as long for fewer attempts; `evermind optimize` adds up all nodes. `locks`: the locks of the whole cluster whose lease, window or key should change.
-         */
-        get: operations["getRetryCosts"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/stats/keys": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Read how clients use the busiest locks
-         * @description In the whole cluster, as far back as this node counts: half an hour at most. With advice on their settings. Only the 1,024 locks that are used most in the cluster are known.
-         */
-        get: operations["getLockStatistics"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/stats/arrivals": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Read the newest acquires of a lock
-         * @description For a replay with other settings. Kept for the 64 locks that clients wait for most.
-         */
-        get: operations["getArrivals"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/livez": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Check that the process is alive
-         * @description Says nothing about the cluster: restarting a node does not bring back a majority.
-         */
-        get: operations["livez"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/readyz": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Check that this node can serve requests
-         * @description A node is ready when it knows a leader, has applied everything that was committed when it started, and its disk is not stalled.
-         */
-        get: operations["readyz"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/api-key": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Show a licence and its API keys
-         * @description Needs the licence key as the bearer. Without the texts of the keys.
-         */
-        get: operations["listApiKeys"];
-        put?: never;
-        /**
-         * Create an API key
-         * @description Needs the licence key in the body. The key can do less than the licence allows: see its other fields. Each request creates another key, and only its response shows that key.
-         */
-        post: operations["createApiKey"];
-        /**
-         * Delete an API key
-         * @description A licence can delete only its own keys. Waiting requests of the key end. Its locks stay held until their leases expire, and any other key of the identity can release them.
-         */
-        delete: operations["deleteApiKey"];
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/licences": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * List the licences
-         * @description In the order in which they were created, with the revoked ones.
-         */
-        get: operations["listLicences"];
-        put?: never;
-        /**
-         * Create a licence
-         * @description Each request creates another licence, and only its response shows the licence key.
-         */
-        post: operations["createLicence"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/licences/{id}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Read a licence and its API keys
-         * @description Shows the ids of the keys, never the keys.
-         */
-        get: operations["getLicence"];
+        get: operations["getLockAsOperator"];
         put?: never;
         post?: never;
         /**
-         * Revoke a licence
-         * @description Permanent. Every node rejects its keys at once, and their waiting requests end. Its usage stays.
+         * Force the release of a lock
+         * @description Releases the grant with this fencing token, never a later grant, so the request is safe to
+         *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
+         *     extend or release, which returns 409 `force_released` with the reason. The protected resource
+         *     should therefore check fencing tokens. Requires an API key with the `force` permission, or the
+         *     admin token.
          */
-        delete: operations["revokeLicence"];
+        delete: operations["forceReleaseLockAsOperator"];
         options?: never;
         head?: never;
         /**
-         * Update a licence
-         * @description Changes the fields that the body has, and no others: the keys, the identity and the usage stay. A new limit applies to the present period. A later expiry renews an expired licence; its requests that waited have ended. A revoked licence cannot be updated.
+         * Change the limit of a semaphore
+         * @description Raising the limit grants waiting requests immediately. After lowering it, holders keep their
+         *     permits, nothing is granted until enough permits are released, and waiters that need more
+         *     permits than the limit fail with 409 `limit_mismatch`. The new limit overrides the `limit` field
+         *     of acquires until the semaphore has been unused for 24 h. The request is safe to repeat.
+         *     Requires an API key with the `force` permission, or the admin token.
          */
-        patch: operations["updateLicence"];
-        trace?: never;
-    };
-    "/admin/licences/{id}/keys/{key}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        post?: never;
-        /**
-         * Delete an API key of a licence
-         * @description By its id, because the operator does not have the key. Also deletes a key of the built-in licence, which configuration does not restore. Every node rejects the key at once, and its waiting requests end.
-         */
-        delete: operations["deleteLicenceApiKey"];
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/licences/{id}/usage": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Read the usage of a licence
-         * @description Exact: no attempt is lost or counted twice.
-         */
-        get: operations["getLicenceUsage"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/backup": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Download a backup
-         * @description The body is a file for `evermind restore`. It has the whole state as of the request, and the hashes of all keys. It ends with a digest: `evermind backup verify` checks that the file is complete. A node sends one backup at a time.
-         */
-        get: operations["downloadBackup"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/audit": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Read the audit log
-         * @description Has an event for each administrative change since the cluster has its present format, and keeps the newest 65,536. To follow it, ask again with the last id as `after`.
-         */
-        get: operations["listAuditEvents"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/cluster": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Read the state of the cluster
-         * @description The same as `/v1/cluster`, with the admin token.
-         */
-        get: operations["getClusterAsOperator"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/cluster/tokens": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        /**
-         * Create a join token
-         * @description A new node needs one to join the cluster. The cluster does not store it. For a single node, it keeps the next id.
-         */
-        post: operations["createJoinToken"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/cluster/members/{id}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        /**
-         * Change what a node is to be
-         * @description The response only says that the cluster has noted it. The leader then changes the voters, when the new ones have caught up and a majority is up: `/v1/cluster` shows `wanted` and `voter` of each node. Without `force`, a voter is not removed or demoted while the other voters have no majority that is up.
-         */
-        put: operations["changeMember"];
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/cluster/leader": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        /**
-         * Transfer the leadership
-         * @description Requests are served meanwhile.
-         */
-        post: operations["transferLeadership"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/cluster/level": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        /**
-         * Finish an upgrade
-         * @description Raises the level of the cluster as far as every node's version knows it. After that, older versions cannot be started again.
-         */
-        post: operations["raiseLevel"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
+        patch: operations["setLimitAsOperator"];
         trace?: never;
     };
     "/v1/locks/{key}/waiters": {
@@ -502,10 +197,30 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * List the clients that wait for a lock
-         * @description In the order of the queue. Never shows a uuid.
+         * List the waiters of a lock
+         * @description Returns the waiters in queue order, without their uuids.
          */
         get: operations["listWaiters"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/locks/{identity}/{key}/waiters": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the waiters of a lock
+         * @description Returns the waiters in queue order, without their uuids.
+         */
+        get: operations["listWaitersAsOperator"];
         put?: never;
         post?: never;
         delete?: never;
@@ -525,78 +240,11 @@ export interface paths {
         put?: never;
         post?: never;
         /**
-         * End the wait of someone else
-         * @description Its client gets 423 `evicted`. Needs an API key with the permission `force`, or the admin token.
+         * Remove a waiter from the queue
+         * @description The waiter's acquire returns 423 `evicted`. Requires an API key with the `force` permission, or
+         *     the admin token.
          */
         delete: operations["evictWaiter"];
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/locks/{identity}/{key}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Read a lock of any identity
-         * @description The same as `/v1/locks/{key}`, with the admin token.
-         */
-        get: operations["getLockAsOperator"];
-        put?: never;
-        post?: never;
-        /**
-         * Release a lock of someone else
-         * @description Ends the grant with this fencing token, and no later one. The next waiter gets the lock at once. The former holder does not notice before it extends or releases the lock: it then gets 409 `force_released` with the reason. So a resource that the lock protects should check fencing tokens. Needs an API key with the permission `force`, or the admin token. Repeating the request is safe.
-         */
-        delete: operations["forceReleaseLockAsOperator"];
-        options?: never;
-        head?: never;
-        /**
-         * Change the limit of a semaphore
-         * @description A higher limit grants waiting requests at once. With a lower one, holders keep their permits, none is granted until enough are released, and requests that wait for more permits than the limit end with 409 `limit_mismatch`. The new limit overrides the one that requests send, until 24 h after the last use. Needs an API key with the permission `force`, or the admin token. Repeating the request is safe.
-         */
-        patch: operations["setLimitAsOperator"];
-        trace?: never;
-    };
-    "/admin/locks/{identity}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * List the held locks of any identity
-         * @description The same as `/v1/locks`, with the admin token.
-         */
-        get: operations["listLocksAsOperator"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/locks/{identity}/{key}/waiters": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * List the clients that wait for a lock
-         * @description In the order of the queue. Never shows a uuid.
-         */
-        get: operations["listWaitersAsOperator"];
-        put?: never;
-        post?: never;
-        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -613,8 +261,9 @@ export interface paths {
         put?: never;
         post?: never;
         /**
-         * End the wait of someone else
-         * @description Its client gets 423 `evicted`. Needs an API key with the permission `force`, or the admin token.
+         * Remove a waiter from the queue
+         * @description The waiter's acquire returns 423 `evicted`. Requires an API key with the `force` permission, or
+         *     the admin token.
          */
         delete: operations["evictWaiterAsOperator"];
         options?: never;
@@ -633,7 +282,9 @@ export interface paths {
         put?: never;
         /**
          * Open a session
-         * @description Locks that are acquired with a `session` have no lease of their own: they last as long as the session, which one request keeps alive. Charges nothing.
+         * @description A lock that is acquired with a `session` has no lease of its own: it is held until the session
+         *     closes or expires. One keep-alive renews all locks of the session. Opening a session does not
+         *     count against the quota.
          */
         post: operations["openSession"];
         delete?: never;
@@ -653,7 +304,7 @@ export interface paths {
         put?: never;
         /**
          * Keep a session alive
-         * @description The session lasts for its `ttl` from now on. Send this every third of that time.
+         * @description Resets the remaining lifetime of the session to its `ttl`. Send a keep-alive every `ttl` / 3.
          */
         post: operations["keepSession"];
         delete?: never;
@@ -673,29 +324,9 @@ export interface paths {
         put?: never;
         /**
          * Close a session
-         * @description From this response on, all its locks are free for everybody who asks. Its waiting acquires get 404 `session_not_found`.
+         * @description Releases all locks of the session. Its waiting acquires return 404 `session_not_found`.
          */
         post: operations["closeSession"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/sessions/{id}/keepalive": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        /**
-         * Keep a session alive (discouraged)
-         * @description Use `POST /v1/sessions/keepalive` instead: the id is a secret, and proxies log paths.
-         */
-        post: operations["keepSessionByPath"];
         delete?: never;
         options?: never;
         head?: never;
@@ -722,6 +353,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/sessions/{id}/keepalive": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Keep a session alive (discouraged)
+         * @description Use `POST /v1/sessions/keepalive` instead: the id is a secret, and proxies log paths.
+         */
+        post: operations["keepSessionByPath"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/events": {
         parameters: {
             query?: never;
@@ -731,9 +382,245 @@ export interface paths {
         };
         /**
          * Watch locks
-         * @description Sends what happens to the locks of this identity, in the order in which it happened: one JSON object on each line, or server-sent events with `Accept: text/event-stream`. A quiet stream sends `progress` every 15 s. After a disconnect the client goes on behind its last `cursor`, at any node; `Last-Event-ID` works too. A node keeps the newest 65,536 events, at most 32 MiB, and serves 1,024 subscribers.
+         * @description Streams the lock events of this identity in order: one JSON object per line, or server-sent
+         *     events with `Accept: text/event-stream`. An idle stream sends a `progress` event every 15 s.
+         *     After a disconnect, resume on any node by passing the last `cursor` as `after` or as
+         *     `Last-Event-ID`. A node keeps the newest 65,536 events (at most 32 MiB), and serves up to 1,024
+         *     subscribers.
          */
         get: operations["watchLocks"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/cluster": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read the cluster status
+         * @description Returns this node's view of the cluster, without contacting other nodes.
+         */
+        get: operations["getCluster"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/optimize": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get advice on lock settings
+         * @description `settings` covers the waits that this node has served, and suggests retry settings that wait
+         *     equally long but are charged fewer attempts. `evermind optimize` sums these over all nodes.
+         *     `locks` covers the whole cluster, and lists the locks whose lease, waiting window or key should
+         *     change.
+         */
+        get: operations["getRetryCosts"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/stats/keys": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read usage statistics of the busiest locks
+         * @description Covers the whole cluster for up to the last 30 minutes, and includes advice on each lock's
+         *     settings. Only the 1,024 most used locks of the cluster are tracked.
+         */
+        get: operations["getLockStatistics"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/stats/arrivals": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read the most recent acquires of a lock
+         * @description Returns a trace that can be replayed with different settings. Traces are kept for the 64 most
+         *     contended locks.
+         */
+        get: operations["getArrivals"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api-key": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Show a licence and its API keys
+         * @description Requires the licence key as the bearer token. The secrets of the API keys are not returned.
+         */
+        get: operations["listApiKeys"];
+        put?: never;
+        /**
+         * Create an API key
+         * @description Requires the licence key in the body. Optional fields restrict the key's permissions, key prefix
+         *     and lifetime. Each request creates a new key, which is shown only in this response.
+         */
+        post: operations["createApiKey"];
+        /**
+         * Delete an API key
+         * @description A licence can delete only its own API keys. Waiting acquires that use the key fail. Its locks
+         *     stay held until their leases expire, and any other API key of the identity can release them.
+         */
+        delete: operations["deleteApiKey"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/licences": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the licences
+         * @description Returns the licences in creation order, including revoked licences.
+         */
+        get: operations["listLicences"];
+        put?: never;
+        /**
+         * Create a licence
+         * @description Each request creates a new licence. The licence key is shown only in this response.
+         */
+        post: operations["createLicence"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/licences/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read a licence and its API keys
+         * @description Returns the ids of the API keys, never their secrets.
+         */
+        get: operations["getLicence"];
+        put?: never;
+        post?: never;
+        /**
+         * Revoke a licence
+         * @description Revocation is permanent. Every node rejects the licence's API keys immediately, and their
+         *     waiting acquires fail. The usage history is kept.
+         */
+        delete: operations["revokeLicence"];
+        options?: never;
+        head?: never;
+        /**
+         * Update a licence
+         * @description Changes only the fields in the body. The keys, the identity and the usage are unchanged. A new
+         *     limit applies to the current period. A later expiry date reactivates an expired licence, but not
+         *     the acquires that failed when it expired. A revoked licence cannot be updated.
+         */
+        patch: operations["updateLicence"];
+        trace?: never;
+    };
+    "/admin/licences/{id}/keys/{key}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Delete an API key of a licence
+         * @description Deletes the key by its id, so the operator does not need the secret. Every node rejects the key
+         *     immediately, and its waiting acquires fail. A deleted key of a built-in licence stays deleted
+         *     even if it is still in a node's configuration.
+         */
+        delete: operations["deleteLicenceApiKey"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/licences/{id}/usage": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read the usage of a licence
+         * @description The count is exact: no acquire attempt is lost or counted twice.
+         */
+        get: operations["getLicenceUsage"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/locks/{identity}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the held locks of any identity
+         * @description Returns the same response as `/v1/locks`, but requires the admin token.
+         */
+        get: operations["listLocksAsOperator"];
         put?: never;
         post?: never;
         delete?: never;
@@ -751,9 +638,181 @@ export interface paths {
         };
         /**
          * Watch the locks of every identity
-         * @description The same as `/v1/events`, with the admin token. Each event names the identity. `snapshot` is not allowed.
+         * @description Works like `/v1/events`, but requires the admin token. Each event includes its identity.
+         *     `snapshot` is not allowed.
          */
         get: operations["watchLocksAsOperator"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/audit": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read the audit log
+         * @description The log has one event for each administrative change made at cluster version 2 or later, and
+         *     keeps the newest 65,536 events. To follow the log, repeat the request with the last event id as
+         *     `after`.
+         */
+        get: operations["listAuditEvents"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/backup": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Download a backup
+         * @description Returns a file for `evermind restore`. It contains the whole replicated state at the time of the
+         *     request, including the hashes of all keys. `evermind backup verify` uses the file's digest to
+         *     check that it is complete. A node sends one backup at a time, throttled so that it does not
+         *     delay other requests.
+         */
+        get: operations["downloadBackup"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/cluster": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read the cluster status
+         * @description Returns the same response as `/v1/cluster`, but requires the admin token.
+         */
+        get: operations["getClusterAsOperator"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/cluster/tokens": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Create a join token
+         * @description A new node needs a join token to join the cluster. The cluster does not store the token. A
+         *     single-use token also reserves the next node id.
+         */
+        post: operations["createJoinToken"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/cluster/members/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Change the role of a member
+         * @description The response only confirms that the requested role is recorded. The leader changes the voters
+         *     later, once new voters have caught up and a quorum is available. To track this, compare `wanted`
+         *     and `voter` in `/v1/cluster`. Without `force`, a voter is not removed or demoted if the
+         *     remaining voters would have no reachable quorum.
+         */
+        put: operations["changeMember"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/cluster/leader": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Transfer leadership
+         * @description The cluster keeps serving requests during the transfer.
+         */
+        post: operations["transferLeadership"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/cluster/level": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Finish an upgrade
+         * @description Raises the cluster version (`level`) to the highest version that every member supports. After
+         *     that, nodes cannot be downgraded to a release that does not support it.
+         */
+        post: operations["raiseLevel"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/readyz": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Check that this node can serve requests
+         * @description A node is ready if it has a leader, has applied every log entry that was committed when it
+         *     started, and its disk is not stalled.
+         */
+        get: operations["readyz"];
         put?: never;
         post?: never;
         delete?: never;
@@ -766,7 +825,7 @@ export interface paths {
 export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
-        /** @description The request as the server understood it, with its defaults. Absent from `invalid_request`. */
+        /** @description The parameters of an acquire, with defaults filled in. Absent from `invalid_request` errors. */
         AcquireConfig: {
             /**
              * @description `shared` for a shared lock; absent otherwise.
@@ -775,26 +834,26 @@ export interface components {
             mode?: "shared";
             /**
              * Format: int32
-             * @description The permits that are asked for or held.
+             * @description Set for a semaphore: the number of permits requested or held.
              */
             permits?: number;
             /**
              * Format: int32
-             * @description The permits of the semaphore.
+             * @description Set for a semaphore: its total number of permits.
              */
             limit?: number;
-            /** @description The name of the lock. */
+            /** @description The lock key. For a multi-key lock, the first key in byte order. */
             key: string;
-            /** @description The names of all locks, if the request has several. `key` is the first of them, in the order of the bytes. */
+            /** @description Set for a multi-key lock: all its keys. */
             keys?: string[];
             /**
              * Format: int64
-             * @description The duration of the lease, in ms. Missing with a session.
+             * @description The lease duration in ms. Absent if the lock is tied to a session.
              */
             lease?: number;
             /**
              * Format: int64
-             * @description The number of retries that the waiting window stands for; 0 does not wait.
+             * @description The number of retries. With `retryDelay` it sets the maximum wait in the queue.
              */
             retryAttempts: number;
             /**
@@ -804,122 +863,139 @@ export interface components {
             retryDelay: number;
             /**
              * Format: int64
-             * @description The largest random addition to each delay, in ms.
+             * @description The maximum random addition to each retry delay, in ms.
              */
             retryJitter: number;
-            /** @description The name of this acquisition. Extend and release need it. */
+            /** @description The holder's secret id, required to extend or release the lock. */
             uuid: string;
-            /** @description Whether the request relies on first come, first served. */
+            /** @description True if the request required FIFO order. */
             fifo: boolean;
-            /** @description As in the request. */
+            /** @description The owner label, if the request had one. */
             owner?: string;
             /**
              * Format: int64
-             * @description As in the request.
+             * @description The maximum hold time in ms, if the request had one.
              */
             maxHold?: number;
             /**
              * Format: int64
-             * @description As in the request.
+             * @description The lock delay in ms, if the request had one.
              */
             lockDelay?: number;
         };
         /**
-         * @description `key` or `keys` is required. Every other field can be null, which means its default. `retryAttempts` x (`retryDelay` + `retryJitter`)
-         *     is at most 600000 ms.
+         * @description A request to acquire a lock. Either `key` or `keys` is required. Any other field can be null,
+         *     which selects its default. `retryAttempts` x (`retryDelay` + `retryJitter`) must not exceed
+         *     600000 ms.
          * @example {
          *       "key": "nightly-report",
          *       "lease": 30000
          *     }
          */
         AcquireRequest: {
-            /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. Each identity has its own locks. */
+            /**
+             * @description The lock key: 1 to 512 bytes of UTF-8 without control characters. Each identity has its own
+             *     key space.
+             */
             key?: string | null;
             /**
-             * @description Instead of `key`: 2 to 64 different locks with names of at most 4096 bytes in all. The request gets all of them
-             *     together, with one uuid, one token and one lease, or none. It costs as much as a request for each.
+             * @description Instead of `key`: 2 to 64 distinct keys, at most 4096 bytes in total. The locks are granted
+             *     atomically, with one uuid, one fencing token and one lease. Each key is charged like a
+             *     separate acquire.
              */
             keys?: string[] | null;
             /**
              * Format: int64
-             * @description The duration of the lease, in ms, from the grant.
+             * @description The lease duration in ms, counted from the grant: 1 ms to 24 h, 10 s by default.
              * @default 10000
              */
             lease?: number | null;
             /**
              * Format: int64
-             * @description The number of retries that the waiting window stands for; 0 does not wait.
+             * @description The number of retries, up to 1000. With `retryDelay` it sets the maximum wait in the queue.
+             *     With 0 the request fails immediately if the lock is held.
              * @default 10
              */
             retryAttempts?: number | null;
             /**
              * Format: int64
-             * @description The delay before each retry, in ms.
+             * @description The delay before each retry, up to 60000 ms.
              * @default 500
              */
             retryDelay?: number | null;
             /**
              * Format: int64
-             * @description The largest random addition to each delay, in ms.
+             * @description The maximum random addition to each retry delay, up to 60000 ms.
              * @default 0
              */
             retryJitter?: number | null;
             /**
-             * @description The name of this acquisition, and the right to extend and release it: 1 to 128 visible ASCII characters.
-             *     The default is a new `UUIDv7`.
+             * @description The holder's secret id, required to extend or release the lock: 1 to 128 visible ASCII
+             *     characters. The default is a new `UUIDv7`.
              */
             uuid?: string | null;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
             /**
-             * @description Grant the lock in the order in which requests reached the cluster, even across failovers.
+             * @description If true, the lock is granted in the order in which requests reached the cluster, even across
+             *     failovers.
              * @default false
              */
             fifo?: boolean | null;
             /**
-             * @description Who asks, for other people who want the lock: 1 to 128 bytes of UTF-8 without control characters. Shown while the
-             *     uuid holds the lock or waits for it. The first request of a uuid counts.
+             * @description An owner label shown to other clients while this uuid holds or waits for the lock: 1 to 128
+             *     bytes of UTF-8 without control characters. Later requests with the same uuid do not change
+             *     it.
              */
             owner?: string | null;
-            /** @description Anything else to show: a JSON object of up to 1024 bytes without spaces. */
+            /** @description A JSON object shown to other clients: at most 1024 bytes in compact form. */
             metadata?: {
                 [key: string]: unknown;
             } | null;
             /**
-             * @description `exclusive`: one holder. `shared`: beside other shared holders, as for reading.
+             * @description The lock mode.
+             *
+             *     - `exclusive`: The lock has one holder.
+             *     - `shared`: The lock can have many shared holders, like a read lock.
              * @enum {string|null}
              */
             mode?: "exclusive" | "shared" | null;
             /**
              * Format: int32
-             * @description The number of permits. The key is a semaphore while it has holders or waiters.
+             * @description Makes the key a semaphore with this total number of permits, 1 to 1000000. The key remains a
+             *     semaphore while it has holders or waiters.
              */
             limit?: number | null;
             /**
              * Format: int32
-             * @description The permits of the semaphore to take, at most `limit`. Only with `limit`; 1 if it is missing.
+             * @description The number of semaphore permits to acquire, 1 to `limit`. Requires `limit`. The default is
+             *     1.
              */
             permits?: number | null;
             /**
              * Format: int64
-             * @description The longest time from the grant to the end of the lease, in ms, however often it is extended: at least `lease`.
+             * @description The maximum time that the lock can be held, including extensions, in ms. Must be at least
+             *     `lease`.
              */
             maxHold?: number | null;
             /**
              * Format: int64
-             * @description How long the lock stays closed after this lease has expired, in ms: for work that goes on although its client has
-             *     failed. Not after a release. For exclusive locks.
+             * @description The time for which the lock stays unavailable after the lease expires, up to 60000 ms. This
+             *     lets the in-flight work of a failed client finish. Exclusive locks only; does not apply
+             *     after a release.
              * @default 0
              */
             lockDelay?: number | null;
-            /** @description The id of a session. Then the lock has no `lease`: it lasts as long as the session. */
+            /**
+             * @description Instead of `lease`: a session id. The lock is held until it is released, or the session is
+             *     closed or expires.
+             */
             session?: string | null;
         };
-        /** @description A granted lock. */
+        /** @description The response to a successful acquire. */
         AcquireResponse: {
             /**
              * @description Always true.
@@ -928,292 +1004,320 @@ export interface components {
             acquired: true;
             /**
              * Format: int64
-             * @description The attempts charged to the licence: those that polling would have made, 1 if the lock was free. Of
-             *     several locks, for each.
+             * @description The attempts charged to the licence's quota: 1 if the lock was free, otherwise the number
+             *     that a polling client would have made. A multi-key lock is charged for each key.
              */
             lockAcquisitionAttempts: number;
+            /** @description The parameters of the request, with defaults filled in. */
             config: components["schemas"]["AcquireConfig"];
             /** @description Always null. */
             message: null;
             /**
              * Format: int64
-             * @description The number of the grant, higher than that of every earlier grant in the cluster. Send it with each write to a resource that the lock protects, and have the resource reject a lower one than it has seen.
+             * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
              */
             fencingToken: number;
             /**
              * Format: int64
-             * @description The rest of the lease, in ms, at the log entry that decided this response.
+             * @description The remaining lease in ms, at the time when the cluster applied the request.
              */
             expiresIn: number;
             /**
              * Format: int64
-             * @description The time from this request's first log entry to the grant, in ms of cluster time; 0 if the uuid already
-             *     held the lock.
+             * @description The time that the request waited in the queue, in ms. 0 if the uuid already held the lock.
              */
             waited: number;
             /**
              * Format: int64
-             * @description Only with `mode`: the number that a resource compares instead of the highest fencing token that it has seen,
-             *     as other holders may have higher ones. That of the first in an unbroken row of shared holders. Of an exclusive lock, its token.
+             * @description Set if the request had `mode`: the lowest fencing token that the resource should accept from
+             *     now on. For an exclusive lock, this grant's token. For a shared lock, the first token issued
+             *     since the lock became shared, so that shared holders do not fence each other out.
              */
             fenceFrom?: number;
         };
-        /** @description Settings that wait as long for the fewest attempts. Few waits say little: `evermind optimize` advises from 200 on. */
+        /**
+         * @description The retry settings that give the same maximum wait for the fewest attempts. `evermind optimize`
+         *     recommends them only after at least 200 waits.
+         */
         AdvisedSettings: {
-            /** Format: int32 */
+            /**
+             * Format: int32
+             * @description The recommended `retryAttempts`.
+             */
             retryAttempts: number;
             /**
              * Format: int64
-             * @description In ms.
+             * @description The recommended `retryDelay`, in ms.
              */
             retryDelay: number;
             /**
              * Format: int64
-             * @description In ms.
+             * @description The recommended `retryJitter`, in ms.
              */
             retryJitter: number;
             /**
              * Format: int64
-             * @description What the same waits would have been charged.
+             * @description The attempts that would have been charged with these settings.
              */
             attempts: number;
         };
         /**
-         * @description The licence that the new API key is for, and what the key may do: by default everything, until it is deleted.
+         * @description A request to create an API key. By default the key can acquire and read all locks of its
+         *     identity, and does not expire.
          * @example {
          *       "licenceKey": "evl_licence-key"
          *     }
          */
         ApiKeyRequest: {
-            /** @description The secret of the licence, as in `evl_…`. */
+            /** @description The key of the licence that will own the API key (`evl_…`). */
             licenceKey: string;
-            /** @description A name for people: 1 to 128 bytes of UTF-8 without control characters. */
+            /** @description A display name: 1 to 128 bytes of UTF-8 without control characters. */
             name?: string | null;
-            /** @description When the key expires: a future date or timestamp, as in the creation of a licence. The default is never. */
+            /**
+             * @description The expiry: a future date (`2027-01-31`, meaning midnight UTC) or timestamp
+             *     (`2027-01-31T12:00:00Z`). By default the key does not expire.
+             */
             expires?: string | null;
-            /** @description The key opens only locks whose keys begin with this. The default is every lock of the identity. */
+            /** @description Restricts the API key to locks whose keys start with this prefix. */
             prefix?: string | null;
             /**
-             * @description `acquire` (also extend and release), `read`, and `force`, which ends the locks and waits of others. The default is
-             *     the first two.
+             * @description The permissions: `acquire` (includes extend and release), `read`, and `force` (force-release
+             *     locks, evict waiters, change semaphore limits). The default is `acquire` and `read`.
              */
             permissions?: string[] | null;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
-        /** @description A new API key. Only this response shows it. */
+        /** @description A newly created API key. */
         ApiKeyResponse: {
-            /** @description The API key, as in `evk_…`. */
+            /** @description The secret API key (`evk_…`). It is shown only in this response. */
             apiKey: string;
-            /** @description Its id in lists, as in `key_7`. */
+            /** @description The key's public id, for example `key_7`. */
             id: string;
         };
-        /** @description An acquire and its outcome. */
+        /** @description A recorded acquire and its outcome. */
         Arrival: {
             /**
              * Format: int64
-             * @description When it came, in ms after the first.
+             * @description The arrival time, in ms after the first recorded acquire.
              */
             at: number;
             /**
-             * @description `holds`, `released`, `released_otherwise` (after an extension, or by someone else), `released_late` (after the lease
-             *     had expired), `expired`, `refused` or `gave_up`.
+             * @description The outcome: `holds`, `released`, `released_otherwise` (after an extension, or by another
+             *     client), `released_late` (after the lease expired), `expired`, `refused` or `gave_up`.
              */
             end: string;
             /**
              * Format: int64
-             * @description How long the client had the lock, in ms; if it never had it, how long it waited.
+             * @description The hold time in ms, or the wait time if the lock was never granted.
              */
             lasted: number;
             /**
              * Format: int32
-             * @description How often the client asked again after a refusal, with the same owner or uuid. `end` is that of its last try.
+             * @description The number of times that the client retried after a refusal, with the same owner or uuid.
+             *     `end` describes the last attempt.
              */
             repeats: number;
             /**
              * Format: int32
-             * @description The mean time from a refusal to the next try, in ms.
+             * @description The mean time between a refusal and the next attempt, in ms.
              */
             pause: number;
-            /** @description Whether it was refused without a wait. */
+            /** @description True if the acquire was refused without waiting. */
             polled: boolean;
         };
-        /** @description The newest acquires of one lock, without gaps, for a replay with other settings. */
+        /** @description The latest consecutive acquires of one lock, for replay with other settings. */
         Arrivals: {
-            /** @description In the order in which they came, up to 4,096. Empty if this node does not keep them. */
+            /** @description Up to 4,096 acquires, oldest first. Empty if the node does not record them for this lock. */
             arrivals: components["schemas"]["Arrival"][];
         };
-        /** @description An administrative change. */
+        /** @description An administrative change in the audit log. */
         AuditEvent: {
             /**
              * Format: int64
-             * @description Its number. Counts up from 1.
+             * @description The event's sequence number, starting at 1.
              */
             id: number;
             /**
              * Format: date-time
-             * @description When it began.
+             * @description The time at which the change started.
              */
             time: string | null;
-            /** @description Who: the name of an admin token, or the id of the licence whose key was used. */
+            /** @description The actor: the name of an admin token, or the id of a licence or an API key. */
             by: string;
-            /** @description The IP address of the client, or of a proxy before the node. */
+            /** @description The IP address of the client, or of a proxy in front of the node. */
             address: string;
-            /** @description The `X-Request-Id` of the response. */
+            /** @description The request id, as in the `X-Request-Id` response header. */
             requestId: string;
-            /** @description What, as in `update-licence`. */
+            /** @description The type of change, for example `update-licence`. */
             action: string;
-            /** @description What it is about, and the new values. */
+            /** @description The target of the change, and the new values. */
             details: string;
             /**
-             * @description `done`, with the id of what was created, or the code of a failure. Null if it is unknown: then the change may have
-             *     taken effect.
+             * @description `done` (followed by the id of anything created), or an error code. Null if the outcome is
+             *     unknown, in which case the change may have taken effect.
              */
             outcome: string | null;
         };
-        /** @description A part of the audit log. */
+        /** @description One page of the audit log. */
         AuditPage: {
-            /** @description In the order in which they happened. */
+            /** @description The events, oldest first. */
             events: components["schemas"]["AuditEvent"][];
         };
-        /** @description The cluster as one node sees it. */
+        /** @description The cluster status as reported by one node. */
         ClusterStatus: {
             /**
              * Format: int64
-             * @description The id of this node.
+             * @description The id of the responding node.
              */
             id: number;
-            /** @description The first 8 hexadecimal digits of the cluster's random id. A restored or recovered cluster has a new id. */
+            /**
+             * @description The first 8 hexadecimal digits of the cluster's random id. A restored or recovered cluster
+             *     has a new id.
+             */
             clusterId: string;
             /**
-             * @description The role of this node in the cluster.
+             * @description The node's current Raft role.
+             *
+             *     - `leader`: The node is the leader.
+             *     - `follower`: The node is a voter that follows the leader.
+             *     - `learner`: The node replicates the log but does not vote.
+             *     - `candidate`: The node is standing for election.
              * @enum {string}
              */
             role: "leader" | "follower" | "learner" | "candidate";
             /**
              * Format: int64
-             * @description The id of the leader; null if none is known.
+             * @description The id of the leader. Null if the node has no leader.
              */
             leader: number | null;
             /**
              * Format: int64
-             * @description The term of Raft.
+             * @description The current Raft term.
              */
             term: number;
-            /** @description Every node of the cluster. */
+            /** @description All members of the cluster. */
             members: components["schemas"]["Member"][];
             /**
              * Format: int64
-             * @description The last log entry that this node has applied.
+             * @description The index of the last log entry that the node has applied.
              */
             appliedIndex: number;
-            /** @description The first part of each lock's name where people see it. */
+            /** @description The cluster-wide prefix that is displayed before lock keys. */
             globalPrefix: string;
             /**
              * Format: int32
-             * @description What the log may contain. Raised by the operator after an upgrade.
+             * @description The cluster version, which determines the features that are enabled. The operator raises it
+             *     after upgrading all nodes.
              */
             level: number;
             /**
-             * @description Whether the voters are changing. Until that is done, a majority of the old ones and one of the new ones are
-             *     needed.
+             * @description True during a membership change (joint consensus). Majorities of both the old and the new
+             *     voters are then required.
              */
             joint: boolean;
             /**
-             * @description How this node times heartbeats and elections: for nodes close to each other, or far apart.
+             * @description The node's timing profile for heartbeats and elections: `lan` for low latency between nodes, `wan` for high latency.
              * @enum {string}
              */
             timing: "lan" | "wan";
             /**
              * Format: int64
-             * @description After a restore from a backup, how long no new lock is granted, in ms; otherwise 0.
+             * @description The time in ms until a cluster restored from a backup grants locks again; 0 if it does now.
              */
             holdOffMs: number;
             /**
-             * @description True if a write to this node's data directory has been pending for 3 s or longer. The node then is not ready,
-             *     and does not lead.
+             * @description True if a write to the node's data directory has been pending for 3 s or longer. Such a node
+             *     is not ready and does not act as leader.
              */
             diskStalled: boolean;
             /**
-             * @description Whether there is a leader, and every member keeps up with it and has its role. Null if another node
-             *     leads: ask that one.
+             * @description True if there is a leader, and every member is caught up and has its target role. Null if
+             *     another node is the leader: query that node.
              */
             healthy: boolean | null;
             /**
              * Format: int64
-             * @description How many more voters can fail before the cluster stops; 0 while the voters change. Null unless this node leads.
+             * @description The number of additional voters that can fail before quorum is lost; 0 during a membership
+             *     change. Null unless this node is the leader.
              */
             failureTolerance: number | null;
         };
         /**
-         * @description Every field but `name` can be null, which means its default.
+         * @description A request to create a licence. Any field except `name` can be null, which selects its default.
          * @example {
          *       "limit": 100000,
          *       "name": "acme"
          *     }
          */
         CreateLicenceRequest: {
-            /** @description A name for the operator: 1 to 128 bytes of UTF-8 without control characters. */
+            /** @description A display name: 1 to 128 bytes of UTF-8 without control characters. */
             name: string;
-            /** @description The identity whose locks its API keys can use. Several licences can share one. The default is a new one. */
+            /**
+             * @description The identity (lock namespace) of the licence: 1 to 64 letters, digits, `_` or `-`. Licences
+             *     with the same identity share their locks. By default a new identity is generated.
+             */
             identity?: string | null;
             /**
              * Format: int64
-             * @description The attempts that the licence allows in each period; null for no limit.
+             * @description The licence's quota: acquire attempts per period. Null means unlimited.
              */
             limit?: number | null;
             /**
-             * @description When the quota is renewed: with each month in UTC, or never.
+             * @description The quota period.
+             *
+             *     - `month`: Usage is reset at the start of each calendar month (UTC).
+             *     - `none`: Usage is never reset.
              * @default month
              * @enum {string|null}
              */
             period?: "month" | "none" | null;
             /**
-             * @description When it expires, by wall clocks: a future date (`2027-01-31`, which is its first moment in UTC) or timestamp
-             *     (`2027-01-31T12:00:00Z`). The default is never.
+             * @description The expiry: a future date (`2027-01-31`, meaning midnight UTC) or timestamp
+             *     (`2027-01-31T12:00:00Z`). By default the licence does not expire.
              */
             expires?: string | null;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
-        /** @description A new licence. Only this response shows its key. */
+        /** @description A newly created licence. */
         CreateLicenceResponse: {
-            /** @description Its id in lists, as in `lic_7`. */
+            /** @description The licence's public id, for example `lic_7`. */
             id: string;
-            /** @description The identity whose locks its API keys can use. */
+            /** @description The identity (lock namespace) of the licence. */
             identity: string;
-            /** @description The licence key, as in `evl_…`. It creates and deletes API keys. */
+            /**
+             * @description The secret licence key (`evl_…`), used to create and delete API keys. It is shown only in
+             *     this response.
+             */
             licenceKey: string;
         };
         /**
-         * @description The API key to delete.
+         * @description A request to delete an API key.
          * @example {
          *       "apiKey": "evk_api-key",
          *       "licenceKey": "evl_licence-key"
          *     }
          */
         DeleteApiKeyRequest: {
-            /** @description The secret of the licence that the API key belongs to, as in `evl_…`. */
+            /** @description The key of the licence that owns the API key (`evl_…`). */
             licenceKey: string;
-            /** @description The API key to delete, as in `evk_…`. */
+            /** @description The API key to delete (`evk_…`). */
             apiKey: string;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
         /**
-         * @description `uuid`, `extendBy`, and `key` or `keys` are required.
+         * @description A request to extend a lease. `uuid`, `extendBy`, and either `key` or `keys` are required.
          * @example {
          *       "extendBy": 30000,
          *       "key": "nightly-report",
@@ -1221,48 +1325,47 @@ export interface components {
          *     }
          */
         ExtendRequest: {
-            /** @description The name of the lock. Of several that were acquired together, any one. */
+            /** @description The lock key. For a multi-key lock, any one of its keys. */
             key?: string | null;
-            /** @description Instead of `key`: exactly the locks that were acquired together. */
+            /** @description Instead of `key`: all keys of a multi-key lock. */
             keys?: string[] | null;
             /** @description The uuid that holds the lock. */
             uuid: string;
             /**
              * Format: int64
-             * @description Added to the current end of the lease, in ms.
+             * @description The time to add to the remaining lease, in ms. The result must not exceed 24 h.
              */
             extendBy: number;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
-        /** @description An extended lease. */
+        /** @description The response to a successful extend. */
         ExtendResponse: {
             /**
              * @description Always true.
              * @enum {boolean}
              */
             extended: true;
-            /** @description As in the request. */
+            /** @description The `keys` of the request, if it had them. */
             keys?: string[];
             /** @description Always null. */
             message: null;
             /**
              * Format: int64
-             * @description The rest of the lease, in ms, at the log entry that decided this response.
+             * @description The remaining lease in ms, at the time when the cluster applied the request.
              */
             expiresIn: number;
             /**
              * Format: int64
-             * @description The number of the grant, higher than that of every earlier grant in the cluster. Send it with each write to a resource that the lock protects, and have the resource reject a lower one than it has seen.
+             * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
              */
             fencingToken: number;
             /**
              * Format: int64
-             * @description Only of a shared lock or a semaphore: the number of requests that wait for it.
+             * @description Set for a shared lock or a semaphore: the number of requests waiting for it.
              */
             waiting?: number;
         };
@@ -1271,7 +1374,7 @@ export interface components {
          * @description The bytes of a file.
          */
         File: string;
-        /** @description A lock that was released by force. */
+        /** @description The response to a successful force-release. */
         ForceReleaseResponse: {
             /**
              * @description Always true.
@@ -1280,14 +1383,14 @@ export interface components {
             released: true;
             /**
              * Format: int64
-             * @description The number of the grant, higher than that of every earlier grant in the cluster. Send it with each write to a resource that the lock protects, and have the resource reject a lower one than it has seen.
+             * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
              */
             fencingToken: number;
-            /** @description Who held it. */
+            /** @description The former holder's owner label, if it sent one. */
             owner?: string;
         };
         /**
-         * @description Every field is optional.
+         * @description A request to create a join token. All fields are optional.
          * @example {
          *       "ttl": 3600000,
          *       "uses": 1
@@ -1296,135 +1399,141 @@ export interface components {
         JoinTokenRequest: {
             /**
              * Format: int32
-             * @description How many nodes may join with the token.
+             * @description The number of nodes that can join with the token, 1 to 1000. The default is 1.
              * @default 1
              */
             uses?: number | null;
             /**
              * Format: int64
-             * @description How long the token is valid, in ms.
+             * @description The token's time to live in ms, 1 s to 10 years. The default is 1 h.
              * @default 3600000
              */
             ttl?: number | null;
             /**
              * Format: int64
-             * @description The member whose place the node takes once it has caught up, at any address. `uses` must be 1. By default a
-             *     node replaces the lost member whose address it has.
+             * @description The member that the new node replaces once it has caught up. Requires `uses` to be 1. By
+             *     default, a new node replaces a lost member that had the same address.
              */
             replaces?: number | null;
             /**
-             * @description Refuse a node that has the address of a member. Not with `replaces`.
+             * @description If true, a node with the address of an existing member is rejected. Cannot be combined with
+             *     `replaces`.
              * @default false
              */
             noReplace?: boolean | null;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
-        /** @description A token with which nodes can join the cluster. */
+        /** @description A token that lets new nodes join the cluster. */
         JoinTokenResponse: {
-            /** @description The token, as in `evj1_…` or `evj2_…`, for `evermind serve --join-token-file`. */
+            /** @description The token (`evj1_…` or `evj2_…`), for `evermind serve --join-token-file`. */
             token: string;
-            /** @description When it expires, in UTC. */
+            /** @description The token's expiry time, in UTC. */
             expiresAt: string;
             /**
              * Format: int64
-             * @description The id that the node will have, for its certificate. Missing if several nodes may join with the token.
+             * @description The id that the new node will get, needed for its certificate. Absent if several nodes can
+             *     join with the token.
              */
             node?: number | null;
         };
-        /** @description How clients have used a lock. */
+        /** @description The usage statistics of one lock. */
         KeyStatistics: {
+            /** @description The lock key. */
             key: string;
             /**
              * Format: int64
-             * @description The acquires that were decided.
+             * @description The number of completed acquires.
              */
             acquires: number;
             /**
              * Format: int32
-             * @description Those that got the lock.
+             * @description The number of acquires that were granted.
              */
             granted: number;
             /**
              * Format: int32
-             * @description Those of them that had to wait.
+             * @description The number of acquires that were granted after waiting.
              */
             waited: number;
             /**
              * Format: int32
-             * @description Those whose window passed without the lock.
+             * @description The number of acquires that timed out while waiting.
              */
             refused: number;
             /**
              * Format: int32
-             * @description Those that did not want to wait, and did not get the lock.
+             * @description The number of non-waiting acquires that failed because the lock was held.
              */
             refusedAtOnce: number;
             /**
              * Format: int32
-             * @description Grants whose lease has expired.
+             * @description The number of leases that expired.
              */
             expired: number;
             /**
              * Format: int32
-             * @description Those of them whose clients still worked: they wanted to extend or release the lock later.
+             * @description The number of leases that expired while the client was still working: it later tried to
+             *     extend or release the lock.
              */
             expiredAtWork: number;
             /**
              * Format: int32
-             * @description How often a lease was extended.
+             * @description The number of lease extensions.
              */
             extended: number;
             /**
              * Format: int32
-             * @description The most clients that waited at the same time.
+             * @description The maximum queue length.
              */
             longestQueue: number;
             /**
              * Format: int64
-             * @description How much of the time the lock was held, in percent.
+             * @description The percentage of time for which the lock was held.
              */
             busy: number;
             /**
              * Format: int32
-             * @description The newest lease that was asked for, in ms; 0 if the lock lasts as long as a session.
+             * @description The lease of the latest acquire, in ms. 0 if it used a session.
              */
             lease: number;
             /**
              * Format: int32
-             * @description The newest waiting window, in ms.
+             * @description The maximum wait of the latest acquire, in ms.
              */
             window: number;
             /**
              * Format: int32
-             * @description How often the newest acquire would have tried again in its window.
+             * @description The `retryAttempts` of the latest acquire.
              */
             retryAttempts: number;
-            /** @description Whether the newest acquire wanted its turn in order. */
+            /** @description True if the latest acquire required FIFO order. */
             fifo: boolean;
-            /** @description Whether the newest acquire was for a shared lock or a semaphore. */
+            /** @description True if the latest acquire was for a shared lock or a semaphore. */
             shared: boolean;
-            /** @description How long clients needed the lock that did not extend their lease. */
+            /** @description The hold times of the grants that were never extended. */
             holds: components["schemas"]["Times"];
-            /** @description How long acquires waited: 0 if the lock was free. Those that did not get it would have waited for longer. */
+            /**
+             * @description The wait times of acquires; 0 if the lock was free. The time of a failed acquire is treated
+             *     as a lower bound (a censored sample).
+             */
             waits: components["schemas"]["Times"];
-            /** @description From a grant or an extension to the next extension, and from the last one to the release. */
+            /** @description The intervals between a grant, its extensions and its release. */
             extensions: components["schemas"]["Times"];
             /**
              * Format: int64
-             * @description The failover that advised leases outlast twice, in ms: the longest that this node has seen lately, and at least what the
-             *     timing profile expects.
+             * @description The assumed failover time in ms: the longest recent failover, and at least the timing
+             *     profile's estimate. Recommended leases cover twice this time.
              */
             failover: number;
-            /** @description What to change, the most important first. Empty if less than 200 acquires are known. */
+            /** @description The recommended changes, most important first. Empty with fewer than 200 acquires. */
             advice: components["schemas"]["LockAdvice"][];
         };
         /**
-         * @description The next leader.
+         * @description A request to transfer leadership.
          * @example {
          *       "node": 2
          *     }
@@ -1432,109 +1541,115 @@ export interface components {
         LeaderRequest: {
             /**
              * Format: int64
-             * @description The node that is to lead. The default is the one with the longest log.
+             * @description The new leader. The default is the node with the longest log.
              */
             node?: number | null;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
         /** @description A licence. */
         Licence: {
-            /** @description Its id in lists, as in `lic_7`. */
+            /** @description The licence's public id, for example `lic_7`. */
             id: string;
-            /** @description Its name for the operator. */
+            /** @description The display name. */
             name: string;
-            /** @description The identity whose locks its API keys can use. */
+            /** @description The identity (lock namespace) of the licence. */
             identity: string;
             /**
-             * @description Only the keys of an active licence are accepted.
+             * @description The status of a licence.
+             *
+             *     - `active`: The licence's keys are accepted.
+             *     - `expired`: The licence's keys are rejected unless its expiry is extended.
+             *     - `revoked`: The licence's keys are rejected permanently.
              * @enum {string}
              */
             status: "active" | "expired" | "revoked";
-            /** @description Whether it belongs to the API key from the nodes' configuration. */
+            /** @description True for the licence of the bootstrap API key in the nodes' configuration. */
             builtIn: boolean;
             /**
              * Format: int64
-             * @description The attempts that the licence allows in each period; null for no limit.
+             * @description The licence's quota: acquire attempts per period. Null means unlimited.
              */
             limit: number | null;
             /**
-             * @description When the quota is renewed: with each month in UTC, or never.
+             * @description The quota period.
+             *
+             *     - `month`: Usage is reset at the start of each calendar month (UTC).
+             *     - `none`: Usage is never reset.
              * @enum {string}
              */
             period: "month" | "none";
             /**
              * Format: int64
-             * @description The attempts used in this period.
+             * @description The acquire attempts used in the current period.
              */
             used: number;
             /**
              * Format: date-time
-             * @description The start of this period.
+             * @description The start of the current period.
              */
             periodStart: string | null;
             /**
              * Format: date-time
-             * @description When it was created.
+             * @description The creation time.
              */
             created: string | null;
             /**
              * Format: date-time
-             * @description When it expires; null for never.
+             * @description The expiry time. Null if the licence does not expire.
              */
             expires: string | null;
             /**
              * Format: date-time
-             * @description When it was revoked; null if it was not.
+             * @description The revocation time. Null if the licence was not revoked.
              */
             revoked: string | null;
             /**
              * Format: int64
-             * @description The number of its API keys.
+             * @description The number of API keys that the licence has.
              */
             apiKeys: number;
-            /** @description Its API keys. Only for a single licence, not in lists. */
+            /** @description The licence's API keys. Absent from lists of licences. */
             keys?: components["schemas"]["LicenceApiKey"][];
         };
-        /** @description An API key of a licence. */
+        /** @description An API key, without its secret. */
         LicenceApiKey: {
-            /** @description Its id in lists, as in `key_7`. */
+            /** @description The key's public id, for example `key_7`. */
             id: string;
             /**
              * Format: date-time
-             * @description When it was created.
+             * @description The creation time.
              */
             created: string | null;
             /**
              * Format: date-time
-             * @description When it was last used, to about a minute; null for never.
+             * @description The time of the last use, accurate to about a minute. Null if the key was never used.
              */
             lastUsed: string | null;
-            /** @description Its name; null if it has none. */
+            /** @description The display name. Null if the key has none. */
             name: string | null;
             /**
              * Format: date-time
-             * @description When it expires; null for never.
+             * @description The expiry time. Null if the key does not expire.
              */
             expires: string | null;
-            /** @description It opens only locks whose keys begin with this; null for every lock. */
+            /** @description The prefix of the lock keys that the API key is restricted to. Null if it is unrestricted. */
             prefix: string | null;
-            /** @description What it may do: `acquire`, `read`, `force`. */
+            /** @description The permissions: any of `acquire`, `read` and `force`. */
             permissions: string[];
         };
-        /** @description A page of the licences. */
+        /** @description One page of licences. */
         LicencesPage: {
-            /** @description In the order in which they were created. */
+            /** @description The licences, oldest first. */
             licences: components["schemas"]["Licence"][];
-            /** @description The parameter `cursor` of the next page; null on the last. */
+            /** @description The `cursor` parameter for the next page. Null on the last page. */
             cursor: string | null;
         };
         /**
-         * @description The new limit of a semaphore.
+         * @description A request to change the limit of a semaphore.
          * @example {
          *       "limit": 8
          *     }
@@ -1542,54 +1657,59 @@ export interface components {
         LimitRequest: {
             /**
              * Format: int32
-             * @description How many permits it has from now on.
+             * @description The new total number of permits, 1 to 1000000.
              */
             limit: number;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
-        /** @description A semaphore has its new limit. */
+        /** @description A semaphore after its limit was changed. */
         LimitResponse: {
-            /** @description The name of the semaphore. */
+            /** @description The semaphore's key. */
             key: string;
             /**
              * Format: int32
-             * @description How many permits it has.
+             * @description The new total number of permits.
              */
             limit: number;
             /**
              * Format: int64
-             * @description The permits in use when the limit changed. They can exceed a lowered limit; then none is granted until enough are
-             *     released.
+             * @description The number of permits held when the limit changed. If it exceeds the new limit, no permits
+             *     are granted until enough are released.
              */
             permitsInUse: number;
         };
-        /** @description The process accepts requests. */
+        /** @description The response to a successful liveness check. */
         Liveness: {
-            /** @description True. */
+            /** @description Always true. */
             alive: boolean;
         };
-        /** @description A change of the requests to acquire a lock. */
+        /** @description A recommended change to the acquire requests for a lock. */
         LockAdvice: {
-            /** @description `lease`, `window` or `key`. */
+            /**
+             * @description The setting to change: `lease`, `window` (the maximum wait) or `key` (use finer-grained
+             *     keys).
+             */
             setting: string;
             /**
              * Format: int64
-             * @description The better value, in ms; null for `key`.
+             * @description The recommended value in ms. Null for `key`.
              */
             value?: number | null;
-            /** @description The evidence, for people. */
+            /** @description A human-readable explanation. */
             why: string;
-            /** @description What it improves: `latency` or `safety`. */
+            /** @description The property that the change improves: `latency` or `safety`. */
             goal: string;
-            /** @description `high` from 2,000 grants on, which show what happens to one in a thousand; otherwise `low`. */
+            /**
+             * @description `high` with at least 2,000 grants, enough to estimate the 99.9th percentile; otherwise
+             *     `low`.
+             */
             confidence: string;
         };
-        /** @description A change of a lock, or a mark in a stream of them. */
+        /** @description A change to a lock, or a control message in an event stream. */
         LockEvent: {
             /**
              * @description `shared` for a shared lock; absent otherwise.
@@ -1598,110 +1718,146 @@ export interface components {
             mode?: "shared";
             /**
              * Format: int32
-             * @description The permits that are asked for or held.
+             * @description Set for a semaphore: the number of permits requested or held.
              */
             permits?: number;
             /**
              * Format: int32
-             * @description The permits of the semaphore.
+             * @description Set for a semaphore: its total number of permits.
              */
             limit?: number;
             /**
-             * @description `held`: a client holds the lock as the stream begins. `granted`, `released`, `expired`, `force_released`: a client got or lost it. `queued`, `wait_ended`: a client began to wait for it, or stopped without it. `extended`, `session_ended`: only if `types` names them. `progress`: everything up to `cursor` was sent. `lagged`: the stream ends, because the client read too slowly or the node has no older events. `error`: the stream ends, because its API key is no longer valid.
+             * @description The event type.
+             *
+             *     - `held`: The lock was already held when the stream started (part of the snapshot).
+             *     - `granted`: The lock was granted.
+             *     - `released`: The holder released the lock.
+             *     - `expired`: The holder's lease expired.
+             *     - `force_released`: The lock was force-released.
+             *     - `queued`: A request joined the queue.
+             *     - `wait_ended`: A request left the queue without getting the lock.
+             *     - `extended`: A lease was extended. Sent only if listed in `types`.
+             *     - `session_ended`: A session expired or was closed. Sent only if listed in `types`.
+             *     - `progress`: All events up to `cursor` have been sent.
+             *     - `lagged`: Events were lost because the client fell too far behind. The stream closes.
+             *     - `error`: The API key is no longer valid. The stream closes.
              * @enum {string}
              */
             type: "held" | "granted" | "released" | "expired" | "force_released" | "queued" | "wait_ended" | "extended" | "session_ended" | "progress" | "lagged" | "error";
-            /** @description The parameter `after` with which a client goes on behind this event, at any node. Absent from `held`, `lagged` and `error`. */
+            /**
+             * @description The `after` parameter that resumes the stream after this event, on any node. Absent from
+             *     `held`, `lagged` and `error` events.
+             */
             cursor?: string;
-            /** @description The identity whose lock it is. Only for the operator. */
+            /** @description The identity that the lock belongs to. Set only on the admin stream. */
             identity?: string;
-            /** @description The name of the lock. Absent from `session_ended`. */
+            /** @description The lock key. Absent from `session_ended` events and control messages. */
             key?: string;
             /**
              * Format: int64
-             * @description That of the grant which began, was extended or ended.
+             * @description The fencing token of the grant that the event is about.
              */
             fencingToken?: number;
             /**
              * Format: int64
-             * @description That of the waiter: with `queued` and `wait_ended`, and with `granted` if it waited.
+             * @description The waiter's queue ticket. Set on `queued` and `wait_ended` events, and on `granted` if the
+             *     request waited.
              */
             ticket?: number;
             /**
-             * @description Why the wait ended without the lock. Of `session_ended`: `expired` or `closed`.
+             * @description The reason for a `wait_ended` or `session_ended` event.
+             *
+             *     - `window_passed`: The wait timed out.
+             *     - `released`: The waiter cancelled its wait with a release.
+             *     - `disconnected`: The waiter was disconnected for too long.
+             *     - `evicted`: An operator evicted the waiter.
+             *     - `key_revoked`: The waiter's API key or licence became invalid.
+             *     - `session_ended`: The waiter's session expired or was closed.
+             *     - `limit_lowered`: The semaphore's limit was lowered below the requested number of permits.
+             *     - `expired`: The session expired.
+             *     - `closed`: The session was closed.
              * @enum {string}
              */
             reason?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "expired" | "closed";
             /**
              * Format: int64
-             * @description Of `held`: the rest of the lease, in ms.
+             * @description The remaining lease in ms. Set on `held` events.
              */
             expiresIn?: number;
             /**
              * Format: int64
-             * @description Of the event that ends a grant: the time since `granted`, in ms. Absent if this node does not remember that event.
+             * @description The time for which the lock was held, in ms. Set on the event that ends a grant, if the node
+             *     still has the matching `granted` event.
              */
             heldMs?: number;
-            /** @description Who holds the lock, held it, or waits. Absent if the client did not say. */
+            /** @description The client's owner label, if it sent one. */
             owner?: string;
-            /** @description What else the client shows. */
+            /** @description The client's metadata, if it sent any. */
             metadata?: {
                 [key: string]: unknown;
             };
             /**
              * Format: int64
-             * @description When it happened, in ms of cluster time: only differences have a meaning.
+             * @description The time of the event in ms of cluster time. This is not a wall-clock time: only differences
+             *     are meaningful.
              */
             clusterMs?: number;
             /**
              * Format: int64
-             * @description Of `error`: 401 or 403, as a new request would get.
+             * @description The HTTP status that a new request would get, 401 or 403. Set on `error` events.
              */
             status?: number;
         };
-        /** @description Events that a client waited for. */
+        /** @description The response to a long poll for events. */
         LockEvents: {
-            /** @description In the order in which they happened. Empty if there were none in time. */
+            /** @description The events, oldest first. Empty if none occurred before the timeout. */
             events: components["schemas"]["LockEvent"][];
-            /** @description The parameter `after` of the next request. */
+            /** @description The `after` parameter for the next request. */
             cursor: string;
         };
-        /** @description Only with `lock_held`: the current grant. Never the holder's uuid, which is the right to release it. */
+        /**
+         * @description The current holder of a lock, in an error response. The holder's uuid is secret and is never
+         *     included.
+         */
         LockHolder: {
             /**
              * Format: int64
-             * @description The rest of its lease, in ms.
+             * @description The remaining lease in ms.
              */
             expiresIn: number;
             /**
              * Format: int64
-             * @description The number of the grant, higher than that of every earlier grant in the cluster. Send it with each write to a resource that the lock protects, and have the resource reject a lower one than it has seen.
+             * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
              */
             fencingToken: number;
             /**
              * Format: int64
-             * @description The number of requests that wait for the lock.
+             * @description The number of requests waiting for the lock.
              */
             waiting: number;
-            /** @description Of a request for several locks: the first that is held. */
+            /** @description Set if the request had `keys`: the first of those keys that is held. */
             key?: string;
-            /** @description Who holds it. Absent if the client did not say. */
+            /** @description The holder's owner label, if it sent one. */
             owner?: string;
-            /** @description What else the client shows. Absent if there is nothing. */
+            /** @description The holder's metadata, if it sent any. */
             metadata?: {
                 [key: string]: unknown;
             };
         };
-        /** @description How clients have used the busiest locks lately, in the whole cluster. */
+        /** @description Recent cluster-wide usage statistics of the busiest locks. */
         LockStatistics: {
             /**
              * Format: int64
-             * @description How far the counts go back, in ms: to the start of this node, and at most half an hour.
+             * @description The period covered, in ms: the responding node's uptime, at most 30 min.
              */
             sinceMs: number;
+            /** @description The statistics of each lock. */
             keys: components["schemas"]["KeyStatistics"][];
         };
-        /** @description A held lock. Never shows the holder's uuid, which is the right to release it. Of several holders, the oldest comes first. */
+        /**
+         * @description A held lock. If it has several holders, the top-level fields describe the oldest holder.
+         *     Holders' uuids are secret and are never included.
+         */
         LockView: {
             /**
              * @description `shared` for a shared lock; absent otherwise.
@@ -1710,108 +1866,116 @@ export interface components {
             mode?: "shared";
             /**
              * Format: int32
-             * @description The permits that are asked for or held.
+             * @description Set for a semaphore: the number of permits requested or held.
              */
             permits?: number;
             /**
              * Format: int32
-             * @description The permits of the semaphore.
+             * @description Set for a semaphore: its total number of permits.
              */
             limit?: number;
-            /** @description The name of the lock. */
+            /** @description The lock key. */
             key: string;
             /**
              * Format: int64
-             * @description The number of the grant, higher than that of every earlier grant in the cluster. Send it with each write to a resource that the lock protects, and have the resource reject a lower one than it has seen.
+             * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
              */
             fencingToken: number;
             /**
              * Format: int64
-             * @description The rest of the lease, in ms.
+             * @description The remaining lease in ms.
              */
             expiresIn: number;
             /**
              * Format: int64
-             * @description The number of requests that wait for the lock.
+             * @description The number of requests waiting for the lock.
              */
             waiting: number;
-            /** @description Whether the holder relied on first come, first served. */
+            /** @description True if the holder's request required FIFO order. */
             fifo: boolean;
-            /** @description Who holds it. Absent if the client did not say. */
+            /** @description The holder's owner label, if it sent one. */
             owner?: string;
-            /** @description What else the client shows. Absent if there is nothing. */
+            /** @description The holder's metadata, if it sent any. */
             metadata?: {
                 [key: string]: unknown;
             };
-            /** @description All locks that the holder has together with this one. Absent if it is the only one. */
+            /** @description Set for a multi-key lock: all its keys. */
             keys?: string[];
-            /** @description Only of a shared lock or a semaphore: the oldest 100 holders. */
+            /** @description Set for a shared lock or a semaphore: its 100 oldest holders. */
             holders?: components["schemas"]["SharedHolder"][];
             /**
              * Format: int64
-             * @description Only of a shared lock or a semaphore: the number of all holders.
+             * @description Set for a shared lock or a semaphore: the total number of holders.
              */
             holderCount?: number;
             /**
              * Format: int64
-             * @description Only of a shared lock: the `fenceFrom` of all its holders.
+             * @description Set for a shared lock: the `fenceFrom` value of its holders.
              */
             fenceFrom?: number;
             /**
              * Format: int64
-             * @description Only if the lease has expired: the rest of its `lockDelay`, in ms.
+             * @description Set if the lease has expired: the remaining `lockDelay` in ms.
              */
             delay?: number;
         };
-        /** @description A page of the held locks. */
+        /** @description One page of held locks. */
         LocksPage: {
-            /** @description Ordered by key. */
+            /** @description The locks, sorted by key. */
             locks: components["schemas"]["LockView"][];
-            /** @description The parameter `cursor` of the next page; null on the last. */
+            /** @description The `cursor` parameter for the next page. Null on the last page. */
             cursor: string | null;
         };
         /** @description A page of locks, or one lock if the query has `key`. */
         LocksPageOrLock: components["schemas"]["LocksPage"] | components["schemas"]["LockView"];
-        /** @description A node of the cluster. */
+        /** @description A member of the cluster. */
         Member: {
             /**
              * Format: int64
-             * @description Its id.
+             * @description The member's node id.
              */
             id: number;
-            /** @description Its address for clients, as in `http://host:port`. */
+            /**
+             * @description The member's client URL, for example `http://host:port`. Empty until the member announces
+             *     it.
+             */
             http: string;
-            /** @description Its address for other nodes, as in `host:port`. */
+            /** @description The member's peer address, `host:port`. */
             peer: string;
-            /** @description Whether it counts towards a majority. */
+            /** @description True if the member votes and counts towards the quorum. */
             voter: boolean;
             /**
-             * @description What the operator wants the node to be. The leader changes the cluster until it is.
+             * @description The member's target role. The leader changes the membership until the member has this role.
+             *
+             *     - `voter`: The member votes and counts towards the quorum.
+             *     - `learner`: The member replicates the log but does not vote.
+             *     - `leaving`: The member is to be removed from the cluster.
              * @enum {string}
              */
             wanted: "voter" | "learner" | "leaving";
-            /** @description The label of its place; may be empty. */
+            /** @description The member's region label. Empty if it has none. */
             region: string;
-            /** @description The version of its program; empty until it was met. */
+            /** @description The version of the member's binary. Empty until the member has connected. */
             version: string;
             /**
              * Format: int32
-             * @description The highest level that its program knows; 0 until it was met.
+             * @description The highest cluster version that the member supports. 0 until the member has connected.
              */
             level: number;
             /**
              * Format: int64
-             * @description How many log entries it lacks. Null unless this node leads.
+             * @description The member's replication lag in log entries. Null unless the responding node is the leader.
              */
             lag: number | null;
             /**
              * Format: int64
-             * @description The time since it last answered, in ms. Null unless this node leads.
+             * @description The time since the member last responded to the leader, in ms. Null unless the responding
+             *     node is the leader.
              */
             silenceMs: number | null;
         };
         /**
-         * @description What a node is to be. The leader changes the cluster until it is.
+         * @description A request to change a member's role. The change completes asynchronously.
          * @example {
          *       "replaces": 2,
          *       "role": "voter"
@@ -1819,29 +1983,32 @@ export interface components {
          */
         MemberRequest: {
             /**
-             * @description What the operator wants the node to be. The leader changes the cluster until it is.
+             * @description The member's target role. The leader changes the membership until the member has this role.
+             *
+             *     - `voter`: The member votes and counts towards the quorum.
+             *     - `learner`: The member replicates the log but does not vote.
+             *     - `leaving`: The member is to be removed from the cluster.
              * @enum {string}
              */
             role: "voter" | "learner" | "leaving";
             /**
              * Format: int64
-             * @description The node whose place it takes: that one leaves in the same step.
+             * @description The node that this member replaces. That node is removed in the same membership change.
              */
             replaces?: number | null;
             /**
-             * @description Accept the removal or demotion of a voter even if too few of the other voters are up for a majority. The node
-             *     keeps its vote until enough of them are.
+             * @description If true, a voter's removal or demotion is accepted even if too few other voters are up to
+             *     form a quorum. The node keeps its vote until enough are up.
              * @default false
              */
             force?: boolean | null;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
-        /** @description The usage of an earlier period. */
+        /** @description The quota usage in an earlier period. */
         PastUsage: {
             /**
              * Format: date-time
@@ -1850,101 +2017,103 @@ export interface components {
             periodStart: string | null;
             /**
              * Format: int64
-             * @description The attempts used in it.
+             * @description The acquire attempts used in the period.
              */
             used: number;
         };
         /**
-         * @description A failure (RFC 9457), merged with the operation's own fields. With `softFail: true` in the request the
-         *     HTTP status is 200, and `status` is what it would have been.
+         * @description An error response: RFC 9457 problem details, plus the fields of the failed operation. If the
+         *     request has `softFail: true`, the HTTP status is 200 and `status` has the real one.
          */
         Problem: {
             /**
-             * @description Only for this operation: false, or null if the outcome is unknown.
+             * @description Set only in responses to the matching lock operation: false, or null if the outcome is unknown.
              * @enum {boolean|null}
              */
             acquired?: false | null;
             /**
-             * @description Only for this operation: false, or null if the outcome is unknown.
+             * @description Set only in responses to the matching lock operation: false, or null if the outcome is unknown.
              * @enum {boolean|null}
              */
             extended?: false | null;
             /**
-             * @description Only for this operation: false, or null if the outcome is unknown.
+             * @description Set only in responses to the matching lock operation: false, or null if the outcome is unknown.
              * @enum {boolean|null}
              */
             released?: false | null;
             /**
              * Format: int64
-             * @description Only for acquires: the attempts charged to the licence; null if unknown.
+             * @description Set for an acquire: the attempts charged to the licence, or null if the outcome is unknown.
              */
             lockAcquisitionAttempts?: number | null;
+            /** @description Set for a valid acquire: its parameters, with defaults filled in. */
             config?: components["schemas"]["AcquireConfig"];
-            /** @description An explanation for people. The same as `detail`. */
+            /** @description A human-readable explanation, identical to `detail`. */
             message: string;
-            /** @description `urn:evermind:problem:` and the code. An identifier: nothing is served there. */
+            /** @description The problem type: `urn:evermind:problem:` followed by the error code. */
             type: string;
-            /** @description The meaning of the code, always in the same words. */
+            /** @description A short summary of the error code. */
             title: string;
             /**
              * Format: int64
-             * @description The HTTP status, or what it would have been without `softFail`.
+             * @description The HTTP status of the error, even if `softFail` changed the response's status to 200.
              */
             status: number;
-            /** @description An explanation for people. */
+            /** @description A human-readable explanation. */
             detail: string;
             code: components["schemas"]["ProblemCode"];
-            /** @description The same as the header `X-Request-Id`. */
+            /** @description The request id, as in the `X-Request-Id` response header. */
             requestId: string;
+            /** @description Set for `lock_held` and `evicted`: the current holder of the lock. */
             holder?: components["schemas"]["LockHolder"];
             /**
              * Format: int64
-             * @description With `max_hold`: the rest of the lease, which has not changed, in ms.
+             * @description Set for `max_hold`: the remaining lease in ms. The lease was not extended.
              */
             expiresIn?: number;
             /**
              * Format: int64
-             * @description With `max_hold`: by how much the lease can still be extended, in ms.
+             * @description Set for `max_hold`: the largest extension that is still allowed, in ms.
              */
             maxHoldLeft?: number;
             /**
              * Format: int32
-             * @description With `limit_mismatch`: the limit of the semaphore.
+             * @description Set for `limit_mismatch`: the current limit of the semaphore.
              */
             limit?: number;
             /**
              * Format: int64
-             * @description With `lock_held`, if the lease of `holder` has expired: the rest of its `lockDelay`, in ms.
+             * @description Set for `lock_held` if the holder's lease has expired: the remaining `lockDelay` in ms.
              */
             delay?: number;
-            /** @description With `cursor_gone`: the oldest cursor that this node can continue from. */
+            /** @description Set for `cursor_gone`: the oldest cursor from which this node can resume. */
             oldest?: string;
-            /** @description With `oldest`: the newest cursor of this node. */
+            /** @description Set together with `oldest`: the newest cursor on this node. */
             newest?: string;
         };
         /**
-         * @description The kind of failure, for programs. With `softFail: true` those marked soft are HTTP 200.
+         * @description The machine-readable error code. With `softFail: true`, the codes marked soft are returned with HTTP status 200.
          *
          *     | code | status | | |
          *     | --- | --- | --- | --- |
          *     | `lock_held` | 423 | soft | Another client holds the lock |
          *     | `not_owner` | 409 | soft | Another uuid holds the lock |
          *     | `lock_not_found` | 404 | soft | The lock is not held |
-         *     | `force_released` | 409 | soft | Someone else has released the lock by force |
-         *     | `token_mismatch` | 409 | soft | The lock was granted again since |
-         *     | `evicted` | 423 | soft | Someone else has ended the wait |
+         *     | `force_released` | 409 | soft | The lock was force-released |
+         *     | `token_mismatch` | 409 | soft | The fencing token is not the current holder's |
+         *     | `evicted` | 423 | soft | The waiter was evicted |
          *     | `waiter_not_found` | 404 | soft | No waiter has this ticket |
-         *     | `kind_mismatch` | 409 | soft | The key is in use as a lock and not as a semaphore, or the other way round |
-         *     | `limit_mismatch` | 409 | soft | The semaphore is in use with another limit |
-         *     | `uuid_in_use` | 409 | soft | The uuid holds the lock or waits for it on other terms |
-         *     | `would_deadlock` | 409 | soft | A shared lock cannot become exclusive |
-         *     | `session_not_found` | 404 | soft | The session is over, or does not exist |
-         *     | `session_lock` | 409 | soft | The lock lasts as long as its session |
+         *     | `kind_mismatch` | 409 | soft | The key cannot be a lock and a semaphore at once |
+         *     | `limit_mismatch` | 409 | soft | The semaphore has a different limit |
+         *     | `uuid_in_use` | 409 | soft | The uuid already holds or waits for the lock with different options |
+         *     | `would_deadlock` | 409 | soft | A shared lock cannot be upgraded to exclusive |
+         *     | `session_not_found` | 404 | soft | The session has expired, was closed, or does not exist |
+         *     | `session_lock` | 409 | soft | The lock is tied to a session and has no lease |
          *     | `max_hold` | 409 | soft | The lease cannot be extended any further |
-         *     | `grant_ended` | 409 | soft | The grant of the repeated request has ended |
+         *     | `grant_ended` | 409 | soft | The grant of the retried request has expired or was released |
          *     | `invalid_request` | 400 | soft | The request is invalid |
          *     | `idempotency_mismatch` | 422 | soft | The Idempotency-Key was used for another request |
-         *     | `client_expired` | 409 | soft | The client is unknown or was forgotten; this request was not applied |
+         *     | `client_expired` | 409 | soft | The client id is unknown or has expired; this request was not applied |
          *     | `operation_stale` | 409 | soft | The client has settled this operation; this request was not applied |
          *     | `unsupported_media_type` | 415 |  | The body is not plain JSON |
          *     | `body_too_large` | 413 |  | The body is too large |
@@ -1952,13 +2121,13 @@ export interface components {
          *     | `unauthorized` | 401 |  | The key or token is missing or invalid |
          *     | `licence_inactive` | 401 |  | The licence key is invalid |
          *     | `licence_inactive` | 403 | soft | The licence is expired or revoked |
-         *     | `forbidden` | 403 | soft | The API key does not allow it |
+         *     | `forbidden` | 403 | soft | The API key lacks the required permission |
          *     | `quota_exceeded` | 402 | soft | The quota of the licence is used up |
          *     | `licence_not_found` | 404 | soft | The licence does not exist |
          *     | `api_key_not_found` | 404 | soft | The licence has no such API key |
          *     | `member_not_found` | 404 | soft | The cluster has no such node |
-         *     | `cluster_conflict` | 409 | soft | The cluster does not allow it now; nothing was done |
-         *     | `cursor_gone` | 410 | soft | The events behind this cursor are no longer on this node |
+         *     | `cluster_conflict` | 409 | soft | The change conflicts with the current cluster state; nothing was done |
+         *     | `cursor_gone` | 410 | soft | The events after this cursor are no longer on this node |
          *     | `audit_dropped` | 410 | soft | These events are no longer in the audit log |
          *     | `rate_limited` | 429 |  | Too many requests |
          *     | `limit_reached` | 429 |  | A limit is reached |
@@ -1973,73 +2142,72 @@ export interface components {
          * @enum {string}
          */
         ProblemCode: "lock_held" | "not_owner" | "lock_not_found" | "force_released" | "token_mismatch" | "evicted" | "waiter_not_found" | "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock" | "session_not_found" | "session_lock" | "max_hold" | "grant_ended" | "invalid_request" | "idempotency_mismatch" | "client_expired" | "operation_stale" | "unsupported_media_type" | "body_too_large" | "request_timeout" | "unauthorized" | "licence_inactive" | "forbidden" | "quota_exceeded" | "licence_not_found" | "api_key_not_found" | "member_not_found" | "cluster_conflict" | "cursor_gone" | "audit_dropped" | "rate_limited" | "limit_reached" | "no_leader" | "not_ready" | "restoring" | "stopping" | "internal" | "outcome_unknown" | "not_found" | "method_not_allowed";
-        /** @description The node can serve requests. */
+        /** @description The response to a successful readiness check. */
         Readiness: {
-            /** @description True. */
+            /** @description Always true. */
             ready: boolean;
         };
         /**
-         * @description `uuid`, and `key` or `keys` are required.
+         * @description A request to release a lock or cancel a wait. `uuid` and either `key` or `keys` are required.
          * @example {
          *       "key": "nightly-report",
          *       "uuid": "01920000-0000-7000-8000-000000000000"
          *     }
          */
         ReleaseRequest: {
-            /** @description The name of the lock. Of several that were acquired together, any one. */
+            /** @description The lock key. For a multi-key lock, any one of its keys. */
             key?: string | null;
-            /** @description Instead of `key`: exactly the locks that were acquired together. */
+            /** @description Instead of `key`: all keys of a multi-key lock. */
             keys?: string[] | null;
-            /** @description The uuid that holds the lock or waits for it. */
+            /** @description The uuid that holds or waits for the lock. */
             uuid: string;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
-        /** @description A released lock, or an ended wait. */
+        /** @description The response to a release that freed the lock or cancelled a wait. */
         ReleaseResponse: {
             /**
              * @description Always true.
              * @enum {boolean}
              */
             released: true;
-            /** @description As in the request. */
+            /** @description The `keys` of the request, if it had them. */
             keys?: string[];
             /** @description Always null. */
             message: null;
         };
-        /** @description What waiting has cost at this node, by the settings of the requests, and the locks whose settings should change. */
+        /** @description The quota that waiting requests used on one node, and the locks that have tuning advice. */
         RetryCosts: {
             /**
              * Format: int64
-             * @description How far the counts go back, in ms: to the start of the node, and at most two hours.
+             * @description The period covered, in ms: the node's uptime, at most 2 h.
              */
             sinceMs: number;
-            /** @description Empty if the goal is not `cost`. */
+            /** @description The costs, grouped by retry settings. Empty if the query has a `goal` other than `cost`. */
             settings: components["schemas"]["SettingsCost"][];
+            /** @description The locks that have tuning advice. */
             locks: components["schemas"]["LockStatistics"];
         };
         /**
-         * @description Names the session to keep alive or to close.
+         * @description A request to keep a session alive or to close it.
          * @example {
          *       "session": "evs_000102030405060708090a0b0c0d0e0f"
          *     }
          */
         SessionIdRequest: {
-            /** @description The id of the session. */
+            /** @description The session id. */
             session: string;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
         /**
-         * @description Opens a session.
+         * @description A request to open a session.
          * @example {
          *       "owner": "worker-7",
          *       "ttl": 15000
@@ -2048,172 +2216,187 @@ export interface components {
         SessionRequest: {
             /**
              * Format: int64
-             * @description How long the session lasts without a sign of life, in ms.
+             * @description The session's time to live in ms, 1 s to 24 h. The session expires this long after the last
+             *     keep-alive.
              */
             ttl: number;
             /**
-             * @description What others see of its locks and waits, unless their acquires say something else: 1 to 128 bytes of UTF-8 without
+             * @description The default owner label for the session's locks and waits: 1 to 128 bytes of UTF-8 without
              *     control characters.
              */
             owner?: string | null;
-            /** @description Anything else to show: a JSON object of up to 1024 bytes without spaces. */
+            /** @description A JSON object shown to other clients: at most 1024 bytes in compact form. */
             metadata?: {
                 [key: string]: unknown;
             } | null;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
         /** @description An open session. */
         SessionResponse: {
-            /** @description The right to use the session: keep it secret, like a uuid. */
+            /** @description The session id. Keep it secret: it is required to use or close the session. */
             id: string;
             /**
              * Format: int64
-             * @description How long it lasts without another sign of life, in ms, at the log entry that decided this response.
+             * @description The time in ms until the session expires without another keep-alive, counted from when the
+             *     cluster applied the request.
              */
             expiresIn: number;
             /**
-             * @description True if the next keep-alive should go to another node, because this one leads and gets many. It is served here
-             *     all the same.
+             * @description True if the client should send its next keep-alive to another node, because this node is the
+             *     leader and is busy with keep-alives. This keep-alive was still applied.
              */
             preferOtherNode: boolean;
         };
-        /** @description Requests that waited with the same settings. */
+        /** @description The quota used by the requests that waited with the same retry settings. */
         SettingsCost: {
-            /** Format: int32 */
+            /**
+             * Format: int32
+             * @description The `retryAttempts` of the requests.
+             */
             retryAttempts: number;
             /**
              * Format: int64
-             * @description In ms.
+             * @description The `retryDelay` of the requests, in ms.
              */
             retryDelay: number;
             /**
              * Format: int64
-             * @description In ms.
+             * @description The `retryJitter` of the requests, in ms.
              */
             retryJitter: number;
             /**
              * Format: int64
-             * @description The requests that waited. Those that got the lock at once are not counted.
+             * @description The number of requests that waited. Requests that were granted immediately are not counted.
              */
             waits: number;
             /**
              * Format: int64
-             * @description Those of them that did not get the lock.
+             * @description The number of waits that timed out.
              */
             refused: number;
             /**
              * Format: int64
-             * @description The attempts that they were charged.
+             * @description The attempts charged for these waits.
              */
             attempts: number;
-            /** @description One of the locks that they waited for. */
+            /** @description One of the keys that the requests waited for. */
             lastKey: string;
+            /** @description The cheapest settings with the same maximum wait. */
             advised: components["schemas"]["AdvisedSettings"];
         };
         /** @description One holder of a shared lock or a semaphore. */
         SharedHolder: {
             /**
              * Format: int64
-             * @description The number of the grant, higher than that of every earlier grant in the cluster. Send it with each write to a resource that the lock protects, and have the resource reject a lower one than it has seen.
+             * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
              */
             fencingToken: number;
             /**
              * Format: int64
-             * @description The rest of the lease, in ms.
+             * @description The remaining lease in ms.
              */
             expiresIn: number;
             /**
              * Format: int32
-             * @description Of a semaphore: the permits that it holds.
+             * @description Set for a semaphore: the number of permits held.
              */
             permits?: number;
-            /** @description Who it is. Absent if the client did not say. */
+            /** @description The holder's owner label, if it sent one. */
             owner?: string;
-            /** @description What else the client shows. Absent if there is nothing. */
+            /** @description The holder's metadata, if it sent any. */
             metadata?: {
                 [key: string]: unknown;
             };
         };
-        /** @description How long something took, in ms, rounded up by at most 12.5 %. A time that is not known is null. */
+        /**
+         * @description A summary of a latency histogram. Percentiles are in ms, rounded up by at most 12.5 %, and null
+         *     if unknown.
+         */
         Times: {
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description The number of samples.
+             */
             count: number;
             /**
              * Format: int64
-             * @description Half took no longer.
+             * @description The median, in ms.
              */
             p50?: number | null;
             /**
              * Format: int64
-             * @description 99 % took no longer.
+             * @description The 99th percentile, in ms.
              */
             p99?: number | null;
             /**
              * Format: int64
-             * @description 99.9 % took no longer.
+             * @description The 99.9th percentile, in ms.
              */
             p999?: number | null;
         };
         /**
-         * @description An absent field stays as it is. At least one is required.
+         * @description A request to update a licence. Omitted fields are unchanged. At least one of `name`, `limit` and
+         *     `expires` is required.
          * @example {
          *       "expires": null,
          *       "limit": 200000
          *     }
          */
         UpdateLicenceRequest: {
-            /** @description A name for the operator: 1 to 128 bytes of UTF-8 without control characters. */
+            /** @description The new display name: 1 to 128 bytes of UTF-8 without control characters. */
             name?: string;
             /**
              * Format: int64
-             * @description The attempts that the licence allows in each period; null for no limit.
+             * @description The licence's quota: acquire attempts per period. Null means unlimited.
              */
             limit?: number | null;
-            /** @description When it expires: a future date or timestamp, as in the creation of a licence; null for never. */
+            /**
+             * @description The new expiry: a future date (`2027-01-31`, meaning midnight UTC) or timestamp
+             *     (`2027-01-31T12:00:00Z`). Null removes the expiry.
+             */
             expires?: string | null;
             /**
-             * @description Return failures as HTTP 200 with the same body. Has no effect on unreadable bodies, 401, 408, 413, 415, 429
-             *     and 504.
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
             softFail?: boolean | null;
         };
-        /** @description The usage of a licence. */
+        /** @description The quota usage of a licence. */
         Usage: {
             /**
              * Format: int64
-             * @description The attempts used in this period.
+             * @description The acquire attempts used in the current period.
              */
             used: number;
             /**
              * Format: int64
-             * @description The attempts that the licence allows in each period; null for no limit.
+             * @description The licence's quota: acquire attempts per period. Null means unlimited.
              */
             limit: number | null;
             /**
              * Format: date-time
-             * @description The start of this period.
+             * @description The start of the current period.
              */
             periodStart: string | null;
             /**
              * Format: date-time
-             * @description The start of the next period; null for never.
+             * @description The start of the next period. Null if usage is never reset.
              */
             periodEnd: string | null;
             /**
              * Format: int64
-             * @description The expected usage at the end of the period, if the rate stays the same; null for a period without an end.
+             * @description The projected usage at the end of the period, at the current rate. Null if usage is never
+             *     reset.
              */
             forecast: number | null;
-            /** @description Earlier periods with any usage. */
+            /** @description The earlier periods that had any usage. */
             previous: components["schemas"]["PastUsage"][];
         };
-        /** @description A client that waits for a lock. Never shows its uuid. */
+        /** @description A request waiting for a lock. The waiter's uuid is secret and is never included. */
         Waiter: {
             /**
              * @description `shared` for a shared lock; absent otherwise.
@@ -2222,71 +2405,885 @@ export interface components {
             mode?: "shared";
             /**
              * Format: int32
-             * @description The permits that are asked for or held.
+             * @description Set for a semaphore: the number of permits requested or held.
              */
             permits?: number;
             /**
              * Format: int32
-             * @description The permits of the semaphore.
+             * @description Set for a semaphore: its total number of permits.
              */
             limit?: number;
             /**
              * Format: int64
-             * @description Unique in the cluster, and rising in the order of the queue.
+             * @description The waiter's queue ticket, needed to evict it. Tickets are unique in the cluster and
+             *     increase in queue order.
              */
             ticket: number;
             /**
              * Format: int64
-             * @description Since it joined the queue, in ms.
+             * @description The time spent in the queue so far, in ms.
              */
             waited: number;
-            /** @description Whether it relies on first come, first served. */
+            /** @description True if the request requires FIFO order. */
             fifo: boolean;
-            /** @description Whether its client is connected. If not, others are granted the lock before it, and it soon leaves the queue. */
+            /**
+             * @description True if the client is connected. A disconnected waiter is skipped, and is soon removed from
+             *     the queue.
+             */
             connected: boolean;
-            /** @description Who waits. Absent if the client did not say. */
+            /** @description The waiter's owner label, if it sent one. */
             owner?: string;
-            /** @description What else the client shows. Absent if there is nothing. */
+            /** @description The waiter's metadata, if it sent any. */
             metadata?: {
                 [key: string]: unknown;
             };
-            /** @description All locks that it waits for together. Absent if it is only this one. */
+            /** @description Set for a multi-key request: all its keys. */
             keys?: string[];
         };
-        /** @description A page of the clients that wait for a lock. */
+        /** @description One page of the requests waiting for a lock. */
         WaitersPage: {
-            /** @description In the order of the queue. */
+            /** @description The waiters, in queue order. */
             waiters: components["schemas"]["Waiter"][];
-            /** @description The parameter `cursor` of the next page; null on the last. */
+            /** @description The `cursor` parameter for the next page. Null on the last page. */
             cursor: string | null;
         };
     };
-    responses: never;
+    responses: {
+        /** @description `api_key_not_found`: The licence has no such API key (200 with `softFail`) */
+        ApiKeyNotFoundSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `audit_dropped`: These events are no longer in the audit log */
+        AuditDropped: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `body_too_large`: The body is too large */
+        BodyTooLarge: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `body_too_large`: The body is too large */
+        BodyTooLargeLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done */
+        ClusterConflictLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
+        ClusterConflictSoft: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
+        ClusterConflictSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `cursor_gone`: The events after this cursor are no longer on this node */
+        CursorGone: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `idempotency_mismatch`: The Idempotency-Key was used for another request (200 with `softFail`) */
+        IdempotencyMismatchSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `internal`: Internal error on this node; nothing was done (200 with `softFail`) */
+        InternalSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `invalid_request`: The request is invalid */
+        InvalidRequest: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `invalid_request`: The request is invalid */
+        InvalidRequestLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
+        InvalidRequestSoft: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
+        InvalidRequestSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `kind_mismatch`: The key cannot be a lock and a semaphore at once (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
+        KindMismatchOrClusterConflictSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `kind_mismatch`: The key cannot be a lock and a semaphore at once (200 with `softFail`); `limit_mismatch`: The semaphore has a different limit (200 with `softFail`); `uuid_in_use`: The uuid already holds or waits for the lock with different options (200 with `softFail`); `would_deadlock`: A shared lock cannot be upgraded to exclusive (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`) */
+        KindMismatchOrLimitMismatchOrUuidInUseOrWouldDeadlockOrGrantEndedSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_inactive`: The licence is expired or revoked */
+        LicenceInactive: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key lacks the required permission */
+        LicenceInactiveOrForbidden: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key lacks the required permission */
+        LicenceInactiveOrForbiddenLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key lacks the required permission (200 with `softFail`) */
+        LicenceInactiveOrForbiddenSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`) */
+        LicenceInactiveSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_not_found`: The licence does not exist; `api_key_not_found`: The licence has no such API key; `not_found`: The path does not exist */
+        LicenceNotFoundOrApiKeyNotFoundOrNotFoundLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_not_found`: The licence does not exist; `not_found`: The path does not exist */
+        LicenceNotFoundOrNotFound: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_not_found`: The licence does not exist; `not_found`: The path does not exist */
+        LicenceNotFoundOrNotFoundLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_not_found`: The licence does not exist (200 with `softFail`); `not_found`: The path does not exist */
+        LicenceNotFoundOrNotFoundSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_inactive`: The licence key is invalid */
+        LicenceUnknownLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `lock_held`: Another client holds the lock (200 with `softFail`); `evicted`: The waiter was evicted (200 with `softFail`) */
+        LockHeldOrEvictedSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `lock_not_found`: The lock is not held */
+        LockNotFound: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `lock_not_found`: The lock is not held */
+        LockNotFoundLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `lock_not_found`: The lock is not held; `not_found`: The path does not exist */
+        LockNotFoundOrNotFound: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `lock_not_found`: The lock is not held; `not_found`: The path does not exist */
+        LockNotFoundOrNotFoundLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `lock_not_found`: The lock is not held (200 with `softFail`) */
+        LockNotFoundSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `member_not_found`: The cluster has no such node (200 with `softFail`); `not_found`: The path does not exist */
+        MemberNotFoundOrNotFoundSoft: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `member_not_found`: The cluster has no such node (200 with `softFail`); `not_found`: The path does not exist */
+        MemberNotFoundOrNotFoundSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done; `stopping`: This node is shutting down; nothing was done */
+        NoLeaderOrNotReadyOrStopping: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done; `stopping`: This node is shutting down; nothing was done */
+        NoLeaderOrNotReadyOrStoppingLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
+        NoLeaderOrNotReadyOrStoppingSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `restoring`: The cluster was restored from a backup and grants no new locks yet; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
+        NoLeaderOrRestoringOrStoppingSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
+        NoLeaderOrStopping: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
+        NoLeaderOrStoppingLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
+        NoLeaderOrStoppingSoft: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
+        NoLeaderOrStoppingSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `not_found`: The path does not exist */
+        NotFound: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `not_found`: The path does not exist */
+        NotFoundLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `session_lock`: The lock is tied to a session and has no lease (200 with `softFail`); `max_hold`: The lease cannot be extended any further (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`) */
+        NotOwnerOrForceReleasedOrSessionLockOrMaxHoldOrGrantEndedSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`) */
+        NotOwnerOrForceReleasedSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `not_ready`: This node cannot serve the request now, another one may; nothing was done */
+        NotReady: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `outcome_unknown`: The outcome of the request is unknown */
+        OutcomeUnknownLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `quota_exceeded`: The quota of the licence is used up (200 with `softFail`) */
+        QuotaExceededSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `rate_limited`: Too many requests */
+        RateLimited: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                RateLimit: components["headers"]["RateLimit"];
+                "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `rate_limited`: Too many requests */
+        RateLimitedLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                RateLimit: components["headers"]["RateLimit"];
+                "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
+        RateLimitedOrLimitReached: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                RateLimit: components["headers"]["RateLimit"];
+                "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
+        RateLimitedOrLimitReachedLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                RateLimit: components["headers"]["RateLimit"];
+                "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `request_timeout`: The body did not arrive in time */
+        RequestTimeout: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `request_timeout`: The body did not arrive in time */
+        RequestTimeoutLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `session_not_found`: The session has expired, was closed, or does not exist */
+        SessionNotFoundLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `session_not_found`: The session has expired, was closed, or does not exist (200 with `softFail`) */
+        SessionNotFoundSoftLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description A failure, if `softFail` is set */
+        SoftFailure: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description A failure, if `softFail` is set */
+        SoftFailureLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `token_mismatch`: The fencing token is not the current holder's; `cluster_conflict`: The change conflicts with the current cluster state; nothing was done */
+        TokenMismatchOrClusterConflictLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `unauthorized`: The key or token is missing or invalid */
+        Unauthorized: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `unauthorized`: The key or token is missing or invalid */
+        UnauthorizedLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `unauthorized`: The key or token is missing or invalid; `licence_inactive`: The licence key is invalid */
+        UnauthorizedOrLicenceUnknown: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `unsupported_media_type`: The body is not plain JSON */
+        UnsupportedMediaType: {
+            headers: {
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `unsupported_media_type`: The body is not plain JSON */
+        UnsupportedMediaTypeLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `waiter_not_found`: No waiter has this ticket */
+        WaiterNotFoundLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `waiter_not_found`: No waiter has this ticket; `not_found`: The path does not exist */
+        WaiterNotFoundOrNotFoundLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+    };
     parameters: {
-        /** @description 128 random bits that a client draws, as 32 hexadecimal digits. With `Evermind-Operation`, it takes the place of `Idempotency-Key`, and costs the cluster less. See docs/clients.md. */
+        /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/clients.md. */
         Client: string;
-        /** @description Makes the operation take effect only once. A request that is repeated within 60 s of the outcome changes nothing, and reports the current state. The key is scoped to the identity and the path; the same key with another body is 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+        /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
         IdempotencyKey: string;
-        /** @description The number of the operation, and what the client has settled: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. */
+        /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/clients.md. */
         Operation: string;
-        /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+        /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
         RequestId: string;
     };
     requestBodies: never;
     headers: {
-        /** @description A lease in ms that suits the recent use of this lock better, as in `lease=4200`; absent if it differs little from that of the requests, if fewer than 200 acquires are known, and from nodes without `--advise`. */
+        /** @description A recommended lease in ms, based on the recent use of this lock, for example `lease=4200`. Only sent by nodes that run with `--advise`, after at least 200 acquires, and if it differs significantly from the requested lease. */
         Advice: string;
-        /** @description The index of the log entry that decided this response; absent if none did. */
+        /** @description The index of the Raft log entry that decided the request. Absent if no entry did. */
         LogIndex: number;
-        /** @description The state of the exceeded limit, as in `"licence";r=0;t=1`: 0 requests remain, and more are allowed in 1 second (draft-ietf-httpapi-ratelimit-headers-10). Only with `rate_limited`. */
+        /** @description The state of the exceeded rate limit (draft-ietf-httpapi-ratelimit-headers-10). `"licence";r=0;t=1` means that 0 requests remain, and that more are allowed in 1 s. Only sent with `rate_limited`. */
         RateLimit: string;
-        /** @description The exceeded limit, as in `"licence";q=100;w=1`: 100 requests in 1 second. Only with `rate_limited`. */
+        /** @description The exceeded rate limit. `"licence";q=100;w=1` means 100 requests per 1 s. Only sent with `rate_limited`. */
         RateLimitPolicy: string;
-        /** @description The region of the node that answered; absent if it has no label. */
+        /** @description The region label of the responding node, if it has one. */
         Region: string;
-        /** @description The request's `X-Request-Id`, or the trace id in its `traceparent`, or a generated one. */
+        /** @description The request's `X-Request-Id`, else the trace id in its `traceparent`, else a generated id. */
         RequestId: string;
-        /** @description The number of seconds after which to retry. */
+        /** @description The number of seconds to wait before retrying. */
         RetryAfter: number;
         /** @description Always `Bearer`. */
         WwwAuthenticate: string;
@@ -2295,1443 +3292,11 @@ export interface components {
 }
 export type $defs = Record<string, never>;
 export interface operations {
-    acquireLock: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Makes the operation take effect only once. A request that is repeated within 60 s of the outcome changes nothing, and reports the current state. The key is scoped to the identity and the path; the same key with another body is 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
-                "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
-                /** @description 128 random bits that a client draws, as 32 hexadecimal digits. With `Evermind-Operation`, it takes the place of `Idempotency-Key`, and costs the cluster less. See docs/clients.md. */
-                "Evermind-Client"?: components["parameters"]["Client"];
-                /** @description The number of the operation, and what the client has settled: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. */
-                "Evermind-Operation"?: components["parameters"]["Operation"];
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["AcquireRequest"];
-            };
-        };
-        responses: {
-            /** @description The lock is granted; with `softFail` also a failure */
-            200: {
-                headers: {
-                    "Evermind-Advice": components["headers"]["Advice"];
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["AcquireResponse"] | components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `quota_exceeded`: The quota of the licence is used up (200 with `softFail`) */
-            402: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key does not allow it (200 with `softFail`) */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `session_not_found`: The session is over, or does not exist (200 with `softFail`) */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `grant_ended`: The grant of the repeated request has ended (200 with `softFail`); `kind_mismatch`: The key is in use as a lock and not as a semaphore, or the other way round (200 with `softFail`); `limit_mismatch`: The semaphore is in use with another limit (200 with `softFail`); `uuid_in_use`: The uuid holds the lock or waits for it on other terms (200 with `softFail`); `would_deadlock`: A shared lock cannot become exclusive (200 with `softFail`) */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `idempotency_mismatch`: The Idempotency-Key was used for another request (200 with `softFail`) */
-            422: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `lock_held`: Another client holds the lock (200 with `softFail`); `evicted`: Someone else has ended the wait (200 with `softFail`) */
-            423: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `restoring`: The cluster was restored from a backup and grants no new locks yet; nothing was done (200 with `softFail`); `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    extendLock: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Makes the operation take effect only once. A request that is repeated within 60 s of the outcome changes nothing, and reports the current state. The key is scoped to the identity and the path; the same key with another body is 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
-                "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
-                /** @description 128 random bits that a client draws, as 32 hexadecimal digits. With `Evermind-Operation`, it takes the place of `Idempotency-Key`, and costs the cluster less. See docs/clients.md. */
-                "Evermind-Client"?: components["parameters"]["Client"];
-                /** @description The number of the operation, and what the client has settled: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. */
-                "Evermind-Operation"?: components["parameters"]["Operation"];
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["ExtendRequest"];
-            };
-        };
-        responses: {
-            /** @description The lease is extended; with `softFail` also a failure */
-            200: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["ExtendResponse"] | components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key does not allow it (200 with `softFail`) */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `lock_not_found`: The lock is not held (200 with `softFail`) */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `grant_ended`: The grant of the repeated request has ended (200 with `softFail`); `force_released`: Someone else has released the lock by force (200 with `softFail`); `max_hold`: The lease cannot be extended any further (200 with `softFail`); `session_lock`: The lock lasts as long as its session (200 with `softFail`) */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `idempotency_mismatch`: The Idempotency-Key was used for another request (200 with `softFail`) */
-            422: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    releaseLock: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Makes the operation take effect only once. A request that is repeated within 60 s of the outcome changes nothing, and reports the current state. The key is scoped to the identity and the path; the same key with another body is 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
-                "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
-                /** @description 128 random bits that a client draws, as 32 hexadecimal digits. With `Evermind-Operation`, it takes the place of `Idempotency-Key`, and costs the cluster less. See docs/clients.md. */
-                "Evermind-Client"?: components["parameters"]["Client"];
-                /** @description The number of the operation, and what the client has settled: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. */
-                "Evermind-Operation"?: components["parameters"]["Operation"];
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["ReleaseRequest"];
-            };
-        };
-        responses: {
-            /** @description The lock is released; with `softFail` also a failure */
-            200: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["ReleaseResponse"] | components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key does not allow it (200 with `softFail`) */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `lock_not_found`: The lock is not held (200 with `softFail`) */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: Someone else has released the lock by force (200 with `softFail`) */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `idempotency_mismatch`: The Idempotency-Key was used for another request (200 with `softFail`) */
-            422: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    listLocks: {
-        parameters: {
-            query?: {
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
-                key?: string;
-                /** @description Return only keys that start with this. */
-                prefix?: string;
-                /** @description The `cursor` of the previous page. */
-                cursor?: string;
-                /** @description The largest number of entries to return. */
-                limit?: number;
-                /** @description `linearizable`: sees everything that was answered before. `stale`: the state of this node, which may lag. */
-                consistency?: "linearizable" | "stale";
-            };
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description A page of locks; with `key` one lock */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["LocksPageOrLock"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `lock_not_found`: The lock is not held */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    getLock: {
-        parameters: {
-            query?: {
-                /** @description `linearizable`: sees everything that was answered before. `stale`: the state of this node, which may lag. */
-                consistency?: "linearizable" | "stale";
-            };
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path: {
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The lock is held */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["LockView"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `lock_not_found`: The lock is not held */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    forceReleaseLock: {
-        parameters: {
-            query: {
-                /** @description The fencing token of the grant to end. */
-                fencingToken: number;
-                /** @description Why, for the former holder: up to 256 bytes. It can be the field `reason` of a JSON body instead. */
-                reason?: string;
-            };
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path: {
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The lock is released */
-            200: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["ForceReleaseResponse"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `lock_not_found`: The lock is not held */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `token_mismatch`: The lock was granted again since; `cluster_conflict`: The cluster does not allow it now; nothing was done */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    setLimit: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path: {
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["LimitRequest"];
-            };
-        };
-        responses: {
-            /** @description The semaphore has the limit; with `softFail` also a failure */
-            200: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["LimitResponse"] | components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key does not allow it (200 with `softFail`) */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `kind_mismatch`: The key is in use as a lock and not as a semaphore, or the other way round (200 with `softFail`); `cluster_conflict`: The cluster does not allow it now; nothing was done (200 with `softFail`) */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`); `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    getCluster: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The state of the cluster */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["ClusterStatus"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    getRetryCosts: {
-        parameters: {
-            query?: {
-                /** @description Count only keys that start with this. */
-                prefix?: string;
-                /** @description Return only the advice that serves this goal. */
-                goal?: "cost" | "latency" | "safety";
-            };
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The costs and the advice */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["RetryCosts"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    getLockStatistics: {
-        parameters: {
-            query?: {
-                /** @description Return only keys that start with this. */
-                prefix?: string;
-                /** @description What comes first: the lock with the most acquires, waits and so on. */
-                sort?: "acquires" | "waited" | "refused" | "expired" | "busy";
-                /** @description The largest number of entries to return. */
-                limit?: number;
-            };
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The locks */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["LockStatistics"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    getArrivals: {
-        parameters: {
-            query: {
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The acquires */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Arrivals"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
     livez: {
         parameters: {
             query?: never;
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path?: never;
@@ -3752,122 +3317,17 @@ export interface operations {
             };
         };
     };
-    readyz: {
+    acquireLock: {
         parameters: {
             query?: never;
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The node is ready */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Readiness"];
-                };
-            };
-            /** @description `not_ready`: This node cannot serve the request now, another one may; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    listApiKeys: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The licence */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Licence"];
-                };
-            };
-            /** @description `licence_inactive`: The licence key is invalid; `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked */
-            403: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    createApiKey: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
+                /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/clients.md. */
+                "Evermind-Client"?: components["parameters"]["Client"];
+                /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/clients.md. */
+                "Evermind-Operation"?: components["parameters"]["Operation"];
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path?: never;
@@ -3875,13 +3335,14 @@ export interface operations {
         };
         requestBody: {
             content: {
-                "application/json": components["schemas"]["ApiKeyRequest"];
+                "application/json": components["schemas"]["AcquireRequest"];
             };
         };
         responses: {
-            /** @description The new API key; with `softFail` also a failure */
+            /** @description The lock is granted; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Advice": components["headers"]["Advice"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -3889,141 +3350,36 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["ApiKeyResponse"] | components["schemas"]["Problem"];
+                    "application/json": components["schemas"]["AcquireResponse"] | components["schemas"]["Problem"];
                 };
             };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence key is invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`) */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `internal`: Internal error on this node; nothing was done (200 with `softFail`) */
-            500: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            402: components["responses"]["QuotaExceededSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            404: components["responses"]["SessionNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["KindMismatchOrLimitMismatchOrUuidInUseOrWouldDeadlockOrGrantEndedSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            422: components["responses"]["IdempotencyMismatchSoftLogged"];
+            423: components["responses"]["LockHeldOrEvictedSoftLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrRestoringOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
-    deleteApiKey: {
+    extendLock: {
         parameters: {
             query?: never;
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
+                /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/clients.md. */
+                "Evermind-Client"?: components["parameters"]["Client"];
+                /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/clients.md. */
+                "Evermind-Operation"?: components["parameters"]["Operation"];
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path?: never;
@@ -4031,11 +3387,11 @@ export interface operations {
         };
         requestBody: {
             content: {
-                "application/json": components["schemas"]["DeleteApiKeyRequest"];
+                "application/json": components["schemas"]["ExtendRequest"];
             };
         };
         responses: {
-            /** @description With `softFail`: a failure */
+            /** @description The lease is extended; or a failure, if `softFail` is set */
             200: {
                 headers: {
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
@@ -4045,1732 +3401,96 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Problem"];
+                    "application/json": components["schemas"]["ExtendResponse"] | components["schemas"]["Problem"];
                 };
             };
-            /** @description The API key is deleted */
-            204: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content?: never;
-            };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence key is invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`) */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `api_key_not_found`: The licence has no such API key (200 with `softFail`) */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            404: components["responses"]["LockNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["NotOwnerOrForceReleasedOrSessionLockOrMaxHoldOrGrantEndedSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            422: components["responses"]["IdempotencyMismatchSoftLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
-    listLicences: {
+    releaseLock: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
+                /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/clients.md. */
+                "Evermind-Client"?: components["parameters"]["Client"];
+                /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/clients.md. */
+                "Evermind-Operation"?: components["parameters"]["Operation"];
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ReleaseRequest"];
+            };
+        };
+        responses: {
+            /** @description The lock is released; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReleaseResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            404: components["responses"]["LockNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["NotOwnerOrForceReleasedSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            422: components["responses"]["IdempotencyMismatchSoftLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    listLocks: {
         parameters: {
             query?: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key?: string;
+                /** @description Only include locks whose key starts with this prefix. */
+                prefix?: string;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
-                /** @description The largest number of entries to return. */
+                /** @description The maximum number of entries to return. */
                 limit?: number;
-            };
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description A page of licences */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["LicencesPage"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    createLicence: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["CreateLicenceRequest"];
-            };
-        };
-        responses: {
-            /** @description With `softFail`: a failure */
-            200: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description The new licence */
-            201: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["CreateLicenceResponse"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `internal`: Internal error on this node; nothing was done (200 with `softFail`) */
-            500: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    getLicence: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path: {
-                /** @description The id of the licence, as in `lic_7`. */
-                id: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The licence */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Licence"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist; `licence_not_found`: The licence does not exist */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    revokeLicence: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path: {
-                /** @description The id of the licence, as in `lic_7`. */
-                id: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The licence is revoked */
-            204: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content?: never;
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist; `licence_not_found`: The licence does not exist */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    updateLicence: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path: {
-                /** @description The id of the licence, as in `lic_7`. */
-                id: string;
-            };
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["UpdateLicenceRequest"];
-            };
-        };
-        responses: {
-            /** @description With `softFail`: a failure */
-            200: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description The licence is updated */
-            204: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content?: never;
-            };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`) */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist; `licence_not_found`: The licence does not exist (200 with `softFail`) */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    deleteLicenceApiKey: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path: {
-                /** @description The id of the licence, as in `lic_7`. */
-                id: string;
-                /** @description The id of the API key, as in `key_12`. */
-                key: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The API key is deleted */
-            204: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content?: never;
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist; `licence_not_found`: The licence does not exist; `api_key_not_found`: The licence has no such API key */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    getLicenceUsage: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path: {
-                /** @description The id of the licence, as in `lic_7`. */
-                id: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The usage */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Usage"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist; `licence_not_found`: The licence does not exist */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    downloadBackup: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The backup */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/octet-stream": components["schemas"]["File"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    listAuditEvents: {
-        parameters: {
-            query?: {
-                /** @description Only events with a higher id. Without it: the newest events. */
-                after?: number;
-                /** @description The largest number of entries to return. */
-                limit?: number;
-            };
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description Events, the oldest first */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["AuditPage"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `audit_dropped`: These events are no longer in the audit log */
-            410: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    getClusterAsOperator: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The state of the cluster */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["ClusterStatus"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    createJoinToken: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["JoinTokenRequest"];
-            };
-        };
-        responses: {
-            /** @description The token; with `softFail` also a failure */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["JoinTokenResponse"] | components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist; `member_not_found`: The cluster has no such node (200 with `softFail`) */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done (200 with `softFail`) */
-            409: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    changeMember: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path: {
-                /** @description The id of the node. */
-                id: number;
-            };
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["MemberRequest"];
-            };
-        };
-        responses: {
-            /** @description With `softFail`: a failure */
-            200: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description Noted */
-            204: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content?: never;
-            };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist; `member_not_found`: The cluster has no such node (200 with `softFail`) */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done (200 with `softFail`) */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    transferLeadership: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["LeaderRequest"];
-            };
-        };
-        responses: {
-            /** @description With `softFail`: a failure */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description The given node leads; without one, another node */
-            204: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content?: never;
-            };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done (200 with `softFail`) */
-            409: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    raiseLevel: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The level is raised, or was before */
-            204: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content?: never;
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    listWaiters: {
-        parameters: {
-            query?: {
-                /** @description The `cursor` of the previous page. */
-                cursor?: string;
-                /** @description The largest number of entries to return. */
-                limit?: number;
-                /** @description `linearizable`: sees everything that was answered before. `stale`: the state of this node, which may lag. */
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
                 consistency?: "linearizable" | "stale";
             };
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
-            path: {
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
+            path?: never;
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description A page of waiters */
+            /** @description A page of locks, or one lock if `key` is set */
             200: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
@@ -5778,212 +3498,29 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["WaitersPage"];
+                    "application/json": components["schemas"]["LocksPageOrLock"];
                 };
             };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            404: components["responses"]["LockNotFound"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrStopping"];
         };
     };
-    evictWaiter: {
+    getLock: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-                /** @description The ticket of the waiter. */
-                ticket: number;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The wait has ended */
-            204: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content?: never;
-            };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `waiter_not_found`: No waiter has this ticket */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    getLockAsOperator: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path: {
-                /** @description The identity whose lock it is. */
-                identity: string;
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
             };
             cookie?: never;
@@ -6001,84 +3538,28 @@ export interface operations {
                     "application/json": components["schemas"]["LockView"];
                 };
             };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist; `lock_not_found`: The lock is not held */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            404: components["responses"]["LockNotFound"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrStopping"];
         };
     };
-    forceReleaseLockAsOperator: {
+    forceReleaseLock: {
         parameters: {
             query: {
-                /** @description The fencing token of the grant to end. */
+                /** @description The fencing token of the grant to release. */
                 fencingToken: number;
-                /** @description Why, for the former holder: up to 256 bytes. It can be the field `reason` of a JSON body instead. */
+                /** @description The reason shown to the former holder, up to 256 bytes. It can also be sent as the field `reason` of a JSON body. */
                 reason?: string;
             };
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The identity whose lock it is. */
-                identity: string;
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
             };
             cookie?: never;
@@ -6097,108 +3578,25 @@ export interface operations {
                     "application/json": components["schemas"]["ForceReleaseResponse"];
                 };
             };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist; `lock_not_found`: The lock is not held */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `token_mismatch`: The lock was granted again since; `cluster_conflict`: The cluster does not allow it now; nothing was done */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            404: components["responses"]["LockNotFoundLogged"];
+            409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
-    setLimitAsOperator: {
+    setLimit: {
         parameters: {
             query?: never;
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The identity whose lock it is. */
-                identity: string;
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
             };
             cookie?: never;
@@ -6209,7 +3607,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The semaphore has the limit; with `softFail` also a failure */
+            /** @description The limit is changed; or a failure, if `softFail` is set */
             200: {
                 headers: {
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
@@ -6222,158 +3620,36 @@ export interface operations {
                     "application/json": components["schemas"]["LimitResponse"] | components["schemas"]["Problem"];
                 };
             };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `kind_mismatch`: The key is in use as a lock and not as a semaphore, or the other way round (200 with `softFail`); `cluster_conflict`: The cluster does not allow it now; nothing was done (200 with `softFail`) */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`); `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
-    listLocksAsOperator: {
+    getLockAsOperator: {
         parameters: {
-            query?: {
-                /** @description Return only keys that start with this. */
-                prefix?: string;
-                /** @description The `cursor` of the previous page. */
-                cursor?: string;
-                /** @description The largest number of entries to return. */
-                limit?: number;
-                /** @description `linearizable`: sees everything that was answered before. `stale`: the state of this node, which may lag. */
-                consistency?: "linearizable" | "stale";
-            };
+            query?: never;
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The identity whose locks they are. */
+                /** @description The identity that the locks belong to. */
                 identity: string;
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
             };
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description A page of locks */
+            /** @description The lock is held */
             200: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
@@ -6381,89 +3657,121 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["LocksPage"];
+                    "application/json": components["schemas"]["LockView"];
                 };
             };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["LockNotFoundOrNotFound"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
         };
     };
-    listWaitersAsOperator: {
+    forceReleaseLockAsOperator: {
+        parameters: {
+            query: {
+                /** @description The fencing token of the grant to release. */
+                fencingToken: number;
+                /** @description The reason shown to the former holder, up to 256 bytes. It can also be sent as the field `reason` of a JSON body. */
+                reason?: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The identity that the locks belong to. */
+                identity: string;
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The lock is released */
+            200: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ForceReleaseResponse"];
+                };
+            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["LockNotFoundOrNotFoundLogged"];
+            409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    setLimitAsOperator: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The identity that the locks belong to. */
+                identity: string;
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["LimitRequest"];
+            };
+        };
+        responses: {
+            /** @description The limit is changed; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LimitResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["NotFoundLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    listWaiters: {
         parameters: {
             query?: {
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
-                /** @description The largest number of entries to return. */
+                /** @description The maximum number of entries to return. */
                 limit?: number;
-                /** @description `linearizable`: sees everything that was answered before. `stale`: the state of this node, which may lag. */
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
                 consistency?: "linearizable" | "stale";
             };
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The identity whose lock it is. */
-                identity: string;
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
             };
             cookie?: never;
@@ -6481,88 +3789,73 @@ export interface operations {
                     "application/json": components["schemas"]["WaitersPage"];
                 };
             };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrStopping"];
         };
     };
-    evictWaiterAsOperator: {
+    listWaitersAsOperator: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The identity whose lock it is. */
+                /** @description The identity that the locks belong to. */
                 identity: string;
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
-                /** @description The ticket of the waiter. */
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of waiters */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["WaitersPage"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    evictWaiter: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+                /** @description The waiter's queue ticket. */
                 ticket: number;
             };
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description The wait has ended */
+            /** @description The waiter is removed */
             204: {
                 headers: {
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
@@ -6572,108 +3865,65 @@ export interface operations {
                 };
                 content?: never;
             };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            404: components["responses"]["WaiterNotFoundLogged"];
+            409: components["responses"]["ClusterConflictLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    evictWaiterAsOperator: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The identity that the locks belong to. */
+                identity: string;
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+                /** @description The waiter's queue ticket. */
+                ticket: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The waiter is removed */
+            204: {
                 headers: {
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
+                content?: never;
             };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: The path does not exist; `waiter_not_found`: No waiter has this ticket */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["WaiterNotFoundOrNotFoundLogged"];
+            409: components["responses"]["ClusterConflictLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
     openSession: {
         parameters: {
             query?: never;
             header?: {
-                /** @description Makes the operation take effect only once. A request that is repeated within 60 s of the outcome changes nothing, and reports the current state. The key is scoped to the identity and the path; the same key with another body is 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
                 "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
-                /** @description 128 random bits that a client draws, as 32 hexadecimal digits. With `Evermind-Operation`, it takes the place of `Idempotency-Key`, and costs the cluster less. See docs/clients.md. */
+                /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/clients.md. */
                 "Evermind-Client"?: components["parameters"]["Client"];
-                /** @description The number of the operation, and what the client has settled: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. */
+                /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/clients.md. */
                 "Evermind-Operation"?: components["parameters"]["Operation"];
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path?: never;
@@ -6685,7 +3935,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The session is open; with `softFail` also a failure */
+            /** @description The session is open; or a failure, if `softFail` is set */
             200: {
                 headers: {
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
@@ -6698,162 +3948,25 @@ export interface operations {
                     "application/json": components["schemas"]["SessionResponse"] | components["schemas"]["Problem"];
                 };
             };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key does not allow it (200 with `softFail`) */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `session_not_found`: The session is over, or does not exist (200 with `softFail`) */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done (200 with `softFail`) */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `idempotency_mismatch`: The Idempotency-Key was used for another request (200 with `softFail`) */
-            422: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`); `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            404: components["responses"]["SessionNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["ClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            422: components["responses"]["IdempotencyMismatchSoftLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
     keepSession: {
         parameters: {
             query?: never;
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path?: never;
@@ -6865,7 +3978,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The session is open; with `softFail` also a failure */
+            /** @description The session is open; or a failure, if `softFail` is set */
             200: {
                 headers: {
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
@@ -6878,150 +3991,24 @@ export interface operations {
                     "application/json": components["schemas"]["SessionResponse"] | components["schemas"]["Problem"];
                 };
             };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key does not allow it (200 with `softFail`) */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `session_not_found`: The session is over, or does not exist (200 with `softFail`) */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done (200 with `softFail`) */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`); `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            404: components["responses"]["SessionNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["ClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
     closeSession: {
         parameters: {
             query?: never;
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path?: never;
@@ -7033,19 +4020,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description With `softFail`: a failure */
-            200: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Problem"];
-                };
-            };
+            200: components["responses"]["SoftFailureLogged"];
             /** @description The session is closed */
             204: {
                 headers: {
@@ -7056,154 +4031,62 @@ export interface operations {
                 };
                 content?: never;
             };
-            /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
-            400: {
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            404: components["responses"]["SessionNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["ClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    closeSessionByPath: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The session id. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The session is closed */
+            204: {
                 headers: {
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
+                content?: never;
             };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key does not allow it (200 with `softFail`) */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `session_not_found`: The session is over, or does not exist (200 with `softFail`) */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `request_timeout`: The body did not arrive in time */
-            408: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done (200 with `softFail`) */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `body_too_large`: The body is too large */
-            413: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: The body is not plain JSON */
-            415: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`); `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`) */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            404: components["responses"]["SessionNotFoundLogged"];
+            409: components["responses"]["ClusterConflictLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
     keepSessionByPath: {
         parameters: {
             query?: never;
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The id of the session. */
+                /** @description The session id. */
                 id: string;
             };
             cookie?: never;
@@ -7222,113 +4105,283 @@ export interface operations {
                     "application/json": components["schemas"]["SessionResponse"];
                 };
             };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `session_not_found`: The session is over, or does not exist */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            404: components["responses"]["SessionNotFoundLogged"];
+            409: components["responses"]["ClusterConflictLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
-    closeSessionByPath: {
+    watchLocks: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key?: string;
+                /** @description Only include locks whose key starts with this prefix. */
+                prefix?: string;
+                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
+                types?: string;
+                /** @description Resume after this `cursor`, which may come from any node. By default, only new events are sent. */
+                after?: string;
+                /** @description Start with a `held` event for each current holder. No change is missed or duplicated between the snapshot and the events that follow. */
+                snapshot?: boolean;
+                /** @description Use long polling instead of a stream: respond as soon as there are events, or after this many ms. For clients and proxies that buffer whole responses. */
+                wait?: number;
+            };
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
-            path: {
-                /** @description The id of the session. */
-                id: string;
-            };
+            path?: never;
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description The session is closed */
+            /** @description An endless stream of events, or one batch if `wait` is set */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/x-ndjson": components["schemas"]["LockEvent"];
+                    "text/event-stream": components["schemas"]["LockEvent"];
+                    "application/json": components["schemas"]["LockEvents"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            410: components["responses"]["CursorGone"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStopping"];
+        };
+    };
+    getCluster: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The cluster status */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ClusterStatus"];
+                };
+            };
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    getRetryCosts: {
+        parameters: {
+            query?: {
+                /** @description Only include locks whose key starts with this prefix. */
+                prefix?: string;
+                /** @description Only return advice with this goal. */
+                goal?: "cost" | "latency" | "safety";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The costs and the advice */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RetryCosts"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    getLockStatistics: {
+        parameters: {
+            query?: {
+                /** @description Only include locks whose key starts with this prefix. */
+                prefix?: string;
+                /** @description The statistic to sort the locks by, highest first. */
+                sort?: "acquires" | "waited" | "refused" | "expired" | "busy";
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The statistics of each lock */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LockStatistics"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    getArrivals: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The acquires */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Arrivals"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    listApiKeys: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The licence */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Licence"];
+                };
+            };
+            401: components["responses"]["UnauthorizedOrLicenceUnknown"];
+            403: components["responses"]["LicenceInactive"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    createApiKey: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ApiKeyRequest"];
+            };
+        };
+        responses: {
+            /** @description The new API key; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ApiKeyResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["LicenceUnknownLogged"];
+            403: components["responses"]["LicenceInactiveSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            500: components["responses"]["InternalSoftLogged"];
+            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    deleteApiKey: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["DeleteApiKeyRequest"];
+            };
+        };
+        responses: {
+            200: components["responses"]["SoftFailureLogged"];
+            /** @description The API key is deleted */
             204: {
                 headers: {
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
@@ -7338,115 +4391,28 @@ export interface operations {
                 };
                 content?: never;
             };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `session_not_found`: The session is over, or does not exist */
-            404: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cluster_conflict`: The cluster does not allow it now; nothing was done */
-            409: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `outcome_unknown`: The outcome of the request is unknown */
-            504: {
-                headers: {
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["LicenceUnknownLogged"];
+            403: components["responses"]["LicenceInactiveSoftLogged"];
+            404: components["responses"]["ApiKeyNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
-    watchLocks: {
+    listLicences: {
         parameters: {
             query?: {
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
-                key?: string;
-                /** @description Return only keys that start with this. */
-                prefix?: string;
-                /** @description Only these, separated by commas: held, granted, released, expired, force_released, queued, wait_ended, extended, session_ended, progress, lagged, error. By default all but extended and session_ended. */
-                types?: string;
-                /** @description The `cursor` of the last event that the client has, from any node. By default: from now on. */
-                after?: string;
-                /** @description Begin with the locks that are held now, as `held`. No change is missed in between, and none is sent twice. */
-                snapshot?: boolean;
-                /** @description Respond with the next events, or after this time in ms, instead of a stream: for clients and proxies that cannot read a response before its end. */
-                wait?: number;
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
             };
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path?: never;
@@ -7454,7 +4420,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description Events, without an end unless `wait` is given */
+            /** @description A page of licences */
             200: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
@@ -7462,102 +4428,289 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/x-ndjson": components["schemas"]["LockEvent"];
-                    "text/event-stream": components["schemas"]["LockEvent"];
-                    "application/json": components["schemas"]["LockEvents"];
+                    "application/json": components["schemas"]["LicencesPage"];
                 };
             };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    createLicence: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CreateLicenceRequest"];
+            };
+        };
+        responses: {
+            200: components["responses"]["SoftFailureLogged"];
+            /** @description The new licence */
+            201: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CreateLicenceResponse"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["NotFoundLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            500: components["responses"]["InternalSoftLogged"];
+            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    getLicence: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The licence id, for example `lic_7`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The licence */
+            200: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/problem+json": components["schemas"]["Problem"];
+                    "application/json": components["schemas"]["Licence"];
                 };
             };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["LicenceNotFoundOrNotFound"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    revokeLicence: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The licence id, for example `lic_7`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The licence is revoked */
+            204: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["LicenceNotFoundOrNotFoundLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    updateLicence: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The licence id, for example `lic_7`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["UpdateLicenceRequest"];
+            };
+        };
+        responses: {
+            200: components["responses"]["SoftFailureLogged"];
+            /** @description The licence is updated */
+            204: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveSoftLogged"];
+            404: components["responses"]["LicenceNotFoundOrNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    deleteLicenceApiKey: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The licence id, for example `lic_7`. */
+                id: string;
+                /** @description The API key id, for example `key_12`. */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The API key is deleted */
+            204: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["LicenceNotFoundOrApiKeyNotFoundOrNotFoundLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    getLicenceUsage: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The licence id, for example `lic_7`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The usage */
+            200: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/problem+json": components["schemas"]["Problem"];
+                    "application/json": components["schemas"]["Usage"];
                 };
             };
-            /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key does not allow it */
-            403: {
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["LicenceNotFoundOrNotFound"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    listLocksAsOperator: {
+        parameters: {
+            query?: {
+                /** @description Only include locks whose key starts with this prefix. */
+                prefix?: string;
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The identity that the locks belong to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of locks */
+            200: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/problem+json": components["schemas"]["Problem"];
+                    "application/json": components["schemas"]["LocksPage"];
                 };
             };
-            /** @description `cursor_gone`: The events behind this cursor are no longer on this node */
-            410: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done */
-            503: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
         };
     };
     watchLocksAsOperator: {
         parameters: {
             query?: {
-                /** @description The name of the lock: 1 to 512 bytes of UTF-8 without control characters. */
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key?: string;
-                /** @description Return only keys that start with this. */
+                /** @description Only include locks whose key starts with this prefix. */
                 prefix?: string;
-                /** @description Only these, separated by commas: held, granted, released, expired, force_released, queued, wait_ended, extended, session_ended, progress, lagged, error. By default all but extended and session_ended. */
+                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
                 types?: string;
-                /** @description The `cursor` of the last event that the client has, from any node. By default: from now on. */
+                /** @description Resume after this `cursor`, which may come from any node. By default, only new events are sent. */
                 after?: string;
-                /** @description Begin with the locks that are held now, as `held`. No change is missed in between, and none is sent twice. */
+                /** @description Start with a `held` event for each current holder. No change is missed or duplicated between the snapshot and the events that follow. */
                 snapshot?: boolean;
-                /** @description Respond with the next events, or after this time in ms, instead of a stream: for clients and proxies that cannot read a response before its end. */
+                /** @description Use long polling instead of a stream: respond as soon as there are events, or after this many ms. For clients and proxies that buffer whole responses. */
                 wait?: number;
             };
             header?: {
-                /** @description Returned in the response and written to the server's log. 1 to 128 visible ASCII characters; any other value is replaced. */
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path?: never;
@@ -7565,7 +4718,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description Events, without an end unless `wait` is given */
+            /** @description An endless stream of events, or one batch if `wait` is set */
             200: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
@@ -7578,77 +4731,280 @@ export interface operations {
                     "application/json": components["schemas"]["LockEvents"];
                 };
             };
-            /** @description `invalid_request`: The request is invalid */
-            400: {
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            410: components["responses"]["CursorGone"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStopping"];
+        };
+    };
+    listAuditEvents: {
+        parameters: {
+            query?: {
+                /** @description Only return events with a higher id. By default, the newest events are returned. */
+                after?: number;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The events, oldest first */
+            200: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/problem+json": components["schemas"]["Problem"];
+                    "application/json": components["schemas"]["AuditPage"];
                 };
             };
-            /** @description `unauthorized`: The key or token is missing or invalid */
-            401: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            410: components["responses"]["AuditDropped"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    downloadBackup: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
             };
-            /** @description `not_found`: The path does not exist */
-            404: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `cursor_gone`: The events behind this cursor are no longer on this node */
-            410: {
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The backup */
+            200: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/problem+json": components["schemas"]["Problem"];
+                    "application/octet-stream": components["schemas"]["File"];
                 };
             };
-            /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
-            429: {
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    getClusterAsOperator: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The cluster status */
+            200: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
-                    RateLimit: components["headers"]["RateLimit"];
-                    "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ClusterStatus"];
+                };
+            };
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    createJoinToken: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["JoinTokenRequest"];
+            };
+        };
+        responses: {
+            /** @description The token; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/problem+json": components["schemas"]["Problem"];
+                    "application/json": components["schemas"]["JoinTokenResponse"] | components["schemas"]["Problem"];
                 };
             };
-            /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done */
-            503: {
+            400: components["responses"]["InvalidRequestSoft"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["MemberNotFoundOrNotFoundSoft"];
+            408: components["responses"]["RequestTimeout"];
+            409: components["responses"]["ClusterConflictSoft"];
+            413: components["responses"]["BodyTooLarge"];
+            415: components["responses"]["UnsupportedMediaType"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStoppingSoft"];
+        };
+    };
+    changeMember: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The node id. */
+                id: number;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["MemberRequest"];
+            };
+        };
+        responses: {
+            200: components["responses"]["SoftFailureLogged"];
+            /** @description The requested role is recorded */
+            204: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["MemberNotFoundOrNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["ClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    transferLeadership: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["LeaderRequest"];
+            };
+        };
+        responses: {
+            200: components["responses"]["SoftFailure"];
+            /** @description Leadership has moved to the requested node, or to any other node */
+            204: {
                 headers: {
                     "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequestSoft"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            408: components["responses"]["RequestTimeout"];
+            409: components["responses"]["ClusterConflictSoft"];
+            413: components["responses"]["BodyTooLarge"];
+            415: components["responses"]["UnsupportedMediaType"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStoppingSoft"];
+        };
+    };
+    raiseLevel: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The cluster version is raised, or was already current */
+            204: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["NotFoundLogged"];
+            409: components["responses"]["ClusterConflictLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    readyz: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The node is ready */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/problem+json": components["schemas"]["Problem"];
+                    "application/json": components["schemas"]["Readiness"];
                 };
             };
+            503: components["responses"]["NotReady"];
         };
     };
 }
