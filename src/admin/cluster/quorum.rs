@@ -60,7 +60,7 @@ impl Quorum {
         let addresses: BTreeSet<String> = voting.map(address).collect();
         // Several addresses may lead to one node, and some to a learner.
         let responded: BTreeSet<u64> = known.iter().map(|info| info.id).collect();
-        let asked = responded.intersection(&voters).count() + views.len() - known.len();
+        let asked = responded.intersection(&voters).count() + silent(views, &addresses);
         let agree = if asked >= addresses.len() {
             let mut following: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
             for info in known.iter().filter(|info| voters.contains(&info.id)) {
@@ -91,6 +91,18 @@ impl Quorum {
         let down = self.missing.iter().copied().filter(|id| *id != voter);
         let down: Vec<u64> = down.collect();
         (!down.is_empty() && 2 * (rest - down.len()) <= rest).then_some(down)
+    }
+}
+
+/// Counts the addresses that did not respond and may belong to a voter. If the others are advertised
+/// addresses, an address that no voter advertises is a removed node's or a learner's.
+fn silent(views: &[View], advertised: &BTreeSet<String>) -> usize {
+    let is_advertised = |(endpoint, _): &&View| advertised.contains(&endpoint.to_string());
+    let (up, silent): (Vec<_>, Vec<_>) = views.iter().partition(|(_, view)| view.is_ok());
+    if up.iter().all(is_advertised) {
+        silent.into_iter().filter(is_advertised).count()
+    } else {
+        silent.len()
     }
 }
 
@@ -174,6 +186,22 @@ mod tests {
         assert_eq!(missing(Some(3_000), 0), [3]);
         assert_eq!(missing(None, 0), [3]);
         assert_eq!(missing(Some(50), LAG_MAX + 1), [3]);
+    }
+
+    #[test]
+    fn the_address_of_a_removed_node_does_not_stand_for_a_voter() {
+        // The voters are 1, 2 and 4, and the user still lists 1, 2 and 3.
+        let mut views = [view(1, Some(1)), view(2, Some(1)), view(3, None)];
+        for (_, view) in &mut views[..2] {
+            let info = &mut view.as_mut().unwrap().value;
+            info.members[2].id = 4;
+            for member in &mut info.members {
+                member.http = format!("http://n{}:1", member.id);
+                (member.silence_ms, member.lag) = (Some(50), Some(0));
+            }
+        }
+        views[0].1.as_mut().unwrap().value.role = NodeRole::Leader;
+        assert_eq!(Quorum::of(&views).unwrap().agree, 3);
     }
 
     #[test]
