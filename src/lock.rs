@@ -1,7 +1,7 @@
 //! `evermind lock`: the lock API for shells, and commands that run under a lock.
 
+mod admin;
 pub(crate) mod elect;
-mod oversight;
 pub(crate) mod owner;
 mod run;
 mod share;
@@ -98,13 +98,13 @@ enum Command {
         common: ClientArgs,
     },
     /// List the clients waiting for a lock
-    Waiters(oversight::Waiters),
+    Waiters(admin::Waiters),
     /// Force-release a lock held by another client, for example a hung one
-    Break(oversight::Break),
+    Break(admin::Break),
     /// Remove a waiter from a lock's queue
-    Evict(oversight::Evict),
+    Evict(admin::Evict),
     /// Change the number of permits of a semaphore, even while it is in use
-    Limit(oversight::Limit),
+    Limit(admin::Limit),
     /// Stream lock events until interrupted
     Watch(watch::Args),
     Run(run::Args),
@@ -294,10 +294,10 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             }
             (response.body, show::table(&response.value.locks))
         }
-        Command::Waiters(args) => return oversight::waiters(client, args).await,
-        Command::Break(args) => return oversight::break_lock(client, args).await,
-        Command::Evict(args) => return oversight::evict(client, args).await,
-        Command::Limit(args) => return oversight::set_limit(client, args).await,
+        Command::Waiters(args) => return admin::waiters(client, args).await,
+        Command::Break(args) => return admin::break_lock(client, args).await,
+        Command::Evict(args) => return admin::evict(client, args).await,
+        Command::Limit(args) => return admin::set_limit(client, args).await,
         Command::Run(_)
         | Command::Watch(_)
         | Command::Watchdog

@@ -32,7 +32,7 @@ const ABOUT: &str = "A distributed lock server with leases, queues and fencing t
 const TAGS: [(&str, &str); 6] = [
     ("locks", "Acquire, extend and release locks."),
     ("reads", "Read the state of locks and of the cluster."),
-    ("oversight", "Lock administration: list or evict waiters, force a release, change a limit."),
+    ("lock-admin", "Lock administration: list or evict waiters, force a release, change a limit."),
     ("keys", "Create and delete the API keys of a licence, using its licence key."),
     ("admin", "Manage licences and the cluster. Disabled on nodes without an admin token."),
     ("health", "Health checks for process managers."),
@@ -91,7 +91,7 @@ fn document() -> OpenApi {
 
 /// Returns the `/admin` variant of a lock administration operation. One handler serves both paths.
 fn for_operator(path: &str, operation: &Operation) -> Option<(String, Operation)> {
-    if operation.tags.as_deref()? != ["oversight"] {
+    if operation.tags.as_deref()? != ["lock-admin"] {
         return None;
     }
     let mut twin = operation.clone();

@@ -29,7 +29,7 @@ use crate::{disk_space, listener, logging, older_copy, open_files, shutdown};
     evermind serve --node-id 1 --data-dir /var/lib/evermind \\\n    \
     --listen 0.0.0.0:7600 --peer-listen 0.0.0.0:7610 \\\n    \
     --initial-cluster 1=n1:7610,2=n2:7610,3=n3:7610 \\\n    \
-    --cluster-secret-file /etc/evermind/secret --bootstrap-api-key-file /etc/evermind/key \\\n    \
+    --cluster-secret-file /etc/evermind/secret --bootstrap-api-key-file /etc/evermind/api-key \\\n    \
     --admin-token-file /etc/evermind/admin-token \\\n    \
     --tls-cert /etc/evermind/node-1.crt --tls-key /etc/evermind/node-1.key --tls-ca /etc/evermind/ca.crt"
 )]

@@ -168,7 +168,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         ),
         Code::Forbidden => (
             REFUSED,
-            "`evermind keys list` shows the permissions of each API key; `evermind keys create` creates a new key",
+            "`evermind keys list` shows the permissions of each API key; `evermind keys create --allow PERMISSION` creates a key with more",
         ),
         Code::LicenceInactive | Code::LicenceUnknown => {
             (REFUSED, "ask the cluster's operator for an active licence")

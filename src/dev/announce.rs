@@ -97,7 +97,7 @@ pub(super) fn text(
         line(format_args!("node {}   {}   pid {pid}", node.id, node.http));
     }
     line(format_args!(
-        "\nOpen the web console and sign in with the API key or the admin token:\n"
+        "\nOpen the web console and log in with the API key or the admin token:\n"
     ));
     line(format_args!("  {}/console", nodes[0].0.http));
     line(format_args!("\nAcquire a lock:\n"));

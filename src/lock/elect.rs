@@ -10,7 +10,7 @@ use evermind_process::runtime::single_threaded;
 use humantime::parse_duration;
 
 use super::AcquireArgs;
-use super::oversight::shown;
+use super::admin::shown;
 use super::run::Args as LockRun;
 use super::share::ShareArgs;
 use crate::cli::client_error::to_failure;

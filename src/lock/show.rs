@@ -2,7 +2,7 @@
 
 use evermind_client::{LockInfo, Mode, SharedHolder};
 
-use super::oversight::shown;
+use super::admin::shown;
 use crate::cli::{duration, table};
 
 pub(super) fn one(lock: &LockInfo) -> String {

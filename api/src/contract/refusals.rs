@@ -103,7 +103,7 @@ impl From<Refusal> for Problem {
             ),
             Refusal::ClientExpired => Problem::new(
                 Code::ClientExpired,
-                "the Evermind-Client is unknown: it expired after 60 s without a request, or its first request took too long",
+                "the Evermind-Client is unknown: it expired after 60 s without a request, or its first request lacked `;open` or took too long",
             ),
             Refusal::OperationStale => Problem::new(
                 Code::OperationStale,

@@ -119,7 +119,7 @@ pub(crate) async fn locks<B: Backend>(
 ///
 /// Returns the waiters in queue order, without their uuids.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/locks/{key}/waiters", operation_id = "listWaiters", tag = "oversight",
+    get, path = "/v1/locks/{key}/waiters", operation_id = "listWaiters", tag = "lock-admin",
     params(param::KeyPath, param::Page, param::Consistency),
     responses((status = 200, description = "A page of waiters",
         body = ref("#/components/schemas/WaitersPage"))),
@@ -158,7 +158,7 @@ pub(crate) async fn waiters<B: Backend>(
 /// should therefore check fencing tokens. Requires an API key with the `force` permission, or the
 /// admin token.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/locks/{key}", operation_id = "forceReleaseLock", tag = "oversight",
+    delete, path = "/v1/locks/{key}", operation_id = "forceReleaseLock", tag = "lock-admin",
     params(param::KeyPath, param::ForceRelease),
     responses((status = 200, description = "The lock is released",
         body = ref("#/components/schemas/ForceReleaseResponse"))),
@@ -205,7 +205,7 @@ pub(crate) async fn release<B: Backend>(
 /// of acquires until the semaphore has been unused for 24 h. The request is safe to repeat.
 /// Requires an API key with the `force` permission, or the admin token.
 #[cfg_attr(test, utoipa::path(
-    patch, path = "/v1/locks/{key}", operation_id = "setLimit", tag = "oversight",
+    patch, path = "/v1/locks/{key}", operation_id = "setLimit", tag = "lock-admin",
     params(param::KeyPath), request_body(content = ref("#/components/schemas/LimitRequest")),
     responses((status = 200, description = "The limit is changed",
         body = ref("#/components/schemas/LimitResponse"))),
@@ -247,7 +247,7 @@ pub(crate) async fn set_limit<B: Backend>(
 /// the admin token.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/locks/{key}/waiters/{ticket}", operation_id = "evictWaiter",
-    tag = "oversight", params(param::KeyPath, param::Ticket),
+    tag = "lock-admin", params(param::KeyPath, param::Ticket),
     responses((status = 204, description = "The waiter is removed")),
     extensions(("x-errors" = json!("InvalidRequest WaiterNotFound ClusterConflict NotReady
         OutcomeUnknown"))),

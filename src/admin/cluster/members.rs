@@ -191,7 +191,7 @@ async fn carry_out(
         Command::TransferLeader { node, .. } => {
             let transferred = client.transfer_leadership(*node).await;
             let leader = node.map_or_else(|| "another node".to_owned(), |n| format!("node {n}"));
-            return Ok(transferred.map(|()| done(&format!("{leader} leads now"))));
+            return Ok(transferred.map(|()| done(&format!("{leader} is now the leader"))));
         }
         Command::Upgrade { .. } => {
             if let Err(error) = client.raise_level().await {
@@ -251,7 +251,7 @@ async fn carry_out(
     wait(observer, change.timeout, goal).await?;
     Ok(Ok(done(&match (role, replaces) {
         (WantedRole::Leaving, _) => format!("node {node} has left the cluster"),
-        (_, Some(old)) => format!("node {node} has taken the place of node {old}"),
+        (_, Some(old)) => format!("node {node} replaced node {old}"),
         (role, None) => format!("node {node} is a {role}"),
     })))
 }

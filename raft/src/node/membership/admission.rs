@@ -120,7 +120,7 @@ impl Admission for PeerAdmission {
                 if self.state.log_throttle.allow(node, "not enrolled") {
                     tracing::warn!(
                         node,
-                        "the node at this address has an empty data directory; hint: if it has lost its disk, start \
+                        "the node at this address has an empty data directory; hint: this is normal while a new cluster starts; if it has lost its disk, start \
                          it with --join and --join-token-file"
                     );
                 }
