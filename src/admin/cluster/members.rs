@@ -198,10 +198,7 @@ async fn carry_out(
                 return Ok(Err(error));
             }
             let level = wait(observer, UPGRADE_TIMEOUT, Goal::Upgraded).await?.level;
-            return Ok(Ok(Output {
-                json: done(&format!("the cluster is at level {level}")).json,
-                text: format!("the cluster version is {level}\n"),
-            }));
+            return Ok(Ok(done(&format!("the cluster version is {level}"))));
         }
         Command::Wait { timeout, .. } => {
             wait(observer, *timeout, Goal::AllUp).await?;
