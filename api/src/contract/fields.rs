@@ -60,6 +60,12 @@ impl<'a, const N: usize> Fields<'a, N> {
             .map_err(|error| Problem::invalid(format!("the body is not UTF-8: {error}")))?;
         let mut reader = serde_json::Deserializer::from_str(text);
         let not_an_object = |error: serde_json::Error| {
+            // For a value of another type, the error quotes the whole value, which may be a secret.
+            if error.is_data() {
+                return Problem::invalid(
+                    "the body must be one JSON object, not another JSON value",
+                );
+            }
             Problem::invalid(format!("the body must be one JSON object: {error}"))
         };
         let fields = Reader { names }

@@ -13,7 +13,7 @@ const NOT_AN_OBJECT: &[(&str, &[u8], &str)] = &[
     ("empty", b"", "empty"),
     ("blank", b"  ", "JSON object"),
     ("array", br#"["key","k"]"#, "JSON object"),
-    ("text", br#""k""#, "JSON object"),
+    ("text", br#""k""#, "JSON object, not another JSON value"),
     ("number", b"1", "JSON object"),
     ("null", b"null", "JSON object"),
     ("cut off", br#"{"key":"k""#, "JSON object"),
