@@ -49,6 +49,12 @@ impl FromStr for Endpoint {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
+        if let Some((_, host)) = text.rsplit_once('@') {
+            return Err(Error::Endpoint {
+                text: format!("***@{host}"),
+                why: "an address must not contain a user name or a password".to_owned(),
+            });
+        }
         let refuse = |why: &str| Error::Endpoint {
             text: text.to_owned(),
             why: why.to_owned(),
@@ -60,7 +66,7 @@ impl FromStr for Endpoint {
             _ => return Err(refuse("expected http://host:port or https://host:port")),
         };
         let authority = rest.strip_suffix('/').unwrap_or(rest);
-        if authority.contains(['/', '?', '#', '@']) {
+        if authority.contains(['/', '?', '#']) {
             return Err(refuse("expected http://host:port without a path"));
         }
         let authority =
@@ -108,5 +114,11 @@ mod tests {
             let parsed = text.parse::<Endpoint>().ok().map(|e| e.host_and_port());
             assert_eq!(parsed.as_deref(), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn a_password_in_an_address_is_not_shown() {
+        let error = "http://ann:secret@a:1".parse::<Endpoint>().unwrap_err();
+        assert!(!format!("{error} {error:?}").contains("secret"), "{error}");
     }
 }

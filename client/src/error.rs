@@ -13,7 +13,7 @@ pub enum Error {
     /// An endpoint does not have the form `http://host:port` or `https://host:port`.
     #[error("invalid endpoint {text:?}: {why}")]
     Endpoint {
-        /// The endpoint as it was given.
+        /// The endpoint as it was given, without a user name or a password.
         text: String,
         /// The reason why the endpoint is invalid.
         why: String,
