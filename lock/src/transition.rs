@@ -80,7 +80,7 @@ impl Transition<'_> {
         self.state.accounts.charge(bill.licence, due, wall_ms);
     }
 
-    /// Charges the first poll of an acquire.
+    /// Charges the first try of an acquire.
     pub(crate) fn charge_first(&mut self, bill: Bill) {
         self.charge(bill, bill.attempts(0));
     }

@@ -117,7 +117,7 @@ fn look_up_current(t: &mut Transition<'_>, acquire: &Acquire) -> Result<(Caller,
     }
 }
 
-/// Returns the existing grant to a client that already holds the lock. Charges one poll.
+/// Returns the existing grant to a client that already holds the lock. Charges one try.
 fn confirm(
     t: &mut Transition<'_>,
     request: &Request<'_>,
@@ -185,8 +185,8 @@ fn admit(state: &State, request: &Request<'_>) -> Result<(u64, Description), Ref
     Ok(admitted)
 }
 
-/// Stores the description of a new claim and charges its first poll, unless it exceeds a limit. The
-/// other polls are charged when the wait ends, as only then is their number known.
+/// Stores the description of a new claim and charges its first try, unless it exceeds a limit. The
+/// retries are charged when the wait ends, as only then is their number known.
 #[inline]
 fn begin(
     t: &mut Transition<'_>,

@@ -87,7 +87,7 @@ pub const MAX_HOLD_MS_MIN: u64 = 60_000;
 pub const LOCKS_PER_IDENTITY_MAX: usize = 2_097_152;
 /// Maximum locks held in total. The memory of a node is sized for this.
 pub const LOCKS_MAX: usize = 4_194_304;
-/// Maximum HTTP requests attached to one waiter.
+/// Maximum open HTTP requests that wait for the result of one queue entry.
 pub const ATTACHMENTS_PER_WAITER_MAX: usize = 16;
 /// Maximum idempotency keys of one waiter.
 pub const IDEMPOTENCY_KEYS_PER_WAITER_MAX: usize = 4;

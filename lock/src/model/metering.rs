@@ -3,7 +3,7 @@
 use crate::ids::LicenceId;
 use crate::limits::RETRY_STEP_MS_MAX;
 
-/// The billing state of one acquire. Each poll of each key costs one attempt.
+/// The billing state of one acquire. The first try and each retry cost one attempt per lock key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bill {
     pub(crate) licence: LicenceId,
@@ -13,12 +13,12 @@ pub(crate) struct Bill {
 }
 
 impl Bill {
-    /// Returns the total attempts of an acquire that polls once and then `retries` times.
+    /// Returns the total attempts of an acquire that tries once and retries `retries` times.
     pub(crate) fn attempts(self, retries: u32) -> u32 {
         self.key_count * (1 + retries)
     }
 
-    /// Returns the attempts that were paid beyond the first poll.
+    /// Returns the attempts that were paid beyond the first try.
     pub(crate) fn credit(self) -> u32 {
         self.paid.saturating_sub(self.key_count)
     }

@@ -90,7 +90,7 @@ name!(
         && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
 );
 name!(
-    /// The name of a lock within its identity: 1 to 512 bytes of UTF-8, no control characters.
+    /// A lock name, unique per tenant identity: 1 to 512 bytes of UTF-8, no control characters.
     Key,
     Key,
     |text| (1..=KEY_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)

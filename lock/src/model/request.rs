@@ -49,7 +49,7 @@ impl KeyDigest {
     }
 }
 
-/// The name of a request within its identity.
+/// The deduplication key of a request. Each tenant identity has its own key space.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RequestId {
     Key(IdempotencyKey),
@@ -73,7 +73,7 @@ pub enum OperationKind {
 /// An idempotency key, scoped by identity and operation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IdempotencyId {
-    /// The identity of the API key.
+    /// The tenant identity that owns the API key.
     pub identity: IdentityId,
     /// The operation that the key was sent with.
     pub operation: OperationKind,
@@ -86,7 +86,7 @@ pub struct IdempotencyId {
 pub struct DigestId {
     /// The digest of the idempotency key. First field, so that comparisons finish early.
     pub digest: KeyDigest,
-    /// The identity of the API key.
+    /// The tenant identity that owns the API key.
     pub identity: IdentityId,
     /// The operation that the key was sent with.
     pub operation: OperationKind,
@@ -140,7 +140,7 @@ impl ShardKey for DedupId {
 pub struct ClientKey {
     /// The client id. First field, so that comparisons finish early.
     pub client: ClientId,
-    /// The identity of the API key.
+    /// The tenant identity that owns the API key.
     pub identity: IdentityId,
 }
 

@@ -143,7 +143,7 @@ impl Accounts {
         Some(&licence.identity)
     }
 
-    /// Checks that the quota covers the first poll of an acquire, unless it was charged before.
+    /// Checks that the quota covers the first try of an acquire, unless it was charged before.
     pub(crate) fn check_quota(&self, bill: Bill, wall_ms: u64) -> Result<(), Refusal> {
         if bill.paid > 0 {
             return Ok(());

@@ -17,7 +17,8 @@ pub(crate) type Wait = (Resource, u64);
 /// The attached requests of one generation of a node, by incarnation and sequence.
 type Generation = BTreeMap<(u64, u64), Wait>;
 
-/// An index from attached and detached requests to their waiters.
+/// An index from HTTP requests to their queue entries. A request is attached to its entry while its
+/// node can still deliver the grant, and detached once that node is considered dead.
 ///
 /// Incrementing the generation in a [`crate::state::dedup::node_records::NodeRecord`] detaches all
 /// of that node's requests at once. Their waiters are updated lazily.
@@ -98,7 +99,7 @@ impl Attachments {
         wait
     }
 
-    /// The wait that a request is attached to.
+    /// Returns the queue entry whose result this open HTTP request is waiting for.
     pub(crate) fn get(&self, operation: OpId) -> Option<&Wait> {
         let at = (operation.incarnation, operation.sequence);
         let generations = self.generations(operation.node);

@@ -83,7 +83,7 @@ impl Waiter {
         self.keys().map_or(1, KeySet::count)
     }
 
-    /// Returns the billing state. The first poll was charged when the wait began.
+    /// Returns the billing state. The first try was charged when the wait began.
     pub(crate) fn bill(&self) -> Bill {
         Bill {
             licence: self.licence,

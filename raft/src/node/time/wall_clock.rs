@@ -37,7 +37,7 @@ impl WallClock {
         Some(newest_ms.saturating_add(millis(since_boot.saturating_sub(at))))
     }
 
-    /// Records the table's date after entries were applied.
+    /// Records the replicated wall-clock time, in ms since 1970, after entries were applied.
     pub(crate) fn applied(&mut self, wall_ms: u64, since_boot: Duration) {
         // An earlier date than expected comes from a slow clock and changes nothing.
         let known_ms = self.expected_ms(since_boot).or(self.replayed_ms);

@@ -79,7 +79,7 @@ impl CheckpointTask {
         self.control.signal.notify();
     }
 
-    /// Returns `true` if the last request found nothing to write. No further [`tick`](Self::tick)
+    /// Returns `true` if the last checkpoint run found nothing to write. No further [`tick`](Self::tick)
     /// is then needed until an entry is applied.
     pub fn is_settled(&self) -> bool {
         let unchanged = self.control.unchanged.load(Ordering::Acquire);
