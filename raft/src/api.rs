@@ -38,7 +38,8 @@ pub struct MemberStatus {
     pub peer: String,
     /// True if the member is a voter.
     pub voter: bool,
-    /// The role that the member has or is changing to; `None` before the cluster is bootstrapped.
+    /// The target role that the leader moves this member to (voter, learner or leaving); `None`
+    /// before the cluster is bootstrapped.
     pub wanted: Option<WantedRole>,
     /// The id of the member that this member replaces, if any.
     pub replaces: Option<NodeId>,
@@ -135,7 +136,8 @@ impl ClusterStatus {
     }
 }
 
-/// An error that left a request undecided. For a refused request, see `Outcome::Refused`.
+/// An error that kept a request from getting a result, such as a missing leader. A request that the
+/// lock table refuses is not an error: see `Outcome::Refused`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
     /// No leader was available before the timeout. Nothing was proposed.
@@ -151,7 +153,7 @@ pub enum NodeError {
     /// Nothing was proposed.
     #[error("this node has too many open requests")]
     TooManyOperations,
-    /// This identity already has 16 list requests queued on this node.
+    /// The caller's identity (tenant) already has 16 list requests queued on this node.
     #[error(
         "16 listings of this identity are already queued on this node: send fewer concurrently"
     )]

@@ -23,7 +23,7 @@ pub(crate) type PeerLogThrottle = LogThrottle<(NodeId, &'static str)>;
 struct Warning {
     logged_at: Instant,
     suppressed: u64,
-    /// True until the cause is reported as resolved.
+    /// True from the time the warning is logged until `resolve` is called for it.
     is_active: bool,
 }
 

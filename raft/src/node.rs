@@ -84,8 +84,8 @@ struct Inner {
 }
 
 impl Node {
-    /// Submits an acquire request in the lock namespace of `identity`. Dropping the [`Acquisition`]
-    /// before [`Acquisition::delivered`] cancels the request.
+    /// Submits a request to acquire a lock in the namespace of `identity`. Dropping the returned
+    /// [`Acquisition`] cancels the request, unless [`Acquisition::delivered`] was called.
     pub fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Acquisition {
         let resource = Resource {
             identity: identity.clone(),
@@ -144,7 +144,8 @@ impl Node {
         self.inner.state.table.read(read)
     }
 
-    /// Runs a list request on a background thread, when it is this identity's turn.
+    /// Runs a list request on a background thread. List requests run one at a time, in round-robin
+    /// order of their identities (tenants).
     async fn run_listing<T: Send + 'static>(
         &self,
         identity: &IdentityId,

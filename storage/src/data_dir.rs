@@ -187,7 +187,8 @@ impl DataDir {
         Ok(())
     }
 
-    /// Returns `true` until [`DataDir::mark_initialized`] is called: the node has no votes to lose.
+    /// Returns `true` if the Raft log has not been created yet ([`DataDir::mark_initialized`] was
+    /// never called), so the node cannot have voted.
     pub fn is_fresh(&self) -> bool {
         !self.node_file.initialized
     }
@@ -212,8 +213,8 @@ impl DataDir {
         self.node_file.disk
     }
 
-    /// Returns the disk history that this node reports to its peers. `last` is the newest entry in
-    /// the log or a snapshot when the directory was opened.
+    /// Returns the directory's id and start count, which peers use to detect a wiped or stale
+    /// directory. `last` is the newest entry in the log or a snapshot when it was opened.
     pub fn history(&self, last: Option<LogIdRecord>) -> DiskHistory {
         DiskHistory {
             disk: self.node_file.disk,

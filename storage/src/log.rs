@@ -97,7 +97,8 @@ impl LogOptions {
         );
     }
 
-    /// Returns the maximum payload of a frame, such that it fits a segment after the head.
+    /// Returns the maximum payload bytes of a frame (one batch of records), such that it fits a
+    /// segment file after the segment's header.
     fn payload_bytes_max(&self) -> usize {
         let room = usize::try_from(self.segment_bytes).expect("checked") - frame::SECTOR_BYTES;
         frame::payload_bytes_max(room.min(self.frame_bytes_max))

@@ -73,7 +73,8 @@ pub struct NewCluster {
     pub id: ClusterId,
     /// The random id of the new data directory.
     pub disk: u128,
-    /// The token floor and the hold-off.
+    /// The lowest fencing token to grant, and the time after the restore in which no lock is
+    /// granted.
     pub restoration: Restoration,
 }
 

@@ -118,7 +118,8 @@ impl NodeState {
         })
     }
 
-    /// Records that this node has replayed its log: see [`ClusterClock::caught_up`].
+    /// Records that this node has replayed its log after startup, so that later entries carry
+    /// current wall-clock times.
     pub(crate) fn caught_up(&self) {
         self.clock.caught_up(self.table.read(LockTable::wall_ms));
     }

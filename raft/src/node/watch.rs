@@ -49,8 +49,8 @@ impl LockEventLog {
         }))
     }
 
-    /// Appends the events of the entries up to `upto`, and wakes their subscribers. Skips
-    /// [`LockChange::Used`], which is internal and must not affect positions.
+    /// Appends the events of the log entries up to `upto`, and wakes their subscribers. Skips
+    /// [`LockChange::Used`] events, which exist only for statistics.
     pub fn append(&self, events: &mut Vec<(u64, LockEvent)>, upto: u64) {
         let mut state = self.0.lock();
         let state = &mut *state;

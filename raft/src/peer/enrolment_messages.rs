@@ -37,7 +37,7 @@ pub enum EnrolRequest {
         token: JoinToken,
         /// The role that the node requests: voter or learner.
         role: Role,
-        /// The member to replace, which the token's encoding omits.
+        /// The member to replace. Sent separately, because the encoded token does not contain it.
         replaces: Replaces,
     },
 }

@@ -144,8 +144,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         self.accept_unless(|_| std::future::ready(false)).await
     }
 
-    /// Like [`Self::accept`], but rejects a member for which `is_clone` is true, before its
-    /// incarnation is recorded.
+    /// Like [`Self::accept`], but rejects a member for which `is_clone` is true (it runs on a copy
+    /// of a running node's data directory), before its start count is recorded.
     pub(super) async fn accept_unless<F: Future<Output = bool>>(
         &mut self,
         is_clone: impl FnOnce(Contact) -> F,
@@ -286,7 +286,8 @@ async fn decide(endpoint: &PeerEndpoint, theirs: &Hello) -> Option<PeerRejection
     (!is_member).then_some(PeerRejection::NotAMember)
 }
 
-/// Converts an unauthenticated rejection to an error, which must never stop this node.
+/// Converts a rejection from an unauthenticated peer to an error. A reason that would stop this
+/// node is treated as a protocol violation instead, because anyone could have sent it.
 fn refused_without_proof(reason: PeerRejection) -> HandshakeError {
     if reason.is_final() {
         unexpected()

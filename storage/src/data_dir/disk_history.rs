@@ -54,7 +54,8 @@ struct Known {
     synced: Option<LogIdRecord>,
 }
 
-/// The last recorded disk history of each peer.
+/// The data directory id, start count and newest durable entry last reported by each peer. Used to
+/// detect a peer whose directory was wiped or rolled back.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PeerHistories(BTreeMap<NodeId, Known>);
 

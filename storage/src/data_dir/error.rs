@@ -48,7 +48,7 @@ pub enum DataDirError {
         /// The cluster version that the file requires.
         level: u8,
     },
-    /// The directory has data but no node file.
+    /// The directory has data, but lacks the `node` file that stores its node id and cluster id.
     #[error("{path} contains data but no node file")]
     Orphaned {
         /// The directory.

@@ -27,15 +27,16 @@ pub enum LogEvent {
     Committed(LogIdRecord),
 }
 
-/// The range that the segments cover.
+/// The range of log entries in a set of segment files.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogRange {
-    /// The newest entry purged before the first segment.
+    /// The newest entry that compaction had already purged when the first of these segments was
+    /// started.
     pub purged_before: Option<LogIdRecord>,
-    /// The newest entry before the first segment. Entries between `purged_before` and this one are
-    /// missing from the segments.
+    /// The last entry of the log when the first of these segments was started. Entries up to this
+    /// one are in earlier segments, which compaction normally deletes, so they were not read.
     pub last_before: Option<LogIdRecord>,
-    /// The newest entry purged as of the last segment.
+    /// The newest entry that compaction had purged by the end of the last segment.
     pub purged: Option<LogIdRecord>,
     /// The newest entry in the segments, or else the newest purged entry.
     pub last: Option<LogIdRecord>,

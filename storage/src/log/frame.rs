@@ -25,7 +25,7 @@ const HEADER_BYTES: usize = 24;
 const FIRST_ROOM: usize = SECTOR_BYTES - HEADER_BYTES;
 const NEXT_ROOM: usize = SECTOR_BYTES - 1;
 
-/// Returns the marker of a frame's second and later sectors.
+/// Returns the byte that starts each sector of frame number `sequence`, except the first sector.
 pub(super) fn later_marker(sequence: u64) -> u8 {
     0xC0 | (sequence & 0x3F) as u8
 }

@@ -23,7 +23,7 @@ pub(super) struct FrameRef {
 /// The effect of a batch on the entries of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Effect {
-    /// Entries of earlier frames from this index on are truncated.
+    /// If the batch truncates entries that earlier batches wrote, the first index that it removes.
     pub(super) cut: Option<u64>,
     /// The first and the last entry that the batch adds, after its own truncations and purges.
     pub(super) range: Option<(u64, u64)>,

@@ -66,7 +66,7 @@ pub(super) struct Memory {
     pub(super) queue: VecDeque<Batch>,
     /// Payload bytes in the queue and in the batch being written.
     pub(super) queued_bytes: usize,
-    /// The [`Effect::cut`] of the batch being written.
+    /// The first log index that the batch being written truncates, if it truncates any.
     pub(super) writing_cut: Option<u64>,
     pub(super) spare: Spare,
     pub(super) failure: Option<LogFailure>,
@@ -230,8 +230,8 @@ impl Memory {
         found
     }
 
-    /// Removes and returns the segments without entries, oldest first. Never the newest one: the
-    /// log on disk must start with a segment head.
+    /// Removes and returns the segments that no longer hold entries, oldest first. Always keeps the
+    /// newest segment, whose header stores the log's state.
     pub(super) fn take_emptied(&mut self) -> Vec<Segment> {
         let current = self.segments.back().expect("a log has a segment").number;
         let keep = self.frames.first_segment().unwrap_or(current);

@@ -150,8 +150,8 @@ fn rewrite(
 struct Scan {
     log: Recovered,
     cache_bytes_max: usize,
-    /// The index after the last entry in deleted segments. Recovery verifies that all those entries
-    /// were purged or truncated.
+    /// The index after the last entry of the segment files that no longer exist. Recovery checks
+    /// that those entries were purged or truncated, and not lost.
     missing_end: u64,
 }
 

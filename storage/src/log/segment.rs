@@ -21,7 +21,8 @@ pub(super) const REWRITTEN: &str = "rewritten.tmp";
 
 const SUFFIX: &str = ".log";
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
-/// Zeros are synced in steps, so that an fdatasync of the log never waits for all of them.
+/// A new segment is synced after every this many bytes of zero-filling, so that a concurrent
+/// fdatasync of the log never waits for the whole file.
 const SYNC_EVERY_BYTES: u64 = 4 << 20;
 
 #[derive(Clone)]

@@ -154,8 +154,8 @@ impl LogStore {
         self.recovery
     }
 
-    /// Returns the newest entry on disk, or the newest purged one. A checkpoint must not cover more
-    /// than this or an installed snapshot.
+    /// Returns the newest log entry that is synced to disk, or the newest purged one if there is
+    /// none. A checkpoint may cover later entries only if an installed snapshot contains them.
     pub fn last_synced(&self) -> Option<LogId> {
         *self.shared().last_synced.borrow()
     }

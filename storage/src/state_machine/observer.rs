@@ -9,7 +9,8 @@ use crate::types::LogId;
 /// A command that was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// The index of the command's entry. For a retried operation, the decision's index is lower.
+    /// The index of the command's log entry. For a deduplicated retry, `decision` has the lower
+    /// index of the first attempt.
     pub log_index: u64,
     /// The operation's id, if it has one.
     pub operation: Option<OpId>,

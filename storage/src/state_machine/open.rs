@@ -91,8 +91,8 @@ fn is_beyond(id: LogId, last: Option<LogId>) -> bool {
     last.is_none_or(|last| id > last || id.index > last.index)
 }
 
-/// Returns the newest entries of all installed snapshots, including damaged ones: the file name
-/// alone proves that the snapshot was installed.
+/// Returns the last log id of each snapshot received from a leader, including damaged ones: the
+/// file name alone proves that the snapshot was installed.
 fn installed(found: &SnapshotsOnDisk) -> impl Iterator<Item = LogId> {
     found
         .names()

@@ -39,6 +39,7 @@ pub struct StateMachineOptions {
     pub synced: watch::Receiver<Option<LogId>>,
     /// Notified of everything that is applied.
     pub observer: Arc<dyn Observer>,
-    /// The limit on mass expiry work per entry. Must be equal on all nodes of a cluster.
+    /// The maximum number of expired leases and queued acquires removed while applying one log
+    /// entry. Must be equal on all nodes of a cluster.
     pub apply_budget: ApplyBudget,
 }

@@ -46,7 +46,7 @@ pub(super) struct FrozenState {
     pub(super) records: Frozen,
 }
 
-/// A frozen state and the changes since the previous call of [`SharedTable::changed`].
+/// An immutable view of the table, and its changes since the last [`SharedTable::changed`] call.
 pub(super) struct Changed {
     pub(super) state: FrozenState,
     pub(super) changes: Changes,

@@ -20,7 +20,7 @@ use crate::node::consensus::Raft;
 use crate::node::lifecycle::config::Timing;
 use crate::node::state::NodeState;
 
-/// openraft's ticks are enabled this long before the earliest possible election.
+/// openraft's timer, which starts elections, is enabled this long before an election can be due.
 const MARGIN: Duration = Duration::from_millis(50);
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -31,7 +31,8 @@ fn may_campaign(preference: u8, open_for: Duration, timing: Timing) -> bool {
     preference > 0 || open_for >= 3 * timing.election_max
 }
 
-/// Enables and disables openraft's ticks. `preference` is this node's leader priority.
+/// Runs openraft's timer (its periodic tick) only while an election may be due. `preference`
+/// is this node's leader priority.
 pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, preference: u8) {
     let quiet_for = timing.silence_min().saturating_sub(MARGIN);
     let mut server_metrics = raft.server_metrics();

@@ -14,8 +14,8 @@ pub(crate) enum LeaderHint {
         leader: NodeId,
         term: u64,
     },
-    /// Another node leads, but this node cannot apply entries in time. It forwards only commands
-    /// that clean up after disconnected clients.
+    /// Another node is the leader, but this node does not serve clients, for example because it
+    /// lags. It forwards only commands that clean up after disconnected clients.
     NotServing {
         leader: NodeId,
         term: u64,

@@ -64,7 +64,8 @@ pub(crate) struct LeaderTasks {
     is_rejected: Arc<AtomicBool>,
     /// True if this leader recorded the settings of a new cluster.
     is_new: AtomicBool,
-    /// The node incarnations for which a command to detach their clients is in flight.
+    /// The (node id, start count) pairs for which a command is in flight that marks their waiting
+    /// clients as disconnected.
     detaching: InProgress<(NodeId, u64)>,
 }
 
@@ -178,8 +179,8 @@ impl LeaderTasks {
         }
     }
 
-    /// Proposes expiring overdue leases and waits; `None` if the proposal was rejected. The
-    /// receiver resolves when the proposal finishes.
+    /// Proposes an entry that expires overdue leases and queued acquires. Returns a receiver that
+    /// resolves when the proposal finishes, or `None` if Raft rejected it.
     async fn expire(&self, term: u64) -> Option<oneshot::Receiver<()>> {
         let (applied, receiver) = oneshot::channel();
         let is_accepted = self
@@ -213,7 +214,8 @@ impl LeaderTasks {
         propose(&self.state, &self.raft, term, command, on_result).await
     }
 
-    /// Records the settings and members that are missing in the table or outdated.
+    /// Proposes the cluster settings and member details that the replicated state lacks or has
+    /// outdated.
     async fn record(&self, term: u64) {
         let mut reports = self.state.peers.reports();
         reports.push(self.bootstrap.report.clone());
@@ -268,7 +270,7 @@ impl LeaderTasks {
         }
     }
 
-    /// Detaches the waiting clients of nodes that are silent or have restarted.
+    /// Marks queued acquires as disconnected if their node is unreachable or has restarted.
     async fn detach_silent(&self, term: u64, leading_since: Instant) {
         // Their positions in the queue are kept for a while.
         for (node, incarnation) in self.silent(leading_since) {
@@ -281,8 +283,8 @@ impl LeaderTasks {
         }
     }
 
-    /// Returns the nodes and incarnations that have waiting clients and are unreachable or
-    /// restarted.
+    /// Returns the id and start count of each unreachable or restarted node that has waiting
+    /// clients.
     fn silent(&self, leading_since: Instant) -> Vec<(NodeId, u64)> {
         let leading = leading_since.elapsed();
         let (acked, quorum) = {

@@ -109,7 +109,8 @@ struct Observed {
 }
 
 impl Observed {
-    /// Sets the leader to `fallback` if it is silent, or if this node lags or has a stalled disk.
+    /// Replaces the reported leader with `fallback` if the leader is unresponsive, or if this node
+    /// lags in applying entries or has a stalled disk.
     fn checked(mut self, state: &NodeState, fallback: LeaderHint) -> Self {
         if self.silence >= self.silence_max || self.lag >= LAG_MAX || state.is_disk_stalled() {
             self.leader = fallback;

@@ -18,7 +18,8 @@ use evermind_storage::disk::Disk;
 use evermind_storage::log::{LogOpenError, LogOptions};
 use evermind_storage::state_machine::{StateOpenError, TableEngine};
 
-/// Prefix of the error for a joining node that has a member's address. Matched by the joining node.
+/// Prefix of the refusal sent to a joining node whose address belongs to an existing member. The
+/// joining node recognises the refusal by this text.
 pub(crate) const ADDRESS_IN_USE: &str = "address_in_use";
 
 /// The configuration of a node.
@@ -171,7 +172,8 @@ pub struct Environment {
     pub tables: Arc<dyn TableEngine>,
     /// Segment and cache sizes of the log.
     pub log: LogOptions,
-    /// Maximum number of leases and waits that one entry expires. Must be equal on all nodes.
+    /// Maximum number of expired leases and queued acquires that are removed while applying one log
+    /// entry. Must be equal on all nodes.
     pub apply_budget: ApplyBudget,
     /// Connects to peers.
     pub connector: Arc<dyn Connect>,

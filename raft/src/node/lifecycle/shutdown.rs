@@ -25,7 +25,8 @@ pub enum StopReason {
     /// The checkpoint of the lock table cannot be written. No data is lost: the log is intact.
     #[error("the checkpoint of the lock table cannot be written: {0}")]
     Checkpoint(Arc<TableError>),
-    /// The file that records the peers' disk histories cannot be written.
+    /// The `peers` file, which records each peer's data directory id and start count, cannot be
+    /// written.
     #[error("the data directory cannot be written: {}", with_cause(.0))]
     DataDir(Arc<DataDirError>),
     /// openraft stopped with a fatal error.
@@ -125,7 +126,7 @@ impl Shutdown {
     }
 }
 
-/// Set to `None` at shutdown.
+/// The shared handle of the task that writes checkpoints; `None` after shutdown.
 pub(crate) type SharedCheckpoints = Arc<Mutex<Option<CheckpointTask>>>;
 
 #[derive(Default)]

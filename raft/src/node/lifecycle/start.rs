@@ -192,7 +192,8 @@ async fn finish_bootstrap(
     Ok(())
 }
 
-/// Returns the settings that this node records for the cluster if it becomes leader.
+/// Returns the cluster-wide settings that this node proposes if it becomes leader and they are not
+/// stored yet.
 fn bootstrap(config: &NodeConfig, dir: &DataDir) -> Bootstrap {
     Bootstrap {
         global_prefix: config.global_prefix.clone(),
@@ -368,7 +369,7 @@ async fn join_or_bootstrap(
     enrolled
 }
 
-/// A placeholder while enrolment borrows the listener.
+/// A stand-in for the peer listener while the real one is used to join or bootstrap a cluster.
 struct NoListener;
 
 impl Listen for NoListener {

@@ -52,7 +52,7 @@ pub(crate) struct Newcomer<'a> {
     pub(crate) join: Option<&'a JoinConfig>,
     pub(crate) disk: &'a dyn Disk,
     pub(crate) dir: Mutex<&'a mut DataDir>,
-    /// An endpoint without a cluster.
+    /// The peer transport used until this node has a cluster id.
     pub(crate) endpoint: &'a PeerEndpoint,
     /// Records peers that list this node as a member.
     pub(crate) nobody: &'a NoMembers,

@@ -15,13 +15,14 @@ use tokio::sync::Notify;
 
 use crate::peer::PeerRejection;
 
-/// [`PeerHistories`] that are saved without blocking the async runtime.
+/// The data directory id and start count of each peer ([`PeerHistories`]), saved to disk without
+/// blocking the async runtime.
 pub(crate) struct HistoryStore {
     disk: Arc<dyn Disk>,
     executor: Arc<dyn BlockingExecutor>,
     dir: PathBuf,
     known: Mutex<Known>,
-    /// The number of the newest change that is saved on disk.
+    /// The value of the change counter (`Known::changes`) that the file on disk reflects.
     saved: Arc<AtomicU64>,
     /// Held during a write, even if its caller is cancelled. A concurrent write would remove the
     /// temporary file that the first is about to rename, and the node would stop.
@@ -34,7 +35,8 @@ pub(crate) struct HistoryStore {
 struct Known {
     histories: PeerHistories,
     changes: u64,
-    /// For each peer, the number of the change that recorded its current incarnation, if any.
+    /// For each peer, the value of `changes` when its latest restart was recorded. Its handshake
+    /// waits until that change is on disk.
     starts: BTreeMap<NodeId, u64>,
 }
 

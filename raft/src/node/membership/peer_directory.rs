@@ -79,7 +79,8 @@ impl PeerDirectory {
         levels.find(|(_, known)| *known < level)
     }
 
-    /// Returns the peers' self-descriptions, for the replicated state.
+    /// Returns each peer's addresses, region, version and data directory id from its handshake, for
+    /// the leader to store in the replicated member list.
     pub(crate) fn reports(&self) -> Vec<MemberReport> {
         let contacts = self.contacts.lock();
         let report = |contact: &Contact| MemberReport {

@@ -60,7 +60,8 @@ pub(crate) struct TransferBackoff {
 struct Leader {
     node: NodeId,
     since: Instant,
-    /// True if this leader took over from another node and has a higher priority than this node.
+    /// True if the current leader succeeded a different one and has a higher leader priority than
+    /// this node.
     is_return: bool,
 }
 

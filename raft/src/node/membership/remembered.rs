@@ -16,7 +16,7 @@ pub struct Remembered {
     pub addresses: usize,
     /// Number of peers with outbound connections.
     pub connections: usize,
-    /// Number of peers with a stored disk history.
+    /// Number of peers whose data directory id and start count are stored.
     pub disks: usize,
 }
 

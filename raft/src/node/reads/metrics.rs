@@ -46,8 +46,8 @@ impl Counters {
     }
 }
 
-/// A node's counters and gauges. Grants, releases and expiries are counted only while it is the
-/// leader.
+/// A node's counters and gauges. Lock grants, releases and expiries are counted only while the node
+/// is the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeMetrics {
     /// Number of locks granted.

@@ -3,8 +3,8 @@
 use crate::node::consensus::Raft;
 use crate::peer::PeerClient;
 
-/// Resets the backoff on each reconnect, until Raft stops. Otherwise replication to a peer that is
-/// back could be delayed by up to three more backoff periods.
+/// Resets openraft's replication backoff whenever a peer reconnects, so that replication resumes at
+/// once instead of up to three backoff periods later. Runs until Raft stops.
 pub(crate) async fn run(raft: Raft, peers: PeerClient) {
     loop {
         peers.append_connected().await;

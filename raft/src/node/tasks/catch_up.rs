@@ -13,8 +13,8 @@ use crate::node::state::NodeState;
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Timeout for the cluster's settings and the bootstrap key to appear. A full key table or a
-/// deleted key must not keep a node from serving.
+/// Maximum time that a starting node waits for the cluster settings and the initial API key to be
+/// applied. It then serves anyway: the key may have been deleted, or the key table may be full.
 const BOOTSTRAP_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Timeout for the leader to record every initial member.

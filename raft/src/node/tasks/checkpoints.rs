@@ -11,7 +11,7 @@ use crate::node::lifecycle::shutdown::SharedCheckpoints;
 
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
-/// A checkpoint is delayed by one period for every this many changed records, to batch writes.
+/// Batches checkpoint writes: the next checkpoint is delayed by 1 s per this many changed records.
 const RECORDS_PER_PERIOD: usize = 1_024;
 
 /// The checkpoint delay stops growing at this many changed records (16 s), to bound memory.

@@ -12,11 +12,12 @@ use crate::node::membership::history_store::HistoryStore;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 
-/// Interval between exchanges. A copy of a data directory is detected if it is more than two
-/// intervals old.
+/// Interval at which a node tells its peers its newest durable log entry. They can then detect a
+/// restart from a copy of its data directory that is more than two intervals old.
 const EVERY: Duration = Duration::from_millis(500);
 
-/// Exchanges log positions with the peers until the node stops. Idle while the log is idle.
+/// Reports this node's newest durable, committed entry to the peers, and saves their reports. Runs
+/// until the node stops, and sleeps while nothing changes.
 pub(crate) async fn run(
     state: Arc<NodeState>,
     peers: PeerClient,

@@ -7,8 +7,8 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::node::consensus::Raft;
 
-/// Sends heartbeats until Raft stops. Leaving them to openraft would need five times as many ticks
-/// on every node.
+/// Triggers the leader's heartbeats until Raft stops. If openraft scheduled them, its timer would
+/// have to fire five times as often on every node.
 pub(crate) async fn run(raft: Raft, every: Duration) {
     let mut server_metrics = raft.server_metrics();
     loop {

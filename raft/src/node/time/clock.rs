@@ -55,8 +55,8 @@ pub(crate) struct TermClock {
 }
 
 impl TermClock {
-    /// Starts the clock of a term. Read `applied_ms` before `since_boot`, so that it cannot run
-    /// ahead.
+    /// Starts the leader's clock for `term` at `applied_ms`, the time of the last applied entry.
+    /// Read `applied_ms` before `since_boot`, or the clock could run ahead of real time.
     pub(crate) fn anchor(term: u64, applied_ms: u64, since_boot: Duration) -> Self {
         evermind_lock::mutant!(ClockJumpsOnFailover: let applied_ms = applied_ms.max(u64::try_from(since_boot.as_millis()).unwrap_or(0)));
         Self {
@@ -66,7 +66,8 @@ impl TermClock {
         }
     }
 
-    /// Returns cluster time in ms. Read `applied_ms` before `since_boot`.
+    /// Advances the clock and returns the cluster time in ms. The caller must read `applied_ms`
+    /// (the time of the last applied entry) before `since_boot` (the monotonic clock).
     pub(crate) fn read_ms(&mut self, applied_ms: u64, since_boot: Duration) -> u64 {
         let moved = since_boot.saturating_sub(self.read_at).min(STEP_MAX);
         self.read_at = self.read_at.max(since_boot);

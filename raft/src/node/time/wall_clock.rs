@@ -11,27 +11,30 @@ use crate::log_throttle::LogThrottle;
 /// Maximum time by which this machine's wall clock may be ahead of the cluster's.
 const AHEAD_MAX_MS: u64 = 3_600_000;
 
-/// The cluster's date catches up with a clock that is far ahead by running 25 % fast.
+/// If this machine's clock is far ahead, the replicated wall-clock time approaches it gradually, by
+/// running faster by one part in this many (25 %).
 const SLEW_DIVISOR: u64 = 4;
 
-/// This node's estimate of the cluster's date.
+/// This node's estimate of the replicated wall-clock time, which caps the timestamps of new entries
+/// if this machine's clock is far ahead.
 #[derive(Debug, Default)]
 pub(crate) struct WallClock {
-    /// The newest date applied since this node caught up, and the monotonic time at which it was
-    /// applied. `None` if there is none yet.
+    /// The newest wall-clock timestamp (ms) applied after log replay, and the monotonic time at
+    /// which it was applied. `None` if there is none yet.
     newest: Option<(u64, Duration)>,
-    /// The table's date when this node caught up. Dates up to this one were replayed from the log.
+    /// The lock table's wall-clock time (ms) when log replay finished. Timestamps up to this one
+    /// are old, and do not indicate the current time.
     replayed_ms: Option<u64>,
     warning: LogThrottle,
 }
 
 impl WallClock {
-    /// Records that the log is replayed. `wall_ms` is the table's date.
+    /// Records that log replay has finished. `wall_ms` is the lock table's wall-clock time then.
     pub(crate) fn start(&mut self, wall_ms: u64) {
         self.replayed_ms = Some(wall_ms);
     }
 
-    /// Extrapolates the cluster's date from the newest applied date and the time elapsed since.
+    /// Estimates the replicated wall-clock time: the newest applied timestamp plus the time since.
     fn expected_ms(&self, since_boot: Duration) -> Option<u64> {
         let (newest_ms, at) = self.newest?;
         Some(newest_ms.saturating_add(millis(since_boot.saturating_sub(at))))
@@ -46,8 +49,8 @@ impl WallClock {
         }
     }
 
-    /// Returns the date for a new entry, in ms since 1970. `machine_ms` is the date of this
-    /// machine.
+    /// Returns the wall-clock timestamp for a new entry, in ms since 1970: this machine's time
+    /// (`machine_ms`), capped if it is more than an hour ahead of the cluster's.
     pub(crate) fn read(&mut self, machine_ms: u64, since_boot: Duration) -> u64 {
         let (Some((_, at)), Some(expected_ms)) = (self.newest, self.expected_ms(since_boot)) else {
             return machine_ms;

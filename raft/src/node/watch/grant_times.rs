@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 /// Maximum number of stored timestamps: 2 MiB, or two minutes at peak load.
 const TIMES_MAX: usize = 131_072;
 
-/// For each millisecond with a grant: its first fencing token, and the cluster time.
+/// Maps fencing tokens to grant times. Holds one (first token, cluster time in ms) pair for each
+/// millisecond in which a lock was granted.
 #[derive(Debug, Default)]
 pub(super) struct GrantTimes(VecDeque<(u64, u64)>);
 

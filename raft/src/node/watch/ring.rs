@@ -32,7 +32,7 @@ impl EventPosition {
 
 #[derive(Debug)]
 pub(super) struct Ring {
-    /// Each event with the position after it.
+    /// The buffered events, oldest first, each with the stream position just after it.
     events: VecDeque<(EventPosition, LockEvent)>,
     bytes: usize,
     /// Events before this position have been evicted.

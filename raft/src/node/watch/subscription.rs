@@ -154,8 +154,9 @@ impl Subscription {
         self.position
     }
 
-    /// Returns `true` if the client's last position, `known`, will soon be evicted. The client
-    /// should be sent a newer position, so that it can still resume on another node.
+    /// Returns `true` if the events at `known`, the last stream position sent to the client, will
+    /// soon be evicted. Send the client a newer position, so that it can still resume on another
+    /// node.
     pub fn is_outrun(&self, known: EventPosition) -> bool {
         let state = self.log.0.lock();
         state

@@ -28,7 +28,7 @@ pub struct Acquisition {
     stage: Stage,
     resource: Resource,
     holder: Holder,
-    /// `None` if it does not wait in a queue.
+    /// The data needed to requeue this acquire; `None` if it does not wait for a busy lock.
     resumable: Option<Resumable>,
 }
 
@@ -37,7 +37,8 @@ enum Stage {
     Refused(NodeError),
     Open {
         operation: OperationHandle,
-        /// The outcome of the wait before it was resumed.
+        /// If this acquire was requeued, the result with which it was dropped from the lock's
+        /// queue.
         before: Option<Answer>,
     },
     /// Granted, but not yet delivered to the client.
@@ -101,7 +102,8 @@ impl Acquisition {
         }
     }
 
-    /// Requeues a wait that the cluster dropped with `answer`: see [`Resumable::resume`].
+    /// Resubmits an acquire that was dropped from the lock's queue with the result `answer`, if
+    /// [`Resumable::resume`] allows it.
     fn resume(&self, state: &Arc<NodeState>, answer: &Answer) -> Option<OperationHandle> {
         let resumable = self.resumable.as_ref()?;
         let waited = state.clock.since_boot().saturating_sub(resumable.since);

@@ -16,7 +16,7 @@ use crate::node::state::NodeState;
 
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// A request fails with an unknown outcome this long after its waiting window has passed.
+/// Extra time, after a request's maximum wait for the lock, until it fails with "outcome unknown".
 const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct OperationHandle {
@@ -109,7 +109,8 @@ impl OperationHandle {
         self.cancel().unwrap_or(Err(NodeError::Unknown))
     }
 
-    /// Cancels the operation and abandons its wait. Returns the answer if it had just arrived.
+    /// Cancels the operation and removes it from the lock's queue. Returns its result if that had
+    /// just arrived.
     pub(crate) fn cancel(&mut self) -> Option<Answer> {
         let wait = self.state.operations.lock().cancel(self.id.sequence);
         self.left_queue = wait.is_some();

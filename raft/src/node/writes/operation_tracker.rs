@@ -33,8 +33,8 @@ pub(crate) struct OperationTracker {
     log_throttle: PeerLogThrottle,
 }
 
-/// The work of the proposer. Two channels are unbounded, but each message belongs to an open
-/// operation of this node or to a forwarded command in flight, and both are bounded.
+/// The input queues of the task that proposes commands to Raft. Two are unbounded channels, but the
+/// limits on pending operations and on forwarded commands bound their length.
 pub(crate) struct ProposerQueue {
     /// Sequence numbers of this node's new operations.
     pub(crate) unsent: mpsc::UnboundedReceiver<u64>,
@@ -135,7 +135,8 @@ impl OperationTracker {
         let _ = self.rejected.send(command);
     }
 
-    /// Abandons the acquires that were cancelled before their decision, in case they took effect.
+    /// Submits commands that undo the acquires that were cancelled before their result was known,
+    /// in case they were queued or granted.
     pub(crate) fn abandon_cancelled(&self) {
         let cancelled = self.lock().take_cancelled();
         for attachment in cancelled {
@@ -186,8 +187,8 @@ impl OperationTracker {
         self.abandon_cancelled();
     }
 
-    /// Checks the table for waits whose outcome may have been missed, and answers the finished
-    /// ones.
+    /// Looks up queued acquires whose result this node may have missed (after a snapshot, for
+    /// example) in the lock table, and responds to those that have finished.
     fn resolve_unconfirmed(&self, applied: u64) {
         let unconfirmed = self.lock().take_unconfirmed();
         for (attachment, key) in unconfirmed {

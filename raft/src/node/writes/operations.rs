@@ -41,7 +41,8 @@ pub(crate) type AnswerReceiver = oneshot::Receiver<Answer>;
 
 struct OpenOperation {
     action: Action,
-    /// The value of `answered_below` at the first send. Resends carry at least this value.
+    /// The lowest unanswered sequence number of this node when the operation was first sent.
+    /// Resends never report a lower one.
     answered_below: u64,
     /// The target leader and time of the last send; `None` if the operation needs sending.
     sent: Option<(LeaderHint, Duration)>,
@@ -78,7 +79,7 @@ struct Wait {
     is_unconfirmed: bool,
 }
 
-/// All times are [`Clocks::since_boot`](crate::node::Clocks::since_boot).
+/// This node's pending operations. All times are monotonic times since boot.
 pub(crate) struct Operations {
     node: NodeId,
     incarnation: u64,
@@ -137,7 +138,8 @@ impl Operations {
         self.open_next_internal()
     }
 
-    /// Opens queued internal commands while there is capacity. Returns the last one.
+    /// Moves queued internal commands to the pending operations while there is capacity. Returns
+    /// the id of the last one moved.
     fn open_next_internal(&mut self) -> Option<OpId> {
         let mut last = None;
         while OPEN_OPERATIONS_MAX > self.open.len() as u64
@@ -282,8 +284,8 @@ impl Operations {
         never_proposed && self.take(sequence).is_some()
     }
 
-    /// Cancels an operation whose caller has disconnected. Returns its attachment if it was queued
-    /// for a lock; the attachment must then be abandoned.
+    /// Cancels an operation whose caller has disconnected. If it was queued for a lock, returns the
+    /// reference to its queue entry, for which the caller must submit `Action::Abandon`.
     pub(crate) fn cancel(&mut self, sequence: u64) -> Option<Attachment> {
         if let Some(wait) = self.waits.remove(&sequence) {
             return Some(wait.attachment);

@@ -22,11 +22,12 @@ pub enum PeerRejection {
     /// The secrets differ, or only one of the nodes has one.
     #[error("the cluster secrets differ")]
     BadSecret,
-    /// The data directory is not the recorded one: it was wiped, or copied from another node.
+    /// The node's data directory id differs from the one that its peer recorded: the directory was
+    /// wiped, or copied from another node.
     #[error("its data directory is not the one recorded for it")]
     DiskRefused,
-    /// The recorded incarnation is higher: the data directory was restored from an older copy. Or
-    /// it is a copy of the directory of a node that still runs.
+    /// The node runs on a stale or cloned data directory: its peer has recorded a later start of
+    /// it, or the original node is still running.
     #[error("its data directory is an older copy of the directory that it last used")]
     OlderCopy,
     /// The node's incarnation (start count) is implausibly high.
@@ -44,7 +45,7 @@ pub enum PeerRejection {
     /// The node belongs to no cluster yet.
     #[error("it belongs to no cluster yet")]
     NotEnrolled,
-    /// The rejecting node cannot persist the peer's disk history.
+    /// The rejecting node cannot write the other node's data directory id and start count to disk.
     #[error("the rejecting node cannot write to its data directory")]
     NotRecorded,
     /// The peer's certificate was issued for another node.

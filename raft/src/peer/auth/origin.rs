@@ -14,7 +14,7 @@ use super::identity::Contact;
 /// takes at least 0.2 s, so no real cluster gets near it.
 const TERM_STEP_MAX: u64 = 1 << 32;
 
-/// Maximum increase of a node's incarnation over the recorded one.
+/// Maximum increase of a peer's start count (incarnation) between two handshakes.
 pub(crate) const INCARNATION_STEP_MAX: u64 = NODE_STEP_MAX;
 
 pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'static str> {

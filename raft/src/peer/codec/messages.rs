@@ -306,7 +306,7 @@ pub(crate) enum AppendResult {
     Matching(Option<LogIdRecord>),
     Conflict(LogIdRecord),
     HigherVote(VoteRecord),
-    /// The stream had ended before this request.
+    /// The request was not processed, because its append stream had already ended.
     Discarded,
     Failed(String),
 }
@@ -325,8 +325,8 @@ impl From<Result<StreamAppendResult<TypeConfig>, HandlerError>> for AppendResult
 #[derive(Serialize)]
 pub(crate) struct ForwardRef<'a> {
     pub id: u64,
-    /// The newest reading of the leader's connection clock that the sender has received. It bounds
-    /// the command's time in transit.
+    /// The last timestamp that the sender received from the leader on this connection, in ms since
+    /// the leader accepted it. The leader derives the command's maximum transit time from it.
     pub heard_ms: u64,
     pub command: &'a Command,
 }
@@ -342,7 +342,7 @@ pub(crate) struct Forward {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Forwarded {
     pub id: u64,
-    /// Time since the connection was accepted, as in the body of a pong.
+    /// The leader's timestamp, in ms since it accepted the connection. Pongs carry the same clock.
     pub clock_ms: u64,
     pub verdict: ForwardVerdict,
 }

@@ -17,7 +17,8 @@ use tokio::time::sleep;
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
-/// Maximum delay of a commit notice, and thus of a follower's events and stale reads.
+/// Maximum delay of an empty append that only reports a new commit index. A follower's watch events
+/// and stale reads lag by this much more.
 const DELAY_MAX: Duration = Duration::from_millis(5);
 
 /// For each append stream: the follower, and the newest log index whose commit it is waiting for.
@@ -25,7 +26,8 @@ const DELAY_MAX: Duration = Duration::from_millis(5);
 pub(crate) struct CommitNotices(Mutex<Vec<(NodeId, watch::Sender<u64>)>>);
 
 impl CommitNotices {
-    /// Sends the commit notice for `log_index` immediately to the followers selected by `waits`.
+    /// Reports the commit of `log_index` without the usual delay to each follower for which `waits`
+    /// returns `true`.
     pub(crate) fn hurry(&self, log_index: u64, waits: impl Fn(NodeId) -> bool) {
         let mut streams = self.0.lock();
         streams.retain(|(_, awaited)| !awaited.is_closed());
@@ -34,7 +36,8 @@ impl CommitNotices {
         }
     }
 
-    /// Filters `requests`, dropping commit notices that a later request supersedes.
+    /// Filters `requests`, dropping an empty append that only reports the commit index if a later
+    /// request follows soon enough to report it.
     pub(crate) fn coalesce<S>(
         &self,
         follower: NodeId,

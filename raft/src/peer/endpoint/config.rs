@@ -21,8 +21,9 @@ pub struct PeerConfig {
     pub keepalive: Duration,
     /// An accepted connection is closed when nothing has arrived for this long.
     pub idle: Duration,
-    /// Idle timeout of forward connections, and the maximum transit time of a command. Must exceed
-    /// `keepalive`. Equal in every profile, because deduplication depends on it.
+    /// Idle timeout of connections that forward commands to the leader, and the maximum transit
+    /// time of a command. Must exceed `keepalive`. Equal for LAN and WAN, because deduplication
+    /// depends on it.
     pub forward_idle: Duration,
     /// A connection is closed when a write makes no progress for this long.
     pub write: Duration,

@@ -78,7 +78,7 @@ impl Hello {
         }
     }
 
-    /// Converts to a contact. Trustworthy only after the proof is verified.
+    /// Converts to a description of the peer, which is trustworthy only after its HMAC is verified.
     pub(crate) fn into_contact(self) -> Contact {
         Contact {
             node: self.node,
@@ -92,7 +92,7 @@ impl Hello {
 pub(crate) enum HandshakeMessage {
     Hello(Box<Hello>),
     Proof([u8; 32]),
-    /// Accepts or rejects the other side after verifying its proof. Carries the sender's own proof.
+    /// Accepts or rejects the other side after verifying its HMAC. Carries the sender's own HMAC.
     Verdict {
         refusal: Option<PeerRejection>,
         proof: [u8; 32],

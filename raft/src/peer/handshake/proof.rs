@@ -7,7 +7,7 @@ use sha2::Sha256;
 use crate::peer::auth::admission::PeerRejection;
 use crate::peer::auth::identity::Secret;
 
-/// The author and handshake step of a proof.
+/// The handshake step that an HMAC proof of the cluster secret is for, and the side that sends it.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Role {
     DialerProves,
@@ -25,8 +25,9 @@ impl Role {
     }
 }
 
-/// The exact bytes of both greetings. A proof is an HMAC over these bytes, its role and the
-/// verdict, so it is valid for only one step of one connection.
+/// The exact bytes of both sides' hello messages. Each side proves that it has the cluster secret
+/// with an HMAC over these bytes, the handshake step and the verdict, so a proof cannot be
+/// replayed.
 pub(super) struct Transcript {
     pub(super) dialer: Vec<u8>,
     pub(super) acceptor: Vec<u8>,
@@ -48,7 +49,8 @@ impl Transcript {
         mac
     }
 
-    /// Returns the proof of `role`; zeros if there is no secret.
+    /// Returns the HMAC that proves the cluster secret at handshake step `role`; zeros without a
+    /// secret.
     pub(super) fn prove(
         &self,
         key: Option<&[u8]>,

@@ -14,8 +14,8 @@ use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::outbound::dial;
 use crate::peer::purpose::Purpose;
 
-/// Returns `true` if the previous incarnation of `peer` still responds. Waits only if its address
-/// is silent.
+/// Returns `true` if `peer` reports a restart while its previous process still responds, which
+/// means that its data directory was cloned. Slow only if the probe times out.
 pub(super) async fn is_clone(endpoint: &PeerEndpoint, peer: Contact) -> bool {
     let node = peer.node;
     let earlier = endpoint.admission.earlier_start(&peer);

@@ -148,7 +148,7 @@ impl InboundConnection {
     }
 }
 
-/// Polls the three parts of a connection until the reader or the writer ends.
+/// Runs a connection's reader, request handler and writer until the reader or the writer ends.
 async fn drive(
     read: impl Future<Output = Result<(), InboundError>>,
     handle: impl Future<Output = ()>,

@@ -146,7 +146,7 @@ struct Pipeline<S> {
     /// `None` once the input is exhausted.
     input: Option<S>,
     unsent: VecDeque<Vec<u8>>,
-    /// The right to send one frame.
+    /// A reserved slot in the window of in-flight requests, for the next frame.
     permit: Option<OwnedSemaphorePermit>,
     outstanding: usize,
     /// When the last reply arrived, or the first outstanding frame was sent.

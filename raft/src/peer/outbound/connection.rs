@@ -127,8 +127,8 @@ pub(super) async fn connect<P: OutboundProtocol>(
 }
 
 impl<P: OutboundProtocol> OutboundConnection<P> {
-    /// Sends and receives frames until the connection closes. The protocol is closed then, or on
-    /// drop.
+    /// Sends and receives frames until the connection closes. Calls the protocol's `on_close` then,
+    /// or when this future is dropped.
     pub(super) async fn run(self, config: &PeerConfig) -> ConnectionError {
         let protocol = CloseOnDrop(self.protocol);
         let mut receiver = Receiver {

@@ -45,7 +45,7 @@ pub(super) struct Forwards {
     /// Unacknowledged commands by id. `None` once the connection has closed.
     in_flight: Mutex<Option<BTreeMap<u64, OnFailure>>>,
     next_id: AtomicU64,
-    /// The newest reading of the leader's connection clock, in ms.
+    /// The last timestamp received from the leader, in ms since it accepted this connection.
     heard_ms: AtomicU64,
 }
 

@@ -127,8 +127,8 @@ impl<S: SnapshotSource> PeerNetwork<S> {
         }
     }
 
-    /// Reports that the peer's log lacks an acknowledged entry. Returns "unreachable", because
-    /// openraft would treat a conflict by replicating to the peer again.
+    /// Reports that the peer lost a log entry that it had acknowledged. Returns an "unreachable"
+    /// error instead of a log conflict, so that openraft does not replicate to that peer again.
     fn reverted(&self, acknowledged: u64) -> RPCError<TypeConfig> {
         let endpoint = self.client.endpoint();
         endpoint.admission.on_reverted(self.target, acknowledged);

@@ -34,7 +34,7 @@ pub enum CheckpointStep {
     },
 }
 
-/// The state to write, taken from the table at one point.
+/// The contents of the next checkpoint, captured from the lock table at one log index.
 struct Pending {
     meta: StateMeta,
     generation: u64,
@@ -68,7 +68,8 @@ pub struct Checkpointer {
 }
 
 impl Checkpointer {
-    /// `stored` is the digest of the records in `store` if they match the table in `shared`.
+    /// Creates a checkpointer that writes to `store`. `stored` is the digest of its records, or
+    /// `None` if they do not match the lock table and must all be rewritten.
     pub(in crate::state_machine) fn new(
         shared: Arc<SharedTable>,
         store: Box<dyn TableStore>,

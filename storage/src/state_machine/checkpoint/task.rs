@@ -11,9 +11,9 @@ use crate::blocking::{BlockingExecutor, Signal};
 use crate::state_machine::table::TableError;
 
 const RUN: u8 = 0;
-/// Stop after one more step.
+/// Shutdown mode: write a final checkpoint, then stop.
 const FINISH: u8 = 1;
-/// Stop at once.
+/// Shutdown mode: stop without a final checkpoint.
 const ABANDON: u8 = 2;
 
 /// A running [`Checkpointer`]. Dropping it stops the work without a final checkpoint.
@@ -27,7 +27,7 @@ struct Control {
     signal: Arc<Signal>,
     mode: AtomicU8,
     requested: AtomicU64,
-    /// The last request that found nothing to write.
+    /// The value of the `requested` counter at the last run that found nothing to write.
     unchanged: AtomicU64,
 }
 
@@ -79,7 +79,7 @@ impl CheckpointTask {
         self.control.signal.notify();
     }
 
-    /// Returns `true` if the last checkpoint run found nothing to write. No further [`tick`](Self::tick)
+    /// Returns `true` if the last checkpoint run found nothing to write. No further call of `tick`
     /// is then needed until an entry is applied.
     pub fn is_settled(&self) -> bool {
         let unchanged = self.control.unchanged.load(Ordering::Acquire);

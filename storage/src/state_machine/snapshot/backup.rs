@@ -37,7 +37,7 @@ pub struct BackupHeader {
     pub cluster: ClusterId,
     /// The cluster version of the source cluster: see [`evermind_lock::level`].
     pub level: u8,
-    /// The log position that it covers, the voters, and cluster time.
+    /// The backup's last applied log entry, and the membership and cluster time as of that entry.
     pub state: StateMeta,
     /// The creation time, in ms since the Unix epoch.
     pub wall_ms: u64,

@@ -29,7 +29,7 @@ pub struct SnapshotFile {
     /// Deletes the file when the last copy is dropped. `None` once the snapshot is committed.
     pub(super) temp: Option<Arc<TempFile>>,
     executor: Arc<dyn BlockingExecutor>,
-    /// Set by [`SnapshotFile::verify`], for all copies.
+    /// True once [`SnapshotFile::verify`] has failed. Shared by all clones of this value.
     is_damaged: Arc<AtomicBool>,
 }
 
@@ -59,7 +59,7 @@ impl TempFile {
         })
     }
 
-    /// Called after the file was renamed.
+    /// Disables deletion on drop. Called after the file was renamed to its permanent name.
     pub(super) fn keep(&self) {
         self.kept.store(true, Ordering::Relaxed);
     }

@@ -31,8 +31,8 @@ pub(in crate::state_machine) enum SnapshotOrigin {
     Installed,
 }
 
-/// The file name of a snapshot: `<index>-<term>.<origin>`. The rename to this name is what commits
-/// a snapshot, so its origin is known if and only if the snapshot is committed.
+/// The file name of a snapshot: `<index>-<term>.<origin>`, where the origin is this node or a
+/// leader. Renaming the temporary file to this name commits the snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::state_machine) struct SnapshotName {
     pub(in crate::state_machine) upto: LogIdRecord,

@@ -192,15 +192,15 @@ impl View {
         others.map(|old| old.node)
     }
 
-    /// Returns a lost member whose replacement has caught up.
+    /// Returns a long-unreachable member whose replacement has caught up with the log.
     fn replaced(&self) -> Option<NodeId> {
         let ready = self.ready.iter().filter_map(|node| self.members.get(node));
         let mut old = ready.flat_map(|member| self.predecessors(member));
         old.find(|old| self.lost.contains(old))
     }
 
-    /// Returns a departing voter that should stay, because it is not lost and its replacement
-    /// failed.
+    /// Returns a voter whose removal should be cancelled: its replacement failed, and the voter
+    /// itself does not count as lost (unreachable for long).
     fn deserted(&self) -> Option<NodeId> {
         let leaving = self.wanted(|member| member.role == Role::Leaving);
         let failed = leaving.difference(&self.voters);

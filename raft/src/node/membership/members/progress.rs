@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 use super::Followed;
 
-/// A node counts as caught up if it lags by at most this many entries, or by at most [`RECENT`].
+/// A node counts as caught up if it lags by at most this many log entries, or only by entries
+/// written within the last [`RECENT`].
 const LAG_MAX: u64 = 1_000;
 const RECENT: Duration = Duration::from_millis(500);
 

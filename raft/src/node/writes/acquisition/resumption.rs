@@ -26,7 +26,8 @@ use crate::node::writes::operations::Answer;
 ///    retry was decided either, and cluster time stood still.
 pub(super) const SEND_IDEMPOTENT_WITHIN: Duration = Duration::from_millis(IDEMPOTENCY_MS - 20_000);
 
-/// The original request of a waiting acquire.
+/// A copy of a waiting acquire request, kept to requeue it if the leader wrongly considers this
+/// node dead and drops the request.
 pub(super) struct Resumable {
     pub(super) acquire: Acquire,
     /// Arrival time, by [`Clocks::since_boot`](crate::node::Clocks::since_boot).

@@ -11,7 +11,7 @@ use super::{Answer, Operations, Wait};
 pub(crate) struct FollowUps {
     /// Grants and queue positions whose client has disconnected.
     pub(crate) abandon: Vec<Attachment>,
-    /// Waits that the cluster detached although their clients are still connected.
+    /// Queued acquires that the leader marked as disconnected although their clients are connected.
     pub(crate) reattach: Vec<Attachment>,
 }
 
@@ -123,7 +123,8 @@ impl Operations {
         }
     }
 
-    /// Reattaches a wait of this node that the cluster detached because the node seemed dead.
+    /// Handles a queued acquire that the leader marked as disconnected because this node seemed
+    /// dead: schedules a command that marks it as connected again.
     pub(crate) fn detached(&mut self, operation: OpId, follow_ups: &mut FollowUps) {
         if self.is_own(operation)
             && let Some(wait) = self.waits.get(&operation.sequence)
@@ -149,7 +150,8 @@ impl Operations {
         self.unconfirmed > 0
     }
 
-    /// Returns the waits whose outcome may have been missed, with their API keys, and unmarks them.
+    /// Returns the queued acquires whose result this node may have missed, with their API keys, and
+    /// clears their `is_unconfirmed` flags.
     pub(crate) fn take_unconfirmed(&mut self) -> Vec<(Attachment, KeyId)> {
         self.unconfirmed = 0;
         let take = |wait: &mut Wait| {
@@ -159,7 +161,7 @@ impl Operations {
         self.waits.values_mut().filter_map(take).collect()
     }
 
-    /// Sends `answer` to the caller of a wait whose outcome was missed.
+    /// Responds to a queued acquire whose result this node missed when it was decided.
     pub(crate) fn resolve(&mut self, sequence: u64, answer: Answer) {
         if let Some(wait) = self.waits.remove(&sequence) {
             // If the caller has disconnected, its acquisition has abandoned the wait already.
