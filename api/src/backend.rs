@@ -26,7 +26,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Proposes an acquire. `identity` is the identity of the caller's API key.
     fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Self::Pending;
 
-    /// Proposes any action other than an acquire, and waits for its decision.
+    /// Proposes any action other than an acquire to Raft, and waits for the state machine's result.
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send;
 
     /// Runs `read` on the lock table. No log entry is applied meanwhile, so `read` must be short.
@@ -57,7 +57,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Reads one of the node's clocks, in ms.
     fn now_ms(&self, clock: Clock) -> u64;
 
-    /// Returns the flags that requests check. Much cheaper than [`Backend::status`].
+    /// Returns the node's readiness and load flags. Much cheaper than [`Backend::status`].
     fn readiness(&self) -> Readiness;
 
     /// Creates a token that lets `uses` nodes join the cluster within `ttl`.
@@ -93,7 +93,7 @@ pub trait PendingAcquire: Send + 'static {
 pub enum Clock {
     /// Unix time, used for the expiry of licences and API keys.
     Wall,
-    /// Cluster time, as of the last applied log entry.
+    /// The replicated clock that times leases, as of the last applied log entry.
     Cluster,
 }
 

@@ -53,9 +53,9 @@ pub struct Limits {
     /// indistinguishable from a disconnect, so a fast request may still finish, but a request older
     /// than this is cancelled immediately and stops waiting for its lock.
     pub half_close_grace: Duration,
-    /// The timeout for the node's decision, in addition to the request's waiting window. On timeout
-    /// the response is 504, or 503 for a read. The default is 1 s longer than the node's own
-    /// timeout, so that the node normally responds first.
+    /// The timeout for the node's result, in addition to the time that an acquire may wait for its
+    /// lock. On timeout the response is 504, or 503 for a read. The default is 1 s longer than the
+    /// node's own timeout, so that the node normally responds first.
     pub answer_margin: Duration,
     /// The rate limit and burst size of each licence, in requests per second. Extends and releases
     /// have a separate limit, 10 times as high. `None` disables both limits.

@@ -11,7 +11,8 @@ use crate::transport::{Reply, TransportError};
 pub(crate) enum Attempt {
     /// The reply is the result of the call.
     Answered(Reply),
-    /// The request was not applied, because the client id has expired or the operation is settled.
+    /// The request was not applied, because the cluster no longer has the state to deduplicate it:
+    /// the client id has expired, or the client had reported the operation as finished.
     Forgotten(Problem),
     /// The call fails, because a retry on any endpoint would get the same error.
     Fatal(Error),

@@ -256,8 +256,9 @@ impl Client {
         parse(self.get_once(endpoint, "/v1/cluster").await?)
     }
 
-    /// Returns the quota that waiting acquires have used on one node, and cheaper retry settings.
-    /// Covers the keys that start with `prefix`. Does not retry.
+    /// Returns one node's report of how much licence quota acquires used while waiting for locks,
+    /// with retry settings that would use less. Covers the keys that start with `prefix`. Does not
+    /// retry.
     pub async fn retry_costs(
         &self,
         endpoint: &Endpoint,

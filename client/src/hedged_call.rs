@@ -44,7 +44,8 @@ impl InFlight {
         now.since(self.sent)
     }
 
-    /// Records that the cluster has registered the client id.
+    /// Records a reply, which shows that the cluster has registered the client id that it uses to
+    /// deduplicate retries.
     fn answered(&self, reply: &Reply) {
         if let Some(operation) = &self.operation {
             operation.answered(reply.received);
@@ -61,13 +62,14 @@ impl InFlight {
 pub(crate) struct HedgedCall<'a> {
     nodes: &'a NodePool,
     call: Call,
-    /// The state of the wait, if the call is an acquire.
+    /// The deadlines for waiting in the lock's queue, if the call is an acquire.
     queued: Option<QueuedAcquire>,
     backoff: Backoff,
     requests: JoinSet<Finished>,
     in_flight: Vec<InFlight>,
     sent_count: u64,
-    /// The number of requests sent under the current operation number.
+    /// The number of requests (retries and hedges) sent with the current deduplication sequence
+    /// number.
     tries: u64,
     /// True if the cluster may have applied the call and since dropped its record of it.
     may_be_applied: bool,
@@ -147,7 +149,7 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    /// Makes `call` the current call, and assigns it a new operation number if it needs one.
+    /// Makes `call` the current call, and assigns it a sequence number if it must be deduplicated.
     fn begin(&mut self, mut call: Call) -> Result<(), Error> {
         if call.is_operation {
             let operation = self.nodes.counters.begin(Moment::now())?;
@@ -158,7 +160,8 @@ impl<'a> HedgedCall<'a> {
         Ok(())
     }
 
-    /// Schedules the operation again under a new number, if it is safe to apply it twice.
+    /// Handles a reply that the cluster can no longer deduplicate the operation. Retries it with a
+    /// new sequence number if applying it twice is safe, and fails otherwise.
     fn on_forgotten(&mut self, request: &InFlight, mut problem: Problem) -> Result<(), Error> {
         let is_expired = problem.code == Code::ClientExpired;
         if let Some(operation) = request.operation.as_ref().filter(|_| is_expired) {
@@ -252,8 +255,8 @@ impl<'a> HedgedCall<'a> {
     }
 
     /// Selects the next endpoint that has no request of this call in flight, starting with the last
-    /// one that responded. A wait may have two requests on one endpoint while one replaces the
-    /// other.
+    /// one that responded. A waiting acquire may have two requests on one endpoint while one
+    /// replaces the other.
     fn next_endpoint(&self) -> Option<usize> {
         let is_free = |endpoint| self.in_flight.iter().all(|r| r.endpoint != endpoint);
         self.nodes.route.next(is_free).or_else(|| {
@@ -263,7 +266,8 @@ impl<'a> HedgedCall<'a> {
         })
     }
 
-    /// Returns a call that continues the wait, if the server's wait timed out before the caller's.
+    /// Returns a follow-up acquire if the server's wait for the lock timed out before the caller's
+    /// deadline.
     fn next_part_of_wait(&mut self, problem: &Problem) -> Option<Call> {
         match &mut self.queued {
             Some(queued) if problem.status == 423 && problem.code == Code::LockHeld => {

@@ -29,7 +29,7 @@ pub(crate) const RELEASE: &str = "/lock/release";
 /// The minimum interval between two endpoint switches by [`NodePool::move_on`].
 const MOVE_EVERY: Duration = Duration::from_mins(1);
 
-/// The endpoints, connections and operation counters of a client.
+/// The endpoints and connections of a client, and its sequence counters for deduplicating retries.
 pub(crate) struct NodePool {
     endpoints: Vec<Endpoint>,
     /// The order in which endpoints are tried, starting with the last one that answered.

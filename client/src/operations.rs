@@ -15,13 +15,14 @@ use parking_lot::Mutex;
 use crate::clock::Moment;
 use crate::error::Error;
 
-/// The maximum number of operations in flight per client id. It ensures that the settled operations
-/// fit into the 16 ranges that the `Evermind-Operation` header allows.
+/// The maximum number of operations in flight per client id. It ensures that the sequence numbers
+/// of finished operations fit into the 16 ranges that the `Evermind-Operation` header allows.
 const IN_FLIGHT_MAX: usize = 16;
 /// The idle time after which a client id is not reused, because the cluster may have expired it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// A client's operation counters. Several are needed only if many operations are in flight.
+/// The counters that number a client's writes, so that the cluster can deduplicate retries. Several
+/// are needed only if many writes are in flight.
 #[derive(Default)]
 pub(crate) struct Counters(Mutex<Vec<Arc<Counter>>>);
 
@@ -34,10 +35,11 @@ struct Counter {
 struct State {
     next: u64,
     in_flight: BTreeSet<u64>,
-    /// True once the cluster has responded to an operation of this counter.
+    /// True once the cluster has responded to a request with this client id, and so has registered
+    /// it.
     is_known: bool,
     heard: Moment,
-    /// True if the cluster has expired the counter.
+    /// True if the cluster has expired this client id, and dropped its deduplication state.
     has_expired: bool,
 }
 
@@ -49,7 +51,7 @@ impl State {
 }
 
 impl Counters {
-    /// Begins an operation.
+    /// Assigns a client id and a sequence number to a new write, for deduplicating its retries.
     ///
     /// # Errors
     /// [`Error::Request`] if the kernel provides no random bits for a new counter.
@@ -91,7 +93,8 @@ impl Counter {
     }
 }
 
-/// A numbered operation. Once it is dropped, later requests tell the cluster not to apply it.
+/// A write with a sequence number for deduplication. Once it is dropped, later requests report it
+/// as finished, so that the cluster does not apply a delayed copy.
 pub(crate) struct Operation {
     counter: Arc<Counter>,
     sequence: u64,

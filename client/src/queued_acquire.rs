@@ -7,21 +7,22 @@ use evermind_protocol::{AcquireRequest, Wait};
 use crate::clock::Moment;
 use crate::transport::Call;
 
-/// The longest wait that a server accepts in one request.
+/// The longest time that a server lets one acquire request wait for a lock.
 const SERVER_WAIT_MAX: Duration = Duration::from_mins(10);
 /// The maximum wait of an acquire that the client supports: 30 min.
 // A server accepts 10 min, and the client renews the wait 40 s before it ends. The server remembers
 // four operations of one wait, which allows three renewals.
 pub const WAIT_MAX: Duration = Duration::from_mins(30);
-/// The time before the end of the server's wait at which the client renews it.
+/// A waiting acquire is sent again this long before it would time out on the server.
 const RENEW_BEFORE: Duration = Duration::from_secs(40);
 /// The maximum duration of one request. Proxies often close idle connections after 30 or 60 s.
 const REQUEST_MAX: Duration = Duration::from_secs(25);
 /// The lower bound for the request timeout, when a proxy closes idle connections early.
 const REQUEST_MAX_MIN: Duration = Duration::from_secs(3);
-/// A request that is disconnected after this long counts as having waited, not as a failure.
+/// An acquire that is disconnected after this long is assumed to have been waiting for the lock.
+/// The disconnect does not count as a failure.
 pub(crate) const QUEUED_MIN: Duration = Duration::from_secs(1);
-/// A missing response counts as a failure this long after the end of the server's wait.
+/// An acquire counts as failed if it has no response this long after its server-side timeout.
 const OVERDUE: Duration = Duration::from_secs(3);
 
 /// An acquire that may wait in the queue.
@@ -32,9 +33,9 @@ const OVERDUE: Duration = Duration::from_secs(3);
 /// server takes back a grant only if no other request is attached.
 pub(crate) struct QueuedAcquire {
     acquire: AcquireRequest,
-    /// The end of the caller's wait.
+    /// The time at which the caller stops waiting for the lock.
     until: Moment,
-    /// The end of the wait in the latest request to the server.
+    /// The time at which the latest acquire request times out on the server.
     server_until: Moment,
     request_max: Duration,
 }
@@ -61,7 +62,7 @@ impl QueuedAcquire {
         (queued, call)
     }
 
-    /// Returns `true` if the request waits at all.
+    /// Returns `true` if the acquire waits for a held lock instead of failing immediately.
     pub(crate) fn may_wait(&self) -> bool {
         self.acquire.wait().duration_max() > Duration::ZERO
     }
@@ -72,8 +73,8 @@ impl QueuedAcquire {
         self.may_wait() && now <= self.server_until.plus(OVERDUE)
     }
 
-    /// Returns a call that renews the server's wait, if that is about to end or is overdue. The
-    /// server keeps the position in the queue.
+    /// Returns a new acquire request if the current one is about to time out on the server, or its
+    /// response is overdue. The server keeps the position in the queue.
     pub(crate) fn renew(&mut self, now: Moment) -> Option<Call> {
         let is_due = self.until > self.server_until
             && now.plus(RENEW_BEFORE) >= self.server_until
@@ -85,8 +86,8 @@ impl QueuedAcquire {
         Some(self.next_call(now))
     }
 
-    /// Returns a call that continues the wait after the server ended it, if the caller wants to
-    /// wait longer.
+    /// Returns a new acquire request after the last one timed out on the server, if the caller
+    /// wants to wait longer for the lock.
     pub(crate) fn continue_after_refusal(&mut self, now: Moment) -> Option<Call> {
         let is_early = self.until > self.server_until && now.plus(QUEUED_MIN) < self.until;
         if !is_early || now.plus(RENEW_BEFORE) < self.server_until {

@@ -28,7 +28,7 @@ struct Order {
     sorted: Option<Moment>,
 }
 
-/// The distance to a node. Nearer nodes compare as smaller.
+/// The sort key for choosing a node: the preferred region first, then the lowest round-trip time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Distance {
     is_other_region: bool,
@@ -36,7 +36,7 @@ struct Distance {
 }
 
 impl Distance {
-    /// The distance to a node that does not respond.
+    /// The sort key of a node that did not respond to the latency probe. It sorts last.
     const UNKNOWN: Self = Self {
         is_other_region: true,
         round_trip: Duration::MAX,
@@ -61,8 +61,8 @@ impl Route {
         round.find(|endpoint| is_free(*endpoint))
     }
 
-    /// Makes later calls start at `endpoint`, which responded to a request sent at `sent`. Requests
-    /// from before the last sort are ignored.
+    /// Makes later calls start at `endpoint`, which responded to a request sent at `sent`. Has no
+    /// effect if the endpoints were reordered after `sent`.
     pub(crate) fn prefer(&self, endpoint: usize, sent: Moment) {
         let mut order = self.0.lock();
         if order.sorted.is_some_and(|sorted| sent <= sorted) {
@@ -96,7 +96,7 @@ impl Route {
     }
 }
 
-/// Sorts the endpoints by their distance from a region, in the background.
+/// Sorts the endpoints in the background: the preferred region first, then by round-trip time.
 pub(crate) struct Nearest {
     region: Arc<str>,
     measured: Mutex<Option<Moment>>,

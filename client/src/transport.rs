@@ -39,7 +39,7 @@ pub(crate) struct Call {
     pub(crate) method: Method,
     pub(crate) path: String,
     pub(crate) body: Option<Bytes>,
-    /// True if the call is numbered, so that the cluster applies it only once.
+    /// True if the call needs a sequence number, so that the cluster can deduplicate its retries.
     pub(crate) is_operation: bool,
     /// The operation number, by which the cluster detects retries.
     pub(crate) operation: Option<Arc<Operation>>,
@@ -74,7 +74,8 @@ impl Call {
         self
     }
 
-    /// Numbers the call, so that the cluster applies it only once.
+    /// Marks the call as needing a sequence number, so that the cluster can deduplicate its
+    /// retries.
     pub(crate) fn operation(mut self) -> Self {
         self.is_operation = true;
         self

@@ -11,7 +11,7 @@ use evermind_storage::data_dir::REPLACE_OR_RESTORE;
 
 const MARK: &str = "older-copy";
 
-/// Writes the marker file, and blocks until it is durable.
+/// Writes a file that marks the data directory as an outdated copy, and blocks until it is durable.
 pub(crate) fn mark(data_dir: &Path) {
     let marked = File::create(data_dir.join(MARK)).and_then(|_| File::open(data_dir)?.sync_all());
     if let Err(error) = marked {
@@ -19,7 +19,7 @@ pub(crate) fn mark(data_dir: &Path) {
     }
 }
 
-/// Fails if the directory contains the marker file.
+/// Fails if the data directory is marked as an outdated copy that a peer has rejected.
 pub(crate) fn check(data_dir: &Path) -> Result<(), Failure> {
     let mark = data_dir.join(MARK);
     if mark.exists() {

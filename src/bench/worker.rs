@@ -12,7 +12,7 @@ use super::target::{Connection, Target};
 
 /// Back-off after a failure, to avoid flooding a cluster that is down.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Response timeout: the 5 s waiting window plus the server's own timeout of 10 s.
+/// Response timeout: up to 5 s of waiting for a lock, plus the server's own timeout of 10 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(16);
 const LEASE_MS: u64 = 10_000;
 const ALIVE_EVERY: Duration = Duration::from_secs(1);
@@ -145,7 +145,7 @@ impl Worker {
         }
     }
 
-    /// Returns `true` if the client has finished early, which happens only with `hold`.
+    /// Returns `true` if the client has finished early, which happens only in the `hold` workload.
     fn is_done(&self) -> bool {
         self.benchmark.workload == Workload::Hold && self.cycles >= self.own_keys()
     }
@@ -168,7 +168,8 @@ impl Worker {
         }
     }
 
-    /// Returns the number of locks that only this client uses. For `hold` they sum to `keys`.
+    /// Returns this client's share of the benchmark's keys. In the `hold` workload, the shares add
+    /// up to the total number of keys.
     fn own_keys(&self) -> u64 {
         let (keys, clients) = (self.benchmark.keys, self.benchmark.clients);
         let more = self.benchmark.workload == Workload::Hold && self.number < keys % clients;

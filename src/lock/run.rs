@@ -32,7 +32,7 @@ use crate::cli::help;
 const LEASE_MIN: Duration = Duration::from_secs(1);
 /// Minimum response timeout of an extension.
 const EXTEND_GRACE_MIN: Duration = Duration::from_millis(250);
-/// Delay before a candidate retries after a failure, in addition to the client's back-off.
+/// Delay before an election candidate retries after a failure, on top of the client's back-off.
 const CANDIDATE_PAUSE: Duration = Duration::from_secs(1);
 /// Variables that would give the command access to the cluster.
 const CREDENTIALS: &[&str] = &[
@@ -80,7 +80,7 @@ pub(super) struct Args {
     waits: Waits,
 }
 
-/// The behaviour when the waiting window expires.
+/// The behaviour when the wait for the lock times out.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Waits {
     #[default]

@@ -12,17 +12,17 @@ const WAITS_MIN: u64 = 200;
 /// Minimum saving for a recommendation, in percent.
 const SAVING_MIN: u64 = 10;
 
-/// The totals for one retry setting across all nodes.
+/// The quota usage of all acquires with the same retry settings, summed over all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Advice {
     #[serde(flatten)]
     cost: RetryCost,
-    /// True if there were enough waits and the recommended settings save enough.
+    /// True if enough acquires were observed, and the recommended retry settings save enough quota.
     is_advised: bool,
 }
 
-/// Sums the costs of all nodes, and sorts them by saving, largest first.
+/// Sums the quota usage per retry setting over all nodes. Sorts by possible saving, largest first.
 pub(super) fn add_up(nodes: &[RetryCosts]) -> Vec<Advice> {
     let mut all: BTreeMap<(u32, u64, u64), RetryCost> = BTreeMap::new();
     for cost in nodes.iter().flat_map(|node| &node.settings) {

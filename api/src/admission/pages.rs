@@ -26,13 +26,13 @@ struct Count {
     by_identity: HashMap<IdentityId, usize>,
 }
 
-/// A reservation for one page. Dropping it frees the reservation.
+/// A reservation of memory for one page of a listing. Dropping it frees the reservation.
 pub(crate) struct Page {
     pages: Arc<Pages>,
     identity: IdentityId,
 }
 
-/// The bytes of a page, which hold its reservation until they are written.
+/// An encoded page of a listing. It keeps its memory reservation until it is written to the socket.
 struct PageBytes {
     bytes: Bytes,
     _page: Page,

@@ -87,8 +87,9 @@ const KEEP_FACTOR: NonZeroU32 = NonZeroU32::new(10).expect("10 is not 0");
 /// The minimum extend and release limit, so that a few short leases can always be renewed.
 const KEEP_PER_SECOND_MIN: NonZeroU32 = NonZeroU32::new(100).expect("100 is not 0");
 
-/// The two rate limits of each licence. Limits per API key would be useless, because clients can
-/// create more keys. Configured API keys share one built-in licence per identity.
+/// The two rate limits of each licence: one for acquires and reads, and one for extends and
+/// releases. Limits per API key would be useless, because clients can create more keys. Configured
+/// API keys share one built-in licence per identity.
 pub(crate) struct LicenceRate {
     requests: Rate<LicenceId>,
     keeping: Rate<LicenceId>,

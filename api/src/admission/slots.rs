@@ -47,7 +47,7 @@ pub(crate) struct Slots {
 
 #[derive(Default)]
 struct State {
-    /// Slots in use, without those for health checks.
+    /// The number of open connections that count towards the limit. Health checks are excluded.
     used: usize,
     closing: usize,
     /// Unauthenticated connections, ordered by their last activity.

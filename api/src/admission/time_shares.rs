@@ -12,23 +12,25 @@ use evermind_lock::names::IdentityId;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// Limits the steps of all large reads together to 1/4 of one thread's time. Sending their results
-/// takes about another 1/4.
+/// Large reads, such as listings, run in short steps. All steps together may use 1/4 of one
+/// thread's time. Sending their results takes about another 1/4.
 const DIVISOR: u32 = 4;
 /// The time by which large reads may exceed their budget before they pause. Timers have a
 /// resolution of 1 ms, so a pause after every step would waste most of the budget.
 const AHEAD_MAX: Duration = Duration::from_millis(8);
-/// Added to the cost of each step, for writing its result to a socket.
+/// The estimated time to write one step of a large read to a socket. Added to its measured time.
 const WRITE_COST: Duration = Duration::from_micros(20);
 /// Replaces `WRITE_COST` for the first step of a request. It covers accepting the connection and
 /// reading the request head.
 const REQUEST_COST: Duration = Duration::from_micros(250);
-/// The maximum charge for one step. A longer step was interrupted, for example by a process pause.
+/// The most time that one step of a large read is charged to the time budget. A longer step was
+/// interrupted, for example by a process pause.
 const STEP_COST_MAX: Duration = Duration::from_millis(50);
 
 /// Divides a node's time budget for large reads fairly between identities.
 pub(crate) struct TimeShares {
-    /// The time at which the budget covers all earlier steps. The mutex queues steps in FIFO order.
+    /// The time until which earlier reads have used up the time budget. The mutex queues waiting
+    /// reads in FIFO order.
     paid_at: Mutex<Instant>,
     /// The FIFO queue of each identity; `None` is the operator. Bounded by the number of licences.
     identities: parking_lot::Mutex<HashMap<Option<IdentityId>, Arc<Mutex<()>>>>,

@@ -7,7 +7,8 @@ use evermind_lock::command::KeyHash;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The lifetime of an entry. A key that is created just after a failed lookup is refused this long.
+/// The time for which an unknown key is cached. A key that is created just after a failed lookup is
+/// refused this long.
 const UNKNOWN_FOR: Duration = Duration::from_secs(1);
 
 /// The maximum number of entries. Beyond it, each unknown key waits for a linearizable read.

@@ -84,7 +84,8 @@ pub(crate) fn top_statistics(
     LockStatistics { since_ms, keys }
 }
 
-/// Returns the locks that have advice for `goal`, busiest first.
+/// Returns the locks with a recommended change of settings, busiest first. If `goal` is set, keeps
+/// only the recommendations for that optimisation goal.
 pub(crate) fn advised_statistics(
     since_ms: u64,
     locks: &[LockSummary],

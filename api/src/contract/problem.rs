@@ -56,7 +56,7 @@ pub(crate) struct Problem {
     log_index: Option<u64>,
     /// True if the connection must be closed, because a part of the request was not read.
     closes: bool,
-    /// True if the request has `softFail`.
+    /// True if the request set `softFail`, which requests errors with HTTP status 200.
     is_soft: bool,
     /// The parameters of an acquire that passed validation.
     config: Option<Box<Config>>,

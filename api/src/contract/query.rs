@@ -76,7 +76,8 @@ impl TryFrom<LocksParameters> for LocksQuery {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WaitersQuery {
-    /// The last ticket of the previous page. Tickets start at 1.
+    /// The ticket (queue sequence number) of the last waiter on the previous page. Tickets start at
+    /// 1.
     #[serde(default, rename = "cursor")]
     pub(crate) after: u64,
     #[serde(default = "default_limit", deserialize_with = "limit")]

@@ -61,7 +61,7 @@ pub(crate) fn check_ready<B: Backend>(state: &AppState<B>) -> Result<(), Problem
     ))
 }
 
-/// Waits for a decision. After a timeout the outcome is unknown.
+/// Waits for the result of a Raft proposal. After a timeout the outcome is unknown.
 pub(crate) async fn decision(
     bound: Duration,
     write: impl Future<Output = Result<Decision, NodeError>>,
@@ -72,8 +72,8 @@ pub(crate) async fn decision(
         .map_err(Problem::from)
 }
 
-/// Waits for a decision, and builds the response. `reply` converts the expected outcome, and
-/// returns any other outcome as `Err`.
+/// Waits for the result of a Raft proposal, and builds the response. `reply` converts the expected
+/// outcome, and returns any other outcome as `Err`.
 pub(crate) async fn write<B: Backend>(
     state: &AppState<B>,
     write: impl Future<Output = Result<Decision, NodeError>>,
@@ -129,7 +129,7 @@ pub(crate) fn refused<B: Backend>(
     Problem::new(Code::OutcomeUnknown, NodeError::Unknown.to_string())
 }
 
-/// Adds the index of the log entry that decided the response.
+/// Adds a header with the index of the Raft log entry that produced the response.
 pub(crate) fn decided(log_index: u64, mut response: Response<Body>) -> Response<Body> {
     response
         .headers_mut()

@@ -62,7 +62,7 @@ struct Feed<B> {
     browser: Option<Browser>,
     query: EventsQuery,
     format: Format,
-    /// The identity whose time budget pays for this stream; `None` for the operator.
+    /// The identity (tenant) that the time spent on this stream is charged to; `None` for an admin.
     identity: Option<IdentityId>,
     snapshot: Option<Snapshot>,
     subscription: Subscription,

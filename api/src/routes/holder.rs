@@ -9,9 +9,9 @@ use crate::contract::lock_replies::Config;
 use crate::contract::problem::{Facts, Problem};
 use crate::request::state::AppState;
 
-/// Adds the holder's owner label, metadata and lock delay, and for a multi-key acquire the key that
-/// is held. They are read after the decision, so they are missing if the lock was released in
-/// between.
+/// Adds the current holder's details to a "lock held" error: owner label, metadata, lock delay, and
+/// for a multi-key acquire the key that is held. They are read after the refusal, so they are
+/// missing if the lock was released in between.
 pub(super) fn describe_holder<B: Backend>(
     state: &AppState<B>,
     identity: &IdentityId,

@@ -42,8 +42,8 @@ use crate::request::state::AppState;
 
 const ADVICE: HeaderName = HeaderName::from_static("evermind-advice");
 
-/// A timed-out wait that is shorter than its window by more than this is taken for a hedged
-/// request, and is not counted again. Clients hedge after 1 s.
+/// An acquire that times out more than this before its own wait limit is assumed to be a hedged
+/// copy of an earlier request, and is not counted again. Clients hedge after 1 s.
 const HEDGE_MIN: Duration = Duration::from_millis(500);
 
 /// Acquire a lock, or wait for it
@@ -242,7 +242,8 @@ fn show_limit<B: Backend>(state: &AppState<B>, identity: &IdentityId, config: &m
     }
 }
 
-/// Records the cost of a wait, for [`super::statistics::optimize`].
+/// Records an acquire's retry settings, wait time and quota usage, from which
+/// [`super::statistics::optimize`] recommends cheaper settings.
 fn note_wait<B: Backend>(
     state: &AppState<B>,
     caller: &FoundKey,

@@ -30,7 +30,8 @@ struct State {
     give_up_at: Option<Instant>,
     /// Set while the socket's send buffer is full.
     blocked: Option<Blocked>,
-    /// The grant in the response that is being written, if the client waited for it.
+    /// The lock grant in the response being written, if the client queued for the lock. The lock is
+    /// released if the response cannot be written.
     grant: Option<UndeliveredGrant>,
 }
 
@@ -39,8 +40,8 @@ struct State {
 enum Phase {
     /// The request headers are being received. A new connection starts in this phase.
     Head,
-    /// The request is being served. Its timeouts are [`Limits::body_timeout`] and its waiting
-    /// window.
+    /// The request is being served. Its timeouts are [`Limits::body_timeout`] and, for an acquire,
+    /// its maximum wait for the lock.
     Serving,
     /// The request is being served, and has been read completely. Any further input is the next
     /// request, or EOF.

@@ -97,7 +97,7 @@ async fn watch(nodes: &NodePool, end: Moment) -> Result<(), Error> {
     })
 }
 
-/// Returns as soon as the endpoint is usable, or its last state before `end`.
+/// Polls the endpoint's `/readyz` until it is usable or the time `end`. Returns the last result.
 async fn last_health(transport: &Transport, endpoint: &Endpoint, end: Moment) -> Health {
     loop {
         let health = health(transport, endpoint, end.left()).await;

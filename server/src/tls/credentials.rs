@@ -63,8 +63,8 @@ impl Credentials {
         Arc::clone(&read.1)
     }
 
-    /// Closes a peer's stream once `chain` is invalid. `verified_by` holds the handshake's
-    /// credentials.
+    /// Wraps a peer's stream so that it closes when the peer's certificate `chain` becomes invalid.
+    /// `verified_by` is the TLS configuration that the handshake used.
     pub(super) fn supervise(
         &self,
         stream: PeerStream,

@@ -17,7 +17,8 @@ use super::connections::PeerChain;
 use super::credentials::Credentials;
 use super::loaded::Loaded;
 
-/// The TLS exporter label that binds the cluster secret's proofs to the session (RFC 5705).
+/// The TLS exporter label (RFC 5705) for channel binding: it ties a peer's proof that it has the
+/// cluster secret to this TLS session.
 const BINDING: &[u8] = b"EXPORTER-evermind-peer-1";
 /// First byte of a TLS handshake record.
 const HANDSHAKE: u8 = 0x16;

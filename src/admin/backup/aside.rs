@@ -49,7 +49,7 @@ pub(super) fn replace(
     kept?.ok_or_else(|| io(io::ErrorKind::NotFound.into()))
 }
 
-/// Returns the renames of steps 2 and 3, in order.
+/// Returns the renames that move the old files out of `dir` and the new files into it, in order.
 fn moves(dir: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     let work = dir.join(IN_PLACE_DIR);
     let new = work.join(NEW);

@@ -11,7 +11,7 @@ use evermind_storage::restore::NewCluster;
 use super::summary::date;
 use crate::cli::duration::as_ms;
 
-/// Lower bound of the default hold-off.
+/// Lower bound of the default hold-off: the time after a restore in which no new lock is granted.
 const HOLD_OFF_MS_MIN: u64 = 30_000;
 /// Upper bound on the fencing tokens that a cluster can grant per second.
 const TOKENS_PER_SECOND: u64 = 1 << 20;
@@ -42,7 +42,8 @@ pub(super) struct Terms {
 }
 
 impl Terms {
-    /// Generates the ids, token floor and hold-off. `made_ms` is the old state's Unix time.
+    /// Generates a restored cluster's ids, first fencing token, and the time for which it grants no
+    /// new locks. `made_ms` is the Unix time of the restored state.
     pub(super) fn new_cluster(&self, old: &Frozen, made_ms: u64) -> Result<NewCluster, Failure> {
         let mut random = [0; 36];
         getrandom::fill(&mut random).map_err(no_randomness)?;
@@ -76,7 +77,8 @@ impl Terms {
         }
     }
 
-    /// Returns a warning if a lease could outlast the hold-off.
+    /// Returns a warning if a lease from before the restore could still be valid after
+    /// `hold_off_ms`, when the restored cluster starts granting locks.
     pub(super) fn warning(&self, hold_off_ms: u64) -> Option<&'static str> {
         if hold_off_ms >= LEASE_MS_MAX {
             return None;

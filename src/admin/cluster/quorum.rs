@@ -94,8 +94,8 @@ impl Quorum {
     }
 }
 
-/// Counts the addresses that did not respond and may belong to a voter. If the others are advertised
-/// addresses, an address that no voter advertises is a removed node's or a learner's.
+/// Counts the addresses that did not respond and may belong to a voter. If all responding addresses
+/// are in `advertised`, only addresses in that set are counted.
 fn silent(views: &[View], advertised: &BTreeSet<String>) -> usize {
     let is_advertised = |(endpoint, _): &&View| advertised.contains(&endpoint.to_string());
     let (up, silent): (Vec<_>, Vec<_>) = views.iter().partition(|(_, view)| view.is_ok());

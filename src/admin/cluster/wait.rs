@@ -15,9 +15,9 @@ const QUERY_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Goal<'a> {
-    /// Every member is up and has its role.
+    /// Every member is up and has its target role (voter or learner).
     AllUp,
-    /// `node` has the role, and the member that it `replaces` has left.
+    /// `node` has the target role `role`, and the member that it `replaces` has left the cluster.
     Changed {
         node: u64,
         role: &'a WantedRole,
@@ -27,7 +27,8 @@ pub(super) enum Goal<'a> {
     Upgraded,
 }
 
-/// Waits for the goal, printing progress on stderr. Returns the view in which it is reached.
+/// Polls until the cluster reaches the state `goal`, printing progress on stderr. Returns the
+/// cluster status at that point.
 pub(super) async fn wait(
     client: &Client,
     timeout: Duration,
@@ -69,7 +70,8 @@ pub(super) async fn wait(
 }
 
 impl Goal<'_> {
-    /// Returns the view in which the goal is reached, or a description of the pending step.
+    /// Returns the cluster status if it shows that this goal is reached, or else a description of
+    /// the pending step.
     fn check(self, views: &[View], began: Moment) -> Result<&ClusterInfo, String> {
         let leader = views::of_leader(views).map(|response| &response.value);
         let newest = || views::known(views).max_by_key(|info| info.applied_index);

@@ -20,7 +20,8 @@ use super::watchdog::{
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Maximum sleep. The runtime's timers stop while the machine is suspended, but leases do not.
 const TICK: Duration = Duration::from_millis(200);
-/// The watchdog counts as hung this long after the scheduled SIGKILL. It may itself wait 2 s.
+/// The watchdog process counts as hung this long after it should have sent SIGKILL to the command.
+/// It may itself wait 2 s for killed processes to exit.
 const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(3);
 const NO_RESPONSE: &str = "no response in time";
 
@@ -49,7 +50,8 @@ pub(super) struct Guard<'a> {
     lease: HeldLease,
     signals: &'a mut Signals,
     watchdog: Watchdog,
-    /// Detects signals to the whole process group, which must not be forwarded a second time.
+    /// A helper process that detects signals sent to the whole process group. The command has
+    /// already received those, so they must not be forwarded.
     canary: Option<Canary>,
     command: Option<Pid>,
     /// True if a shell with job control may be waiting. It must see that the command was stopped.

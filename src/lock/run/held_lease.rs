@@ -9,7 +9,7 @@ use crate::cli::duration;
 
 /// Maximum time between SIGTERM and SIGKILL.
 const TERM_GRACE_MAX: Duration = Duration::from_secs(5);
-/// Maximum time between SIGKILL and the deadline.
+/// Maximum time by which SIGKILL is sent to the command before the lease expires.
 const KILL_GRACE_MAX: Duration = Duration::from_millis(250);
 
 /// The holder's view of a lease.
@@ -65,7 +65,7 @@ impl HeldLease {
         KillSchedule::new(self.term_at(), self.kill_at())
     }
 
-    /// Returns the time between SIGTERM and the deadline.
+    /// Returns how long before the lease expires the command is sent SIGTERM.
     pub(super) fn term_grace(&self) -> Duration {
         TERM_GRACE_MAX.min(self.lease / 4)
     }

@@ -7,7 +7,7 @@ use super::processes::{self, Process};
 
 #[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::lock) struct Leftovers {
-    /// Terminated by the watchdog.
+    /// Processes that the command left running, and that were then terminated.
     pub(super) terminated: Vec<Process>,
     /// Daemons in their own sessions, which keep running.
     pub(super) daemons: Vec<Process>,

@@ -75,7 +75,8 @@ impl Snapshot {
         }
     }
 
-    /// Encodes the next holders. The result is empty after the last one.
+    /// Encodes the next batch of lock holders as `held` events. Returns no bytes once all are
+    /// encoded.
     pub(super) fn next_part(&mut self, format: Format) -> Vec<u8> {
         let mut text = Vec::new();
         for (key, grant) in self.holders.by_ref().take(HOLDERS_PER_STEP) {

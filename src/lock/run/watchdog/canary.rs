@@ -20,7 +20,8 @@ use crate::lock::run::signals;
 const DELIVERY_TIME: Duration = Duration::from_millis(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// The guard's handle of the canary. Dropping it kills the canary.
+/// A handle to the helper process that detects signals sent to the whole process group. Dropping it
+/// kills that process.
 pub(in crate::lock) struct Canary {
     socket: UnixStream,
     child: Child,

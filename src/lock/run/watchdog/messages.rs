@@ -39,13 +39,13 @@ impl KillSchedule {
     }
 }
 
-/// A message from the guard to the watchdog.
+/// A message from `lock run` to its watchdog, the child process that starts and kills the command.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::lock) enum Request {
-    /// Start the command. The first message, sent after the guard's stdin.
+    /// Start the command. The first message, sent after the stdin descriptor of `lock run`.
     Start {
         words: Vec<Vec<u8>>,
-        /// The guard's process group, if the watchdog has its own.
+        /// The process group of `lock run`, if the watchdog process is in a different group.
         group: Option<i32>,
         blocked: Vec<i32>,
         schedule: KillSchedule,
@@ -56,7 +56,7 @@ pub(in crate::lock) enum Request {
     Continue,
 }
 
-/// A message from the watchdog to the guard.
+/// A message to `lock run` from its watchdog, the child process that starts and kills the command.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::lock) enum Event {
     Started(i32),

@@ -25,7 +25,8 @@ use crate::lock::run::signals;
 
 /// The time between SIGTERM and SIGKILL for processes that the command left running.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(2);
-/// Time for the command to exit after the guard has died, capped by the kill schedule.
+/// Time for the command to exit after `lock run` has died. SIGKILL comes sooner if the lease is
+/// about to expire.
 const ORPHAN_GRACE: Duration = Duration::from_secs(5);
 /// Timeout for killed processes to disappear.
 pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -54,7 +55,7 @@ pub(super) fn become_subreaper() {
 
 struct Supervisor {
     socket: UnixStream,
-    /// The guard's stderr, for warnings after the guard has died.
+    /// The stderr of the parent `lock run` process, for warnings after it has died.
     stderr: OwnedFd,
     received: Vec<u8>,
     command: Pid,
@@ -62,7 +63,7 @@ struct Supervisor {
     session: Pid,
     schedule: KillSchedule,
     has_exited: bool,
-    /// True if the guard has died or the lock is lost. All descendants must exit, even daemons.
+    /// True if `lock run` has died or the lock is lost. All descendants must exit, even daemons.
     is_lost: bool,
     kill_leftovers_at: Option<Moment>,
     /// The time to stop waiting for killed processes.
@@ -71,8 +72,8 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    /// Receives the guard's stdin and first request, and starts the command. Returns `None` if the
-    /// guard has died, or after reporting why the command was not started.
+    /// Receives stdin and the first request from `lock run`, and starts the command. Returns `None`
+    /// if `lock run` has died, or after reporting why the command was not started.
     fn start(mut socket: UnixStream) -> io::Result<Option<Self>> {
         let stdin = messages::receive_descriptor(&socket)?;
         let mut received = Vec::new();
@@ -294,7 +295,7 @@ impl Supervisor {
         }
     }
 
-    /// Handles the requests that have arrived. Returns false if the guard has died.
+    /// Handles the requests from the parent `lock run` process. Returns false if it has died.
     fn handle_requests(&mut self) -> bool {
         if !receive(&self.socket, &mut self.received) {
             return false;
@@ -328,20 +329,20 @@ impl Supervisor {
         true
     }
 
-    /// Prints the warnings that the guard would print if it had not died.
+    /// Prints the warnings about leftover processes that `lock run` would print if it had not died.
     fn warn_for_guard(&self, leftovers: &Leftovers) {
         if dup2_stderr(&self.stderr).is_ok() {
             leftovers.warn();
         }
     }
 
-    /// Sends an event. It is dropped if the guard has died or the socket is full.
+    /// Sends an event to `lock run`. It is dropped if that process has died or the socket is full.
     fn report(&self, event: &Event) {
         let _ = (&self.socket).write_all(&messages::line(event));
     }
 }
 
-/// Reads everything that has arrived. Returns false if the guard has died.
+/// Reads all pending bytes from the parent `lock run` process. Returns false if it has died.
 fn receive(mut socket: &UnixStream, received: &mut Vec<u8>) -> bool {
     let mut bytes = [0; 4096];
     loop {
@@ -355,8 +356,8 @@ fn receive(mut socket: &UnixStream, received: &mut Vec<u8>) -> bool {
     }
 }
 
-/// Sends SIGCONT to the guard when the command is resumed, because a stopped guard cannot extend
-/// the lock.
+/// Sends SIGCONT to `lock run` when the command is resumed, because `lock run` cannot extend the
+/// lock while it is stopped.
 fn continue_guard() {
     let guard = getppid();
     if is_stopped(guard) {
