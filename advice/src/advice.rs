@@ -28,7 +28,7 @@ pub enum Advice {
 /// The property that a piece of advice improves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
-    /// Fewer billed attempts. This depends on retry settings, so no [`Advice`] has this goal.
+    /// Lower quota usage. This depends on retry settings, so no [`Advice`] has this goal.
     Cost,
     /// Shorter waits, or fewer timeouts.
     Latency,
@@ -83,8 +83,8 @@ pub fn advise(lock: &LockSummary) -> Vec<Advice> {
     advice.into_iter().flatten().collect()
 }
 
-/// Returns a lease, in ms, that covers the hold time of clients that never extend, three extension
-/// intervals of clients that do, and two failovers. `None` if there are too few samples.
+/// Returns a safe lease length in ms: the largest of the hold time with a margin (for clients that
+/// never extend), three extension intervals, and two leader failovers. `None` with too few samples.
 pub fn sufficient_lease_ms(lock: &LockSummary) -> Option<u64> {
     let (holds, gaps) = (&lock.holds, &lock.gaps);
     let longest_ms = u64::from(lock.counts.longest_hold_ms);
@@ -121,8 +121,8 @@ fn lease(lock: &LockSummary) -> Option<Advice> {
     is_long.then_some(Advice::ShorterLease(sufficient_ms))
 }
 
-/// Recommends a longer wait. The wait of a refused client is a lower bound; if too many were
-/// refused to estimate the percentile, recommends twice the current window.
+/// Recommends a wait timeout of 1.2 times the p99 wait, or twice the current timeout if too many
+/// acquires timed out to estimate the p99.
 fn window(lock: &LockSummary) -> Option<Advice> {
     let window_ms = u64::from(lock.asked.window_ms);
     let enough_ms = match lock.waits.p99_ms {

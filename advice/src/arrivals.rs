@@ -85,7 +85,7 @@ struct Record {
     has_polled: bool,
 }
 
-/// A refusal after which the client may try again.
+/// A refused acquire, tracked so that the client's next acquire can be counted as its retry.
 #[derive(Debug)]
 struct Refused {
     caller: u32,

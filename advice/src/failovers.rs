@@ -2,14 +2,15 @@
 
 /// Expected failover time on a local network, in ms.
 const EXPECTED_MS: u64 = 1_000;
-/// A longer gap is an outage or this node's own absence, and must not influence lease advice.
+/// Longest leaderless period that counts as a failover, in ms. Longer ones are outages, or this
+/// node was disconnected, and must not influence the recommended lease.
 const FAILOVER_MS_MAX: u64 = 30_000;
 const DAY_MS: u64 = 86_400_000;
 
 /// The longest failovers of the current and the previous day of cluster time.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Failovers {
-    /// Expected failover time of the timing profile.
+    /// Expected duration of a leader failover with the configured Raft timeouts, in ms.
     pub(super) expected_ms: u64,
     /// Day number and longest failover, for even and odd days.
     longest: [(u64, u64); 2],

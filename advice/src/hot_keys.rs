@@ -11,7 +11,7 @@ const GROUPS: usize = 1_024;
 struct Counter {
     hash: u64,
     count: u32,
-    /// Count inherited from evicted locks.
+    /// Maximum overestimate in `count`: the count of the evicted lock whose counter was reused.
     error: u32,
 }
 

@@ -216,8 +216,8 @@ impl LockRecord {
         }
     }
 
-    /// Records that a client kept working after its lease expired. Which client is unknown, but
-    /// this does not affect the total hold time.
+    /// Records an extend or a release that arrived after its lease expired. Attributes it to the
+    /// oldest recently expired grant: a wrong match does not change the total hold time.
     fn came_too_late(&mut self, now_ms: u64) {
         let lease_ms = u64::from(self.asked.lease_ms);
         while let Some(open) = self.expired.pop_front() {

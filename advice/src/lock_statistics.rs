@@ -63,7 +63,7 @@ pub struct LockStatistics {
     uses: Vec<Usage>,
     /// The number of records, by the hash of their identity.
     shares: BTreeMap<u64, usize>,
-    /// Indexes of the records that keep arrivals.
+    /// Indexes of the records that store their lock's recent acquires for simulation.
     with_arrivals: Vec<usize>,
     until_search: u32,
 }

@@ -16,9 +16,11 @@ use crate::arrivals::{Arrival, ArrivalEnd};
 
 /// Minimum number of acquires for a meaningful replay.
 pub const ARRIVALS_MIN: usize = 1_000;
-/// A prime stride, so that neighbouring jobs borrow the hold times of distant clients.
+/// Index step for picking a recorded hold time for a client that never got the lock. A large prime,
+/// so that consecutive clients get unrelated samples.
 const STRIDE: usize = 7_919;
-/// Number of outcomes that the table keeps: enough that debug builds skip the full invariant check.
+/// Number of command outcomes that the simulated lock table retains. Large enough that debug builds
+/// skip the slow invariant check that they run on small tables.
 const UNANSWERED: u64 = 1_024;
 /// Hold time of a crashed client, which never releases: longer than any replay.
 const NEVER_MS: u64 = u64::MAX / 4;
@@ -48,7 +50,7 @@ pub struct Replay {
     pub granted: u64,
     /// Refusals, including those that were retried.
     pub refused: u64,
-    /// Total billed attempts.
+    /// Total attempts (tries and retries) charged to the quota.
     pub attempts: u64,
     /// Expired leases, including leases of failed clients.
     pub expired: u64,
@@ -71,12 +73,12 @@ impl Replay {
     }
 }
 
-/// Converts recorded acquires to jobs, and fills in what was not observed.
+/// Converts recorded acquires to simulated requests, estimating values that were not observed.
 ///
-/// A refused client gets the hold time of a distant successful client. Its predecessor would bias
-/// the result, because a long hold is often the cause of the refusal. A client that was never
-/// refused gets the retry behaviour of one that was. A client that retried until it succeeded may
-/// retry up to twice the observed maximum.
+/// A client with an unknown hold time gets that of an unrelated client. (Using the previous
+/// holder's would bias the result: a long hold often causes the refusal.) A client that was never
+/// refused copies the retry behaviour of a refused one. A client that succeeded by retrying may
+/// retry up to twice as often as any client was seen to.
 pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
     let known_ms = |arrival: &Arrival| match arrival.end {
         ArrivalEnd::Released | ArrivalEnd::ReleasedOtherwise | ArrivalEnd::ReleasedLate => {

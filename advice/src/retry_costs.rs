@@ -36,13 +36,14 @@ pub struct Wait<'a> {
     pub window_ms: u64,
     /// The wait time in ms; `None` if the wait timed out.
     pub waited_ms: Option<u64>,
-    /// Attempts that were billed.
+    /// Attempts (tries and retries) charged to the quota for this wait.
     pub attempts: u32,
 }
 
 type Costs = HashMap<IdentityId, CostsByPrefix>;
 
-/// The costs of the waits of the last one to two hours, by identity, key prefix and retry settings.
+/// The quota usage of acquires that waited in the last one to two hours, by tenant identity, key
+/// prefix and retry settings.
 pub struct RetryCosts(Mutex<Periods>);
 
 struct Periods {

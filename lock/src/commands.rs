@@ -94,9 +94,10 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
     Ok(Outcome::Done)
 }
 
-/// Removes a leaving member and its deduplication record. Its late operations are ignored.
+/// Removes a leaving member and its deduplication record, and ignores its later commands.
 ///
-/// Its waits must have ended first: the leader detaches them, and their tickets expire.
+/// The member must have no waiting client requests. The leader first marks them as disconnected, so
+/// that their queue entries expire.
 fn remove_member(t: &mut Transition<'_>, node: NodeId) -> Result<(), Refusal> {
     if t.state.attachments.has_requests_of(node) {
         return Err(Refusal::Member(MemberRefusal::HasWaits));

@@ -89,7 +89,7 @@ pub use model::{
 };
 pub(crate) use model::{client_operation, ids, request};
 
-/// The positive control of the lints above: clippy fails if it does not find them here.
+/// A deliberate use of a forbidden API: clippy fails here if the lints above stop detecting it.
 #[cfg(all(clippy, not(test)))]
 #[expect(clippy::disallowed_types, clippy::disallowed_methods)]
 const _: fn() -> std::time::Instant = std::time::Instant::now;

@@ -222,7 +222,8 @@ impl State {
         Some((token, end_ms - self.now_ms))
     }
 
-    /// Returns `true` if cleanup or grants are pending that no deadline triggers.
+    /// Returns `true` if cleanup or grants are pending that must run without waiting for a
+    /// deadline.
     pub(crate) fn has_follow_ups(&self) -> bool {
         self.locks.first_grantable().is_some()
             || self.attachments.has_stale()
@@ -244,7 +245,8 @@ impl State {
         self.sessions.first_over(self.now_ms).is_some()
     }
 
-    /// Returns a contended lock of the earliest expired or closed session, with its fencing token.
+    /// Returns a lock that others wait for and that the earliest expired or closed session still
+    /// holds, with the grant's fencing token.
     pub(crate) fn contended_of_session(&self) -> Option<(&Resource, u64)> {
         let session = self.sessions.first_over(self.now_ms)?;
         self.locks.contended_of(session)

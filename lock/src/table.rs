@@ -39,9 +39,9 @@ pub struct EntryContext {
 /// before it is removed. All nodes of a cluster must use the same budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApplyBudget {
-    /// The budget of an [`Action::Expire`].
+    /// The units of work allowed in one [`Action::Expire`] entry.
     pub expire: u32,
-    /// The budget of any other command: available once before the command and once during it.
+    /// The units of work allowed in any other entry: once before its command, and once during it.
     pub command: u32,
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct Transition<'a> {
     pub(crate) state: &'a mut State,
     pub(crate) log_index: u64,
     pub(crate) events: &'a mut Vec<Event>,
-    /// Removals, grants and detachments that the entry may still make.
+    /// The units of work (expiries, grants and disconnects) that this log entry may still perform.
     pub(crate) budget: u32,
     /// Shared grants exempt from the budget, so that one release can wake all readers of a typical
     /// queue.
@@ -43,7 +43,7 @@ impl Transition<'_> {
         self.spend_keys(1);
     }
 
-    /// Deducts the budget for changing a claim with `count` keys.
+    /// Deducts the cost of changing a grant or a wait on `count` keys from the entry's work budget.
     fn spend_keys(&mut self, count: u32) {
         self.budget = self.budget.saturating_sub(count);
     }
@@ -74,7 +74,7 @@ impl Transition<'_> {
         node_records.admit(self.log_index, operation, state.now_ms, detach)
     }
 
-    /// Charges the unpaid part of an acquire's total `attempts`.
+    /// Charges an acquire's total `attempts` to the quota, minus those already charged.
     pub(crate) fn charge(&mut self, bill: Bill, attempts: u32) {
         let (due, wall_ms) = (attempts.saturating_sub(bill.paid), self.state.wall_ms);
         self.state.accounts.charge(bill.licence, due, wall_ms);

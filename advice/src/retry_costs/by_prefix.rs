@@ -10,7 +10,7 @@ const SETTINGS_MAX: usize = 16;
 /// Waits with equal settings, for locks with a common key prefix.
 struct Row {
     settings: RetrySettings,
-    /// Length of the prefix that all these keys share with the key in `cost`.
+    /// Length in bytes of the row's common key prefix, which is a prefix of `cost.key`.
     prefix_bytes: usize,
     cost: Cost,
 }

@@ -41,7 +41,7 @@ pub struct Cost {
     pub waits: u64,
     /// Waits that timed out.
     pub refused: u64,
-    /// Attempts that these requests were charged.
+    /// Attempts (tries and retries) charged to the quota for these requests.
     pub attempts: u64,
     /// Attempts that would have been billed with [`RetrySettings::advised`].
     pub advised_attempts: u64,

@@ -17,8 +17,8 @@ use crate::state::accounts::Caller;
 use crate::state::dedup::record::{Answer, Lookup, RequestSlot};
 use crate::transition::Transition;
 
-/// Runs a new acquire, or a resumed one that has made `progress`. A resumed acquire joins the end
-/// of the queue for the rest of its window, and is charged as if it had never been interrupted.
+/// Runs an acquire. For one that resumes an interrupted wait, `progress` has the time and the quota
+/// already used: it rejoins the queue at the tail, and is charged as one uninterrupted wait.
 pub(super) fn run(
     t: &mut Transition<'_>,
     operation: OpId,

@@ -7,10 +7,10 @@ use crate::outcome::{Limit, Outcome, Refusal};
 use crate::state::locks::waiter::Waiter;
 use crate::transition::Transition;
 
-/// Attaches the request to the wait of its holder. If every client had disconnected, the waiter is
-/// back at its old position, and is granted at once if the lock is free.
+/// Adds an acquire request to the queue entry that its holder id already has. An entry whose
+/// clients had all disconnected keeps its position, and is granted at once if the lock is free.
 ///
-/// A new request replaces the lease and the window of the wait. A retry changes neither.
+/// A new request replaces the entry's lease length and timeout. A retry changes neither.
 pub(super) fn attach(
     t: &mut Transition<'_>,
     request: &Request<'_>,
@@ -69,7 +69,7 @@ pub(super) fn attach(
     Ok(Outcome::Queued)
 }
 
-/// Replaces a waiter's lease, window and retries with a new request's. Keeps its attempt count.
+/// Gives a queue entry the lease, timeout and retry count of a new request. Keeps its quota usage.
 fn renew(waiter: &mut Waiter, acquire: &Acquire, now_ms: u64) {
     waiter.polled = waiter.polls(now_ms);
     waiter.window_ms = (now_ms - waiter.joined_ms) + acquire.window_ms;

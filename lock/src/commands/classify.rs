@@ -10,7 +10,7 @@ use crate::state::locks::lock::Lock;
 pub(super) enum Case {
     /// The uuid holds the lock. `downgrades` is true if it changes from exclusive to shared.
     AlreadyHolds { granted: Granted, downgrades: bool },
-    /// The uuid waits for the lock with the same claim.
+    /// The holder id is already queued for the lock, with the same mode, keys and session.
     AlreadyWaits,
     /// Every key can be granted now.
     Free,

@@ -3,7 +3,7 @@
 use crate::ids::NodeId;
 use crate::transition::Transition;
 
-/// Detaches the node's requests in constant time: the waiters are updated lazily.
+/// Marks a node's waiting requests as disconnected in constant time. Queues are updated lazily.
 pub(super) fn run(t: &mut Transition<'_>, node: NodeId, incarnation: u64) {
     let state = &mut *t.state;
     let Some(record) = state.node_records.get(node) else {

@@ -4,7 +4,8 @@ use crate::command::Attachment;
 use crate::limits::ATTACHMENTS_PER_WAITER_MAX;
 use crate::transition::Transition;
 
-/// Reattaches the request, unless its client has disconnected or its wait has finished.
+/// Reconnects a request to its queue entry after its node was wrongly considered dead, unless the
+/// client has disconnected or the wait has finished.
 pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
     // 1. Find the detached request. There is none if the wait ended, or if the client
     //    disconnected after its node sent this command.

@@ -79,7 +79,7 @@ impl Request<'_> {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Progress {
     pub(super) waited_ms: u64,
-    /// Attempts charged so far: at least 1 for a resumed acquire.
+    /// Quota attempts charged so far: at least 1 for a resumed acquire.
     pub(super) attempts: u32,
 }
 

@@ -37,7 +37,7 @@ impl Lock {
         matches!(self.grants, Grants::None | Grants::One(_)) && !self.queue.has_options()
     }
 
-    /// Returns the parts of [`PlainLock`].
+    /// Returns the grant and the waiters to store in the layout of cluster version 1.
     pub(super) fn plain(&self) -> (Option<&Grant>, Vec<&Waiter>) {
         let grant = match &self.grants {
             Grants::One(grant) => Some(grant),

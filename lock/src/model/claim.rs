@@ -176,8 +176,8 @@ impl Claim {
     }
 }
 
-/// The part of a [`Claim`] that a waiter or a grant retains. A single key is implied by the lock
-/// that stores it, and descriptions have their own store.
+/// The acquire options that are stored with a queue entry or a grant: a subset of [`Claim`]. A
+/// single key and the owner label and metadata are stored elsewhere.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClaimOptions {
     /// The lock mode. Changes only on a downgrade or when the semaphore's limit is changed.

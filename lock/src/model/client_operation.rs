@@ -15,8 +15,8 @@ pub struct ClientOperation {
     /// The operations that the client has acknowledged or abandoned. They are never applied again,
     /// and their outcomes are deleted.
     pub settled: Settled,
-    /// The node's applied cluster time when it received the request, in ms. Set only if the request
-    /// may register a new client.
+    /// The cluster time that the receiving node had applied when the request arrived, in ms. Set
+    /// only if the request may register a new client; a request that is too old cannot.
     pub opened_ms: Option<u64>,
     /// True if this is the client's last operation.
     pub closes: bool,

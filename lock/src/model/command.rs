@@ -76,14 +76,14 @@ pub enum Action {
     Release(Release),
     /// Cleans up an acquire whose client disconnected before the response was sent.
     Abandon(Attachment),
-    /// Reattaches a request that is still connected after its node was wrongly considered dead.
+    /// Reconnects a waiting request to its queue entry after its node was wrongly considered dead.
     Reattach(Attachment),
-    /// Detaches the waiting requests of a node that the leader can no longer reach.
+    /// Marks the waiting requests of an unreachable node as disconnected, so they get no grants.
     DetachNode {
         /// The unresponsive node.
         node: NodeId,
-        /// The node's newest incarnation that the leader has seen. A newer incarnation is
-        /// unaffected.
+        /// The node's latest start count that the leader has seen. Requests that the node received
+        /// after a later restart are unaffected.
         incarnation: u64,
     },
     /// Removes expired leases, waits and records. Also carries cluster time into the log.
@@ -131,7 +131,8 @@ pub enum Action {
         /// The API key to delete.
         key: KeyId,
     },
-    /// Requeues a wait, at the tail, whose ticket expired while its node was unreachable.
+    /// Puts an acquire back in the queue, at the tail, after its queue entry expired because its
+    /// node was unreachable.
     Resume(Resume),
     /// Adds a joining node under a new, never used node id.
     AddMember(AddMember),
@@ -228,8 +229,8 @@ pub struct Acquire {
     pub retry_attempts: u32,
     /// The maximum wait in ms, up to [`crate::limits::WINDOW_MS_MAX`]; 0 does not wait.
     pub window_ms: u64,
-    /// True if the client requires strict FIFO order: shared requests then cannot overtake in this
-    /// queue.
+    /// True if the client requires strict FIFO order: shared (read) requests then cannot overtake
+    /// earlier waiters in this lock's queue.
     pub fifo: bool,
     /// Identifies retries of this request; `None` disables deduplication.
     pub idempotency: Option<Idempotency>,
@@ -238,11 +239,11 @@ pub struct Acquire {
 /// A request to resume an interrupted wait.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resume {
-    /// The original request, with its full window and all its retries.
+    /// The interrupted acquire, with its full wait timeout and retry count.
     pub acquire: Acquire,
-    /// The elapsed part of the window, in ms.
+    /// The time already spent waiting, in ms.
     pub waited_ms: u64,
-    /// The attempts charged so far: at least 1 for each key.
+    /// The quota attempts charged before the interruption: at least 1 for each key.
     pub attempts: u32,
 }
 
@@ -296,7 +297,7 @@ pub struct EvictWaiter {
     pub caller: Option<KeyId>,
     /// The lock.
     pub resource: Resource,
-    /// The ticket of the waiter.
+    /// The ticket (unique queue sequence number) of the waiter to remove.
     pub ticket: u64,
 }
 

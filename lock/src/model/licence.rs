@@ -44,18 +44,18 @@ impl LicenceStatus {
 pub struct PastPeriod {
     /// The start of the period, in ms since 1970.
     pub start_ms: u64,
-    /// The attempts charged in the period.
+    /// The quota used in the period, in acquire attempts.
     pub used: u64,
 }
 
-/// Attempts charged to a licence.
+/// The quota usage of a licence, counted in acquire attempts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     /// The start of the current period, in ms since 1970.
     pub start_ms: u64,
     /// The end of the current period, in ms since 1970; `None` if it is unlimited.
     pub end_ms: Option<u64>,
-    /// Attempts charged since `start_ms`.
+    /// The quota used since `start_ms`, in acquire attempts.
     pub used: u64,
     /// Earlier periods with usage, oldest first: the newest [`PAST_PERIODS_MAX`].
     pub past: Vec<PastPeriod>,

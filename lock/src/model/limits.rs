@@ -21,7 +21,7 @@ pub const WINDOW_MS_MAX: u64 = 600_000;
 pub const RETRY_STEP_MS_MAX: u64 = 60_000;
 /// Maximum retries of one acquire.
 pub const RETRY_ATTEMPTS_MAX: u32 = 1000;
-/// Time for which a waiter keeps its ticket after its last client disconnects, in ms.
+/// Time for which a waiter keeps its queue position after its last client disconnects, in ms.
 pub const DETACHED_MS: u64 = 3_000;
 /// Retention of an idempotency key after its response, in ms.
 pub const IDEMPOTENCY_MS: u64 = 60_000;
@@ -45,8 +45,8 @@ pub const CLIENT_OPERATIONS_MAX: usize = 1_024;
 pub const CLIENT_WAITS_MAX: usize = 8_192;
 /// Maximum stored operations of all clients.
 pub const CLIENT_OPERATIONS_IN_ALL_MAX: usize = 4_194_304;
-/// Gap between log entries, in ms, above which the log counts as idle. Idle time does not add to a
-/// request's age. While leases exist, there is an entry at least every 1.25 s.
+/// Gap between log entries, in ms, above which the cluster counts as idle. Idle time does not count
+/// towards [`CLIENT_OPENING_MS`]. While leases exist, there is an entry at least every 1.25 s.
 pub const LOG_GAP_MS: u64 = 3_000;
 /// Maximum unanswered operations per node.
 pub const OPEN_OPERATIONS_MAX: u64 = 65_536;
@@ -69,9 +69,9 @@ pub const PERMITS_MAX: u32 = 1_000_000;
 /// Retention of a semaphore limit set with [`crate::command::Action::SetLimit`] after its last use,
 /// in ms.
 pub const PINNED_LIMIT_MS: u64 = 86_400_000;
-/// Maximum pinned semaphore limits in total.
+/// Maximum semaphore limit overrides (set by an administrative request) in total.
 pub const PINNED_LIMITS_MAX: usize = 131_072;
-/// Maximum pinned semaphore limits per identity.
+/// Maximum semaphore limit overrides (set by an administrative request) per tenant identity.
 pub const PINNED_LIMITS_PER_IDENTITY_MAX: usize = 16_384;
 /// Maximum holders of a shared lock or semaphore. Further requests wait even if permits are free.
 /// This bounds the work when all holders expire at once.
@@ -119,11 +119,11 @@ pub const AUDIT_TEXT_BYTES_MAX: usize = 512;
 pub const OWNER_BYTES_MAX: usize = 128;
 /// Maximum bytes in the metadata of a holder or a waiter.
 pub const METADATA_BYTES_MAX: usize = 1_024;
-/// Memory overhead counted for each description in addition to its text, in bytes.
+/// Bytes of memory overhead counted for each holder's or waiter's owner label and metadata.
 pub const DESCRIPTION_OVERHEAD_BYTES: usize = 128;
-/// Maximum bytes in all descriptions: 256 MiB.
+/// Maximum bytes in the owner labels and metadata of all holders and waiters: 256 MiB.
 pub const DESCRIPTION_BYTES_MAX: usize = 256 << 20;
-/// Maximum bytes in the descriptions of one identity: 64 MiB.
+/// Maximum bytes in the owner labels and metadata of one tenant identity: 64 MiB.
 pub const DESCRIPTION_BYTES_PER_IDENTITY_MAX: usize = 64 << 20;
 /// Maximum bytes in the reason of a forced release.
 pub const REASON_BYTES_MAX: usize = 256;
@@ -137,20 +137,21 @@ pub const FORCED_RELEASES_PER_IDENTITY_MAX: usize = 4_096;
 pub const FORCED_RELEASES_PER_LOCK_MAX: usize = 16;
 /// Maximum cluster members. Each node must have capacity for their connections.
 pub const MEMBERS_MAX: usize = 64;
-/// Maximum increase of a node's incarnation or `answered_below` by one operation. Without it, one
-/// forged operation could make all later operations of that node stale.
+/// Maximum amount by which one command may raise a node's start count or its acknowledged sequence
+/// number. Otherwise one forged command could make all later ones from that node look outdated.
 pub const NODE_STEP_MAX: u64 = 1 << 32;
 /// The highest fencing token: 2^53 - 1, the largest exact integer in JavaScript.
 pub const FENCING_TOKEN_MAX: u64 = (1 << 53) - 1;
-/// Maximum removals, grants and detachments per [`crate::command::Action::Expire`]. Limits the
-/// delay for other commands to a few milliseconds.
+/// Maximum units of work (an expiry, a grant or a disconnect) in one
+/// [`crate::command::Action::Expire`] entry. Limits the delay for other commands to a few ms.
 pub const EXPIRE_BUDGET: u32 = 1_000;
-/// Budget cost of responding to a waiting request, which is far more work than the table change.
-/// With 3, the 20,000 waits of a deleted key raised other clients' p99 to 100 ms on two CPU cores.
-/// With 11 it stays below 50 ms, and the last response takes 2.3 s.
+/// Units of a log entry's work budget that one response to a waiting request uses. With 3,
+/// cancelling 20,000 waits raised other clients' p99 latency to 100 ms on two CPU cores. With 11 it
+/// stays below 50 ms, and the last response takes 2.3 s.
 pub const ANSWER_COST: u32 = 11;
-/// Maximum removals, grants and detachments for any other command, allowed once before the command
-/// and once during it. A batch then costs no more than one [`crate::command::Action::Expire`].
+/// Maximum units of work (an expiry, a grant or a disconnect) in a log entry other than
+/// [`crate::command::Action::Expire`], allowed once before its command and once during it. A batch
+/// of entries then costs no more than one `Expire`.
 ///
 /// The command itself may also grant a shared lock to twice as many waiters.
 pub const COMMAND_BUDGET: u32 = 16;

@@ -27,7 +27,7 @@ pub struct AcquireParams {
     pub since_ms: u64,
     /// The lease in ms; 0 for a session lock.
     pub lease_ms: u32,
-    /// The wait window in ms, across all requests of the waiter.
+    /// The maximum wait in ms, from joining the queue to the timeout of the newest request.
     pub window_ms: u32,
     /// The number of retries that a polling client would make during the wait.
     pub retry_attempts: u32,
@@ -37,8 +37,8 @@ pub struct AcquireParams {
     pub is_shared: bool,
     /// True for a multi-key request.
     pub is_several: bool,
-    /// A hash of the owner label, or else of the uuid, which identifies retries. Not comparable
-    /// between nodes.
+    /// A hash of the owner label (or of the holder id if there is none), used to recognise a
+    /// client's retries. Not comparable between nodes.
     pub caller: u32,
 }
 
@@ -58,7 +58,7 @@ impl LockEvent {
 /// The kind of a [`LockEvent`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LockChange {
-    /// The lock was granted. Has the fencing token, and the ticket if the request waited.
+    /// The lock was granted. Contains the fencing token, and the queue ticket if the client waited.
     Granted(u64, Option<u64>),
     /// The grant with this fencing token was released by its client, or because the client
     /// disconnected before it got the response.
@@ -67,9 +67,9 @@ pub enum LockChange {
     Expired(u64),
     /// The grant with this fencing token was force-released.
     ForceReleased(u64),
-    /// A client waits for the lock, with this ticket.
+    /// A client joined the wait queue. Contains its ticket (queue sequence number).
     Queued(u64),
-    /// The wait with this ticket has ended without the lock.
+    /// The waiter with this queue ticket left the queue without getting the lock.
     WaitEnded(u64, WaitEnd),
     /// The lease of the grant with this fencing token was extended.
     Extended(u64),

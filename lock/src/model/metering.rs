@@ -18,7 +18,7 @@ impl Bill {
         self.key_count * (1 + retries)
     }
 
-    /// Returns the attempts that were paid beyond the first try.
+    /// Returns the quota attempts already charged for retries, which excludes the first try.
     pub(crate) fn credit(self) -> u32 {
         self.paid.saturating_sub(self.key_count)
     }

@@ -83,7 +83,7 @@ macro_rules! name {
 }
 
 name!(
-    /// The owner of locks: `[A-Za-z0-9_-]{1,64}`.
+    /// The id of a tenant, which has its own namespace of locks: `[A-Za-z0-9_-]{1,64}`.
     IdentityId,
     Identity,
     |text| (1..=IDENTITY_BYTES_MAX).contains(&text.len())

@@ -73,7 +73,7 @@ pub enum Outcome {
 /// A successful acquire.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Granted {
-    /// The holder's uuid. A retry without a uuid gets the uuid of the original request.
+    /// The holder id (`uuid` in the API). If the server generated it, retries get the same id.
     pub holder: Holder,
     /// The fencing token, higher than all earlier tokens.
     pub fencing_token: u64,
@@ -112,14 +112,15 @@ pub enum Refusal {
     LimitReached(Limit),
     /// The idempotency key or sequence number was already used for a different request.
     IdempotencyMismatch,
-    /// The client is unknown or has expired. This request was not applied, but an earlier attempt
-    /// may have been.
+    /// The client's deduplication record is missing or has expired. This request was not applied,
+    /// but an earlier transmission of it may have been.
     ClientExpired,
     /// Not applied: the client has acknowledged or abandoned this operation, or has closed.
     OperationStale,
-    /// The request is a retry, and its grant has expired or was released.
+    /// The request duplicates a successful one, but that grant has since expired or been released.
     GrantEnded {
-        /// The attempts charged to the original request; 0 for an extend.
+        /// The quota attempts charged when the acquire first succeeded; 0 if the duplicate request
+        /// is an extend, which is free.
         attempts: u32,
     },
     /// The licence has expired or was revoked.
@@ -141,7 +142,7 @@ pub enum Refusal {
     KeyRevoked {
         /// The reason why the API key is invalid.
         reason: RevokeReason,
-        /// The attempts billed for the wait.
+        /// The attempts (tries and retries) charged to the quota for the wait.
         attempts: u32,
     },
     /// The membership or version change was refused.
@@ -161,7 +162,7 @@ pub enum Refusal {
     /// The grant to force-release no longer exists. The lock's current grant has this fencing
     /// token.
     TokenMismatch(u64),
-    /// No waiter has this ticket.
+    /// No waiter in the lock's queue has the requested ticket (queue sequence number).
     WaiterNotFound,
     /// The request treats a lock as a semaphore, or a semaphore as a lock.
     KindMismatch,
@@ -169,7 +170,8 @@ pub enum Refusal {
     LimitMismatch {
         /// The semaphore's limit.
         limit: u32,
-        /// The attempts billed if the request was already waiting when the limit was lowered.
+        /// The quota attempts charged, if the request was already waiting when the limit was
+        /// lowered.
         attempts: u32,
     },
     /// The uuid already holds or waits for the lock with a different mode, session or key set.
@@ -179,7 +181,8 @@ pub enum Refusal {
     WouldDeadlock,
     /// The session does not exist, has expired or was closed.
     SessionNotFound {
-        /// The attempts billed for the wait, if the session expired or was closed during one.
+        /// The quota attempts charged, if the session expired or was closed while the request was
+        /// waiting.
         attempts: u32,
     },
     /// The lock lasts as long as its session: it has no lease to extend.
@@ -248,7 +251,7 @@ pub enum HeldReason {
     ReleasedWhileWaiting,
     /// The client was disconnected for longer than [`crate::limits::DETACHED_MS`].
     Detached,
-    /// The waiter was evicted.
+    /// The waiter was removed from the queue by an operator or with the `force` permission.
     Evicted,
 }
 
@@ -305,7 +308,7 @@ pub enum Limit {
     PinnedLimits,
 }
 
-/// An effect of an entry on a request other than its own.
+/// An effect of a log entry on an earlier acquire request that is still waiting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// The wait of a request ended.
@@ -317,7 +320,8 @@ pub enum Event {
         /// The result of the wait: a grant or a refusal.
         outcome: Outcome,
     },
-    /// A request was detached because its node was considered dead. The wait continues.
+    /// A waiting request was marked as disconnected because its node was considered dead. Its queue
+    /// entry remains for now.
     Detached {
         /// The id of the acquire.
         operation: OpId,

@@ -114,7 +114,7 @@ impl DedupId {
         }
     }
 
-    /// Returns the id under which a waiter or a grant refers to the request.
+    /// Returns the deduplication key that a queue entry or a grant stores for this request.
     pub(crate) fn request(&self) -> RequestId {
         match self {
             Self::Text(id) => RequestId::Key(id.key.clone()),

@@ -47,7 +47,7 @@ pub struct Session {
     /// Cluster time at which its client closed it.
     pub(crate) closed_ms: Option<u64>,
     pub(crate) description: Description,
-    /// True if keep-alives are refused: see [`Session::restored`].
+    /// True if the session was restored from a backup, so that keep-alives are refused.
     pub(crate) runs_out: bool,
 }
 

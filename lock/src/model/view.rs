@@ -77,7 +77,8 @@ pub struct LockView {
     pub holders: u64,
     /// The permits of a semaphore that are held; 0 for a lock.
     pub permits: u64,
-    /// The lowest valid fencing token of a shared lock; `None` for other modes.
+    /// For a shared lock, the first fencing token issued since the lock was last free: lower tokens
+    /// are stale. `None` for other modes.
     pub fence_from: Option<u64>,
     /// The number of waiters with a connected client.
     pub waiting: u64,

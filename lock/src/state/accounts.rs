@@ -162,8 +162,8 @@ impl Accounts {
         }
     }
 
-    /// Charges attempts to the period of `wall_ms`. Never fails: an admitted wait may exceed the
-    /// quota.
+    /// Adds `attempts` to a licence's quota usage for the period that contains `wall_ms`. Never
+    /// fails: a request that is already waiting may exceed the quota.
     pub(crate) fn charge(&mut self, id: LicenceId, attempts: u32, wall_ms: u64) {
         if attempts == 0 {
             return;

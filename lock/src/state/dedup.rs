@@ -131,8 +131,9 @@ impl Requests {
         }
     }
 
-    /// Lets the acquires of an undelivered, released grant run again. The first is credited with
-    /// the attempts already charged. Records that belong to other grants are unchanged.
+    /// Resets the deduplication records of a grant that was released before its client received it,
+    /// so that retries acquire the lock again. The first record keeps the quota already charged as
+    /// a credit. Records of other grants are unchanged.
     pub(crate) fn free<'a>(
         &mut self,
         resource: &Resource,
@@ -185,7 +186,7 @@ impl Requests {
         keys.chain(clients)
     }
 
-    /// The resource and the holder that an acquire of `resource` waits for.
+    /// Returns the lock and the holder id of an acquire that is still waiting.
     pub(crate) fn open(&self, resource: &Resource, id: &RequestId) -> Option<(&Resource, &Holder)> {
         match At::of(resource, id) {
             At::Key(id) => self.keys.records().get(&id)?.request.open(),

@@ -236,7 +236,8 @@ impl Locks {
         removed
     }
 
-    /// Sets a lease's expiry, and disables release on disconnect: the holder is evidently active.
+    /// Sets a lease's expiry. An extension proves that the client received the grant, so a
+    /// disconnect of the acquire request no longer releases the lock.
     pub(crate) fn extend(
         &mut self,
         resource: &Resource,
@@ -381,19 +382,19 @@ impl Locks {
         Some(resource)
     }
 
-    /// Returns a contended lock of this session, with its fencing token.
+    /// Returns a lock that this session holds and others wait for, with the grant's fencing token.
     pub(crate) fn contended_of(&self, session: SessionId) -> Option<(&Resource, u64)> {
         let held = self.index.with_session.range((session, 0)..).next();
         let ((of, token), resource) = held?;
         (*of == session).then_some((resource, *token))
     }
 
-    /// The first expired wait or lease that a waiting client depends on.
+    /// Returns the first timed-out wait, or expired lease of a lock that has connected waiters.
     pub(crate) fn due_contended(&self, now_ms: u64) -> Option<Due> {
         self.index.due_contended(now_ms)
     }
 
-    /// Returns the first expired ticket or lease that no waiting client depends on.
+    /// Returns the first expired disconnected waiter, or expired lease that nobody waits for.
     pub(crate) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
         self.index.due_uncontended(now_ms)
     }

@@ -38,8 +38,8 @@ impl Shares {
         self.of_identity.get(identity).copied().unwrap_or(0)
     }
 
-    /// Returns `true` if an identity uses at least as much as remains free of the capacity `most`.
-    /// One identity can thus take at most half, and none can starve the others (Choudhury and Hahne
+    /// Returns `true` if a tenant's usage is at least the unused part of the total capacity `most`.
+    /// One tenant can thus take at most half, and none can starve the others (Choudhury and Hahne
     /// 1998, "Dynamic queue length thresholds for shared-memory packet switches").
     pub(super) fn is_used_up(&self, identity: &IdentityId, most: usize) -> bool {
         self.all >= most / 2 && self.own(identity) >= most.saturating_sub(self.all)

@@ -81,7 +81,7 @@ impl LockTable {
         self.state.locks.next_token()
     }
 
-    /// Returns the remaining hold-off after a restore, in ms; 0 if locks are being granted.
+    /// Returns the time until grants resume after a restore, in ms; 0 if they are not paused.
     pub fn hold_off_ms(&self) -> u64 {
         self.state.hold_off.left_ms(self.now_ms())
     }

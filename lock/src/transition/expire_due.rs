@@ -51,7 +51,7 @@ impl Transition<'_> {
         self.expire_due_grants(resource);
     }
 
-    /// Like [`Self::expire_due_holder`], for the wait of one request.
+    /// Applies overdue expiries to the queue entry of one request, and to the grants of its lock.
     pub(crate) fn expire_due_request(&mut self, resource: &Resource, operation: OpId) {
         if !self.state.is_behind() {
             return;

@@ -59,8 +59,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Grants each of these keys to its next waiter, regardless of the budget: a request whose
-    /// window ends before the next entry would be refused a free lock.
+    /// Grants each key to its next waiter, even if the log entry's work budget is used up.
+    /// Otherwise a request that times out before the next entry would be refused a free lock.
     fn grant_each(&mut self, lead: &Resource, keys: &KeySet) {
         let locks = &self.state.locks;
         let next = lead.each(Some(keys)).filter_map(|resource| {
@@ -141,8 +141,8 @@ impl Transition<'_> {
         answer
     }
 
-    /// Grants a lock to a waiter that is not queued and has paid its first attempt. `ticket` is its
-    /// former queue ticket, if any.
+    /// Grants a lock to a client that has left the queue or never joined it, and whose first try is
+    /// already charged to the quota. `ticket` is its former queue ticket, if any.
     pub(crate) fn grant(
         &mut self,
         resource: &Resource,

@@ -60,8 +60,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Ends a wait whose window has passed or whose ticket has expired, whichever came first,
-    /// unless an API key was refused before that. Returns whether the wait was removed.
+    /// Removes a waiter that timed out or stayed disconnected for too long, unless one of its API
+    /// keys became invalid earlier. Returns `true` if it was removed.
     fn end_if_due(&mut self, resource: &Resource, ticket: u64) -> bool {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return true;
@@ -122,7 +122,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Refuses a detached request that cannot return. The wait continues without it.
+    /// Refuses a disconnected request that was evicted from its queue entry. The entry remains.
     fn refuse_displaced(&mut self, resource: &Resource, ticket: u64, operation: OpId) {
         let waiter = self.state.locks.waiter(resource, ticket);
         let attempts = waiter.map_or(1, |waiter| waiter.attempts(self.now_ms()));

@@ -13,7 +13,7 @@ use crate::state::locks::waiter::{Waiter, WaitingRequest};
 use crate::state::sessions::SessionClaim;
 
 impl Transition<'_> {
-    /// Forgets the forced releases of a uuid that acquires the same locks again.
+    /// Deletes the forced-release records of a holder id that acquires the same locks again.
     pub(super) fn forget_forced_releases(&mut self, resource: &Resource, waiter: &Waiter) {
         if !self.state.forced_releases.records().is_empty() {
             for resource in resource.each(waiter.keys()) {
@@ -67,7 +67,7 @@ impl Transition<'_> {
         Some(waiter)
     }
 
-    /// Attaches a request to a waiter, which keeps its ticket from then on.
+    /// Adds a connected request to a queue entry, which cancels the entry's removal for disconnect.
     pub(crate) fn attach_request(
         &mut self,
         resource: &Resource,
@@ -85,11 +85,11 @@ impl Transition<'_> {
         });
     }
 
-    /// Detaches a request from its waiter. If it was the last one, the ticket expires at
-    /// `expires_ms`.
+    /// Marks a waiting request as disconnected. If its queue entry has no connected request left,
+    /// the entry expires at `expires_ms`.
     ///
     /// With `may_return` the request can reattach, as its node may only be partitioned. Returns the
-    /// request that is evicted if there are too many.
+    /// oldest disconnected request if the entry has too many and evicts it.
     pub(crate) fn detach(
         &mut self,
         operation: OpId,

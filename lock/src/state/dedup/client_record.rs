@@ -171,14 +171,15 @@ impl ClientRecord {
         }
     }
 
-    /// Credits the attempts of an undelivered grant, so that a retry is not charged again.
+    /// Records the quota charged for a grant that the client never received, so a retry is not
+    /// charged twice.
     pub(super) fn give_credit(&mut self, sequence: u64, attempts: u32) {
         if let Some(kept) = self.operation_mut(sequence) {
             kept.state = RequestState::Paid { attempts };
         }
     }
 
-    /// Shares the identity's text instead of keeping copies.
+    /// Replaces copies of the tenant identity string with one shared allocation, to save memory.
     pub(crate) fn share_identity(&mut self, identity: &IdentityId) {
         if self.waits() {
             for (_, kept) in Arc::make_mut(&mut self.operations) {

@@ -29,8 +29,8 @@ pub(crate) struct LogGap {
 }
 
 impl LogGap {
-    /// Returns the latest possible arrival time of a request. Its node's stamp does not advance
-    /// while the log has no entries.
+    /// Returns the latest cluster time at which a request stamped `stamped_ms` can have arrived. A
+    /// node's cluster time stands still while the log is idle, so the stamp may be too early.
     fn arrival_ms(self, stamped_ms: u64) -> u64 {
         if stamped_ms == self.from_ms {
             self.until_ms.max(stamped_ms)
@@ -218,7 +218,7 @@ impl Clients {
         self.change(client, |record| record.remove(sequence, now_ms));
     }
 
-    /// Returns the attempts charged to an acquire, if it was granted with this token.
+    /// Returns the quota attempts charged to an acquire, if it was granted with this fencing token.
     pub(super) fn granted_with(
         &self,
         client: &ClientKey,
@@ -229,7 +229,8 @@ impl Clients {
         record.operation(sequence)?.granted_with(token)
     }
 
-    /// Credits the attempts of an undelivered grant, so that a retry is not charged again.
+    /// Records the quota charged for a grant that the client never received, so a retry is not
+    /// charged twice.
     pub(super) fn give_credit(&mut self, client: &ClientKey, sequence: u64, attempts: u32) {
         self.change(client, |record| record.give_credit(sequence, attempts));
     }

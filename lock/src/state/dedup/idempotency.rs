@@ -169,12 +169,13 @@ impl IdempotencyRecords {
         self.changed.insert(id.clone());
     }
 
-    /// Returns the attempts charged to an acquire, if it was granted with this token.
+    /// Returns the quota attempts charged to an acquire, if it was granted with this fencing token.
     pub(super) fn granted_with(&self, id: &DedupId, token: u64) -> Option<u32> {
         self.records.get(id)?.request.granted_with(token)
     }
 
-    /// Credits the attempts of an undelivered grant, so that a retry is not charged again.
+    /// Records the quota charged for a grant that the client never received, so a retry is not
+    /// charged twice.
     pub(super) fn give_credit(&mut self, id: &DedupId, attempts: u32, now_ms: u64) {
         self.change(id, RequestState::Paid { attempts }, now_ms);
     }
@@ -206,7 +207,7 @@ impl IdempotencyRecords {
         Index::of(&self.records) == self.index
     }
 
-    /// Checks that each record fits the operation that it answers.
+    /// Checks that each stored response has the right type for its operation.
     pub(crate) fn check(&self) -> Result<(), String> {
         ensure!(
             self.records.len() <= IDEMPOTENCY_KEYS_MAX,

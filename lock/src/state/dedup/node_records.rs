@@ -23,8 +23,8 @@ pub struct NodeRecord {
     /// The low-water mark, at least 1. Lower sequence numbers were answered: their decisions are
     /// deleted, and late duplicates are ignored.
     answered_below: u64,
-    /// The number of times that all of the node's waiting requests were detached. Requests of a
-    /// lower generation are detached.
+    /// A counter, incremented each time the node is considered dead or restarts. Waiting requests
+    /// stamped with a lower value count as disconnected.
     generation: u64,
     /// Cluster time at which `generation` was last incremented.
     detached_ms: u64,
@@ -183,12 +183,13 @@ impl NodeRecords {
         self.node_records.get(&node).map(AsRef::as_ref)
     }
 
-    /// The generation of requests that a node attaches now.
+    /// Returns the counter value to stamp on a node's new waiting requests: see `NodeRecord`.
     pub(crate) fn generation(&self, node: NodeId) -> u64 {
         self.get(node).map_or(0, NodeRecord::generation)
     }
 
-    /// Returns `true` if a detached request cannot reattach: its node restarted, or took too long.
+    /// Returns `true` if a disconnected request can no longer return to its queue entry, because
+    /// its node restarted or was unreachable for too long.
     pub(crate) fn is_lost(&self, detached: OpId, now_ms: u64) -> bool {
         self.get(detached.node).is_none_or(|record| {
             let expires_ms = record.detached_ms.saturating_add(DETACHED_MS);
@@ -296,8 +297,8 @@ impl NodeRecords {
         }
     }
 
-    /// Detaches all waiting requests of a node by incrementing its generation. Returns the new
-    /// value.
+    /// Marks all waiting requests of a node as disconnected, by incrementing its generation
+    /// counter. Returns the new value.
     pub(crate) fn detach(&mut self, node: NodeId, now_ms: u64) -> u64 {
         self.change(node, |record| {
             record.generation += 1;
@@ -323,7 +324,8 @@ impl NodeRecords {
         }
     }
 
-    /// Checks that each record keeps the decisions of open operations only.
+    /// Checks that each record stores outcomes only for operations not yet acknowledged by its
+    /// node.
     pub(crate) fn check(&self) -> Result<(), String> {
         ensure!(self.node_records.len() <= MEMBERS_MAX, "too many nodes");
         for (node, record) in self.node_records.iter() {

@@ -33,7 +33,8 @@ pub(super) enum RequestState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Granted {
-        /// The uuid of the original request. A retry without a uuid gets a different generated one.
+        /// The holder id that got the lock. A retry that omits `uuid` must get this id, not a new
+        /// one.
         holder: Holder,
         fencing_token: u64,
         attempts: u32,
@@ -85,7 +86,7 @@ pub(crate) enum Lookup {
 pub(super) enum Found {
     Open(Resource, Holder),
     Answered(Answer),
-    /// The acquire must run again; this many attempts are already paid.
+    /// The acquire must run again. Contains the quota attempts that were already charged for it.
     Paid(u32),
 }
 
@@ -93,12 +94,12 @@ pub(super) enum Found {
 pub(crate) struct RequestSlot {
     pub(super) at: SlotAt,
     pub(super) fingerprint: [u8; 16],
-    /// Attempts that the same acquire was charged for before its grant was released.
+    /// Quota attempts already charged to this acquire, for a grant that its client never received.
     pub(crate) credit: u32,
 }
 
 impl RequestSlot {
-    /// Returns the id under which a waiter or a grant refers to the request.
+    /// Returns the deduplication key that a queue entry or a grant stores for this request.
     pub(crate) fn name(&self) -> RequestId {
         match &self.at {
             SlotAt::Key(id) => id.request(),
@@ -123,7 +124,7 @@ impl DedupRecord {
         self.open().is_some()
     }
 
-    /// The resource and the holder that an open acquire waits for.
+    /// Returns the lock and the holder id, if this is an acquire that is still waiting.
     pub(crate) fn open(&self) -> Option<(&Resource, &Holder)> {
         match &self.state {
             RequestState::Open { resource, holder } => Some((resource, holder)),
@@ -157,7 +158,7 @@ impl DedupRecord {
         }
     }
 
-    /// Returns the attempts charged to an acquire, if it was granted with this token.
+    /// Returns the quota attempts charged to an acquire, if it was granted with this fencing token.
     pub(super) fn granted_with(&self, token: u64) -> Option<u32> {
         match self.state {
             RequestState::Done(Answer::Granted {
@@ -169,7 +170,7 @@ impl DedupRecord {
         }
     }
 
-    /// Shares the identity's text instead of keeping a copy.
+    /// Replaces a copy of the tenant identity string with a shared allocation, to save memory.
     pub(crate) fn share_identity(&mut self, identity: &IdentityId) {
         if let RequestState::Open { resource, .. } = &mut self.state
             && resource.identity == *identity

@@ -14,7 +14,8 @@ use crate::state::dedup::node_records::NodeRecord;
 /// A waiter: its resource and its ticket.
 pub(crate) type Wait = (Resource, u64);
 
-/// The attached requests of one generation of a node, by incarnation and sequence.
+/// The waiting requests that a node added since it was last considered dead (one generation), by
+/// the node's start count and the request's sequence number.
 type Generation = BTreeMap<(u64, u64), Wait>;
 
 /// An index from HTTP requests to their queue entries. A request is attached to its entry while its
@@ -25,16 +26,17 @@ type Generation = BTreeMap<(u64, u64), Wait>;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attachments {
     attached: BTreeMap<(NodeId, u64), Generation>,
-    /// Superseded generations whose waiters have not been updated yet.
+    /// The node and generation of requests that count as disconnected, but whose queue entries have
+    /// not been updated yet.
     stale: BTreeSet<(NodeId, u64)>,
-    /// Detached requests that may reattach.
+    /// Requests whose node was considered dead, and that may still return to their queue entries.
     detached: BTreeMap<OpId, Wait>,
-    /// Attached and detached requests, by the API key they came with.
+    /// All waiting requests, connected or not, by their API key.
     by_key: BTreeMap<(KeyId, OpId), Wait>,
 }
 
 impl Attachments {
-    /// Derives the attachments from the queues and the generations of the nodes.
+    /// Rebuilds the index from the wait queues and the nodes' deduplication records.
     pub(crate) fn of(
         locks: &CowMap<Resource, Arc<Lock>>,
         node_records: &BTreeMap<NodeId, Arc<NodeRecord>>,
@@ -70,7 +72,7 @@ impl Attachments {
         generation.insert((operation.incarnation, operation.sequence), wait);
     }
 
-    /// Detaches a request that may reattach later. Returns its wait.
+    /// Marks a request as disconnected, but allows it to return. Returns its queue entry.
     pub(crate) fn detach(&mut self, operation: OpId) -> Option<Wait> {
         let wait = self.remove_attached(operation)?;
         self.detached.insert(operation, wait.clone());
@@ -108,12 +110,13 @@ impl Attachments {
             .find_map(|(_, generation)| generation.get(&at))
     }
 
-    /// Returns the wait that a request was detached from, if it may still reattach.
+    /// Returns the queue entry of a request whose node was considered dead, if it may still return.
     pub(crate) fn detached(&self, operation: OpId) -> Option<&Wait> {
         self.detached.get(&operation)
     }
 
-    /// Detaches all requests of a node below this generation.
+    /// Marks a node's waiting requests as disconnected if their generation counter is below this
+    /// one.
     pub(crate) fn detach_below(&mut self, node: NodeId, generation: u64) {
         let stale = self.attached.range((node, 0)..(node, generation));
         self.stale.extend(stale.map(|(key, _)| *key));
@@ -123,13 +126,14 @@ impl Attachments {
         !self.stale.is_empty()
     }
 
-    /// Returns the first wait that still lists a request of a superseded generation as attached.
+    /// Returns the first queue entry that still lists a request as connected although its node has
+    /// since been considered dead or restarted.
     pub(crate) fn first_stale(&self) -> Option<&Wait> {
         let generation = self.attached.get(self.stale.first()?)?;
         generation.values().next()
     }
 
-    /// The first wait of a request with this API key.
+    /// Returns the first queue entry that has a request made with this API key.
     pub(crate) fn first_of_key(&self, key: KeyId) -> Option<&Wait> {
         let operation = |number| OpId {
             node: number,

@@ -17,7 +17,8 @@ pub(crate) struct SoleRequest {
     node: NodeId,
     incarnation: u64,
     sequence: NonZeroU64,
-    /// The deduplication ids of the wait's requests, this one first. Reusable after the release.
+    /// The deduplication keys of all requests that waited for this grant, this request's first. If
+    /// a disconnect releases the lock, retries with these keys acquire it again.
     pub(crate) names: WaitNames,
 }
 
@@ -95,7 +96,7 @@ pub(crate) struct Grant {
     /// request has received the grant.
     pub(crate) release_on_disconnect: Option<SoleRequest>,
     pub(crate) fifo: bool,
-    /// The attempts charged to the acquire.
+    /// The attempts (tries and retries) charged to the quota for the acquire.
     pub(crate) attempts: u16,
     /// The remaining lease at the grant or the last extension, in ms.
     pub(crate) length_ms: u32,

@@ -120,7 +120,7 @@ impl Grants {
         self.holders().map_or(0, Holders::permits)
     }
 
-    /// Returns the lowest valid fencing token: see `docs/spec.md`.
+    /// Returns the first fencing token issued since the lock was last free. Lower tokens are stale.
     pub(crate) fn fence_from(&self) -> Option<u64> {
         match self {
             Self::One(grant) => Some(grant.fencing_token),

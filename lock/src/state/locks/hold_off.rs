@@ -19,7 +19,8 @@ pub(crate) struct HoldOff {
 }
 
 impl HoldOff {
-    /// Returns the hold-off of a restored cluster. Keeps the lease history for a later restore.
+    /// Returns the state after a restore: grants are paused for `hold_off_ms`. Keeps the longest
+    /// recent lease lengths, which a later restore needs.
     pub(crate) fn restored(self, now_ms: u64, hold_off_ms: u64) -> Self {
         let longest_ms = self.longest_ms(now_ms).max(hold_off_ms);
         Self {
@@ -53,12 +54,12 @@ impl HoldOff {
         today.max(yesterday)
     }
 
-    /// The remaining hold-off; 0 if there is none.
+    /// Returns the time until grants resume after a restore, in ms; 0 if they are not paused.
     pub(crate) fn left_ms(&self, now_ms: u64) -> u64 {
         self.until_ms.saturating_sub(now_ms)
     }
 
-    /// Refuses a new grant during the hold-off.
+    /// Refuses a new grant while grants are paused after a restore.
     pub(crate) fn check(&self, now_ms: u64) -> Result<(), Refusal> {
         match self.left_ms(now_ms) {
             0 => Ok(()),

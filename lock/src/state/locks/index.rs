@@ -15,9 +15,9 @@ pub(super) struct Index {
     contended: ChunkedMap<Resource>,
     /// The earliest lease of each lock without an attached waiter.
     uncontended: ChunkedMap<Resource>,
-    /// Waiters, by the end of their window and ticket.
+    /// Waiters, ordered by timeout and then by queue ticket.
     waits: ChunkedMap<Resource>,
-    /// Waiters without an attached request, by ticket expiry and ticket.
+    /// Disconnected waiters, ordered by the time at which they lose their queue position.
     tickets: ChunkedMap<Resource>,
     /// Locks that can be granted now, by the ticket of their first attached waiter.
     pub(super) grantable: BTreeMap<u64, Resource>,
@@ -37,7 +37,8 @@ pub(super) struct Index {
 pub(super) struct Counts {
     pub(super) leases: usize,
     pub(super) waiters: usize,
-    /// Waiters whose grant can increase the number of leases.
+    /// The number of shared, semaphore and multi-key waiters. Granting these can add leases,
+    /// whereas other grants only replace one.
     pub(super) sharing: usize,
 }
 
@@ -69,7 +70,7 @@ impl Indexed {
     }
 }
 
-/// The deadlines of one waiter: the end of its window, and the expiry of its ticket.
+/// The deadlines of one waiter: its timeout and, if disconnected, the loss of its queue position.
 pub(super) type WaiterDeadlines = (u64, Option<u64>);
 
 /// A lease or a wait whose deadline has passed.
@@ -77,7 +78,7 @@ pub(super) type WaiterDeadlines = (u64, Option<u64>);
 pub(crate) enum Due {
     /// The lease with this fencing token.
     Lease(Resource, u64),
-    /// The window of the waiter with this ticket, or the ticket itself.
+    /// The waiter with this queue ticket, which timed out or was disconnected for too long.
     Wait(Resource, u64),
 }
 
@@ -238,13 +239,13 @@ impl Index {
         }
     }
 
-    /// The first expired wait or lease that a waiting client depends on.
+    /// Returns the first timed-out wait, or expired lease of a lock that has connected waiters.
     pub(super) fn due_contended(&self, now_ms: u64) -> Option<Due> {
         first_due(&self.waits, now_ms, Due::Wait)
             .or_else(|| first_due(&self.contended, now_ms, Due::Lease))
     }
 
-    /// Returns the first expired ticket or lease that no waiting client depends on.
+    /// Returns the first expired disconnected waiter, or expired lease that nobody waits for.
     pub(super) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
         first_due(&self.tickets, now_ms, Due::Wait)
             .or_else(|| first_due(&self.uncontended, now_ms, Due::Lease))

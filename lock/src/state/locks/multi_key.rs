@@ -71,7 +71,7 @@ impl Locks {
         })
     }
 
-    /// Brings the other copies of a waiter up to date.
+    /// Copies a multi-key waiter's entry to the queues of its other keys.
     pub(super) fn copy_waiter(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.waiter(resource, ticket).cloned() else {
             return;
@@ -83,8 +83,9 @@ impl Locks {
         }
     }
 
-    /// Returns `true` if all copies of each claim on this resource match. Copies compare only with
-    /// the first key's: 64 keys need 127 comparisons instead of 4,096.
+    /// Returns `true` if each multi-key grant or waiter of this lock is stored identically under
+    /// all its keys. Compares only with the first key: 64 keys need 127 comparisons instead of
+    /// 4,096.
     pub(super) fn check_copies(&self, resource: &Resource) -> bool {
         let Some(lock) = self.get(resource) else {
             return false;

@@ -20,7 +20,7 @@ pub struct PinnedLimit {
     pub(crate) until_ms: u64,
 }
 
-/// The pinned limits, including those for semaphores that are not in use.
+/// The semaphore limits that override those in acquire requests, also for unused semaphores.
 #[derive(Debug)]
 pub(crate) struct PinnedLimits {
     records: CowMap<Resource, PinnedLimit>,
@@ -61,7 +61,7 @@ impl PinnedLimits {
         self.records.get(resource)
     }
 
-    /// Returns the table limit that pinning this semaphore's limit would exceed, if any.
+    /// Returns the capacity limit that storing an override for this semaphore would exceed, if any.
     pub(crate) fn limit(&self, resource: &Resource) -> Option<Limit> {
         let identity = &resource.identity;
         let is_full = self.shares.own(identity) >= PINNED_LIMITS_PER_IDENTITY_MAX

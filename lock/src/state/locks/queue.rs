@@ -31,7 +31,7 @@ struct Waiters {
     with_options: usize,
 }
 
-/// The properties of a waiter that decide overtaking.
+/// The properties of a waiter that determine if it may overtake, or be overtaken, in the queue.
 #[derive(Debug, Clone, Copy)]
 struct Kind {
     is_shared: bool,

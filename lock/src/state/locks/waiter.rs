@@ -18,7 +18,8 @@ pub(crate) struct WaitingRequest {
     pub(crate) caller: KeyId,
     /// Cluster time of the entry that first applied `operation`.
     pub(crate) since_ms: u64,
-    /// The generation of its node's requests: see
+    /// The node's generation counter when this request was added. The request counts as
+    /// disconnected once the counter is higher: see
     /// [`crate::state::dedup::node_records::NodeRecord`].
     pub(crate) generation: u64,
     /// The deduplication id, if the client sent one.
@@ -39,9 +40,9 @@ pub(crate) struct Waiter {
     pub(crate) window_ms: u64,
     /// The retries of the newest request.
     pub(crate) retry_attempts: u32,
-    /// Retries billed before the newest request arrived. Its retry settings apply only afterwards.
+    /// Retries charged to the quota for the time before the newest request joined this queue entry.
     pub(crate) polled: u32,
-    /// Attempts that were charged before this wait, and are not charged again.
+    /// Quota attempts that the acquire paid before joining the queue, which are not charged again.
     pub(crate) credit: u32,
     /// The lease of the newest request.
     pub(crate) lease_ms: u64,
@@ -51,9 +52,9 @@ pub(crate) struct Waiter {
     /// Requests whose node was considered dead. They can return with
     /// [`crate::command::Action::Reattach`].
     pub(crate) detached: Vec<WaitingRequest>,
-    /// The expiry of the ticket. Set exactly while no request is attached.
+    /// The cluster time after which a disconnected waiter is removed; `None` while it is connected.
     pub(crate) ticket_expires_ms: Option<u64>,
-    /// The requests that this wait resolves, including detached ones.
+    /// The deduplication keys of this entry's requests, including disconnected ones.
     pub(crate) names: Vec<RequestId>,
     /// `None` if the claim has no options. `format/` stores them apart from the other fields.
     #[serde(skip)]
@@ -122,7 +123,7 @@ impl Waiter {
         self.joined_ms.saturating_add(self.window_ms)
     }
 
-    /// Returns the end of the wait window, and the expiry of the ticket.
+    /// Returns the wait's timeout and, if it is disconnected, the time at which it is removed.
     pub(super) fn deadlines(&self) -> (u64, Option<u64>) {
         (self.ends_ms(), self.ticket_expires_ms)
     }
@@ -132,12 +133,12 @@ impl Waiter {
         self.attached.iter().chain(&self.detached)
     }
 
-    /// The attempts that polling would have taken until `now_ms`.
+    /// Returns the quota attempts to charge up to `now_ms`, as if the client had been polling.
     pub(crate) fn attempts(&self, now_ms: u64) -> u32 {
         self.bill().attempts(self.polls(now_ms))
     }
 
-    /// The retries that polling would have taken until `now_ms`.
+    /// Returns the number of retries that a polling client would have made by `now_ms`.
     pub(crate) fn polls(&self, now_ms: u64) -> u32 {
         let waited_ms = now_ms.saturating_sub(self.joined_ms);
         retries(waited_ms, self.retry_attempts, self.window_ms).max(self.polled)
@@ -153,7 +154,7 @@ impl Waiter {
         self.window_ms = end_ms - self.joined_ms;
     }
 
-    /// The attempts that polling would take for the whole window.
+    /// Returns the quota attempts to charge if the wait lasts until its timeout.
     pub(crate) fn attempts_max(&self) -> u32 {
         self.bill().attempts(self.retry_attempts.max(self.polled))
     }
