@@ -75,7 +75,7 @@ impl Replay {
 
 /// Converts recorded acquires to simulated requests, estimating values that were not observed.
 ///
-/// A client with an unknown hold time gets that of an unrelated client. (Using the previous
+/// A client with an unknown hold time gets an unrelated client's hold time. (Using the previous
 /// holder's would bias the result: a long hold often causes the refusal.) A client that was never
 /// refused copies the retry behaviour of a refused one. A client that succeeded by retrying may
 /// retry up to twice as often as any client was seen to.

@@ -89,7 +89,7 @@ const OPERATOR = "ask the cluster's operator for an active licence";
 const LATER = 'try again later';
 const OTHERWISE: [number, string] = [EXIT.other, "see the nodes' logs for details"];
 
-/** The exit code and hint for each API error code. They match those of the Rust CLI. */
+/** The exit code and hint for each API error code. The Rust CLI uses the same table. */
 const BY_CODE: Record<string, [number, string]> = {
   lock_held: [EXIT.notAcquired, 'wait longer, for example with --wait 30s'],
   evicted: [EXIT.notAcquired, "check with the lock's administrator before you retry"],
