@@ -59,7 +59,8 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// Escapes lines of JSON. The subscriber writes each line with one call.
+/// A writer that escapes control and invisible characters in JSON log lines. `tracing` passes a
+/// whole line to each `write` call, so no UTF-8 character is split.
 struct EscapedJson<W>(W);
 
 impl<W: Write> Write for EscapedJson<W> {

@@ -46,7 +46,7 @@ export class Guard {
   #trouble = 'no response in time';
   /** Deadline for the command to stop after a Ctrl-Z. */
   #stopsUntil = -Infinity;
-  /** Deadline for the command to resume after this process was resumed. */
+  /** End of the grace period after SIGCONT. Until then, this process ignores a stopped child. */
   #resumesUntil = -Infinity;
   /** Messages for stderr. They are written at the end, because a write can block or stop this process. */
   readonly #messages: string[] = [];
