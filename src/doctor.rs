@@ -78,9 +78,10 @@ fn text(findings: &[Finding]) -> String {
     } in findings
     {
         let (severity, message) = (severity.name(), escape::line(message));
-        writeln!(text, "{severity:<8} {check:<12} {message}").expect("writing to a string");
+        writeln!(text, "{severity:<8} {check:<12} {message}")
+            .expect("writing to a string cannot fail");
         if let Some(hint) = hint {
-            writeln!(text, "{:>22}{hint}", "hint: ").expect("writing to a string");
+            writeln!(text, "{:>22}{hint}", "hint: ").expect("writing to a string cannot fail");
         }
     }
     text

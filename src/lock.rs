@@ -303,7 +303,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
         | Command::Watchdog
         | Command::Exec(_)
         | Command::Canary => {
-            unreachable!("`run` handles these")
+            unreachable!("`lock::run` dispatches these subcommands earlier")
         }
     };
     Ok(Output { json, text })

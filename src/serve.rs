@@ -19,7 +19,7 @@ pub(crate) fn run(
     matches: &ArgMatches,
 ) -> Result<ExitCode, Failure> {
     let flags = matches.subcommand_matches("serve");
-    let flags = flags.expect("`serve` was parsed from them");
+    let flags = flags.expect("the command line has the `serve` subcommand");
     let environment = Environment {
         cli,
         connector: Arc::new(TcpWithDns),

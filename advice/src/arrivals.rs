@@ -137,8 +137,8 @@ impl Arrivals {
             + (asked.since_ms - refused.at_ms);
         record.repeats = record.repeats.checked_add(1)?;
         let repeats = u64::from(record.repeats);
-        record.pause_ms =
-            u16::try_from((paused_ms + repeats / 2) / repeats).expect("each pause fits");
+        record.pause_ms = u16::try_from((paused_ms + repeats / 2) / repeats)
+            .expect("a mean of u16 pauses fits u16");
         Some(refused.number)
     }
 
@@ -159,7 +159,8 @@ impl Arrivals {
             self.dropped = self.dropped.wrapping_add(1);
         }
         let number = self.next();
-        let at_ms = u32::try_from(at_ms.saturating_sub(self.from_ms)).expect("checked above");
+        let at_ms =
+            u32::try_from(at_ms.saturating_sub(self.from_ms)).expect("the time offset fits u32");
         self.records.push_back(Record {
             at_ms,
             outcome: 0,

@@ -36,7 +36,7 @@ struct HashedAlready(u64);
 
 impl Hasher for HashedAlready {
     fn write(&mut self, _: &[u8]) {
-        unreachable!("only `u64` is hashed");
+        unreachable!("this hasher is used only for `u64` keys");
     }
 
     fn write_u64(&mut self, hash: u64) {

@@ -142,7 +142,10 @@ pub fn run(jobs: &[Job], asked: AcquireParams, watch: &mut dyn FnMut(&LockEvent)
         jobs,
         watch,
     };
-    let (hash, identity) = (KeyHash([7; 32]), IdentityId::new("replay").expect("valid"));
+    let (hash, identity) = (
+        KeyHash([7; 32]),
+        IdentityId::new("replay").expect("a valid identity"),
+    );
     run.apply(Action::AddApiKey { hash, identity });
     for (number, job) in jobs.iter().enumerate() {
         run.advance(job.at_ms);
@@ -210,7 +213,7 @@ impl Run<'_> {
         };
         let acquire = Acquire {
             caller: KeyId(1),
-            claim: Claim::exclusive(Key::new("k").expect("valid"), lease_ms),
+            claim: Claim::exclusive(Key::new("k").expect("`k` is a valid key"), lease_ms),
             holder: holder(number),
             window_ms: if job.patience_ms == 0 {
                 0
@@ -268,7 +271,7 @@ impl Run<'_> {
     fn release(&mut self, number: usize) {
         let release = Release {
             caller: KeyId(1),
-            keys: Key::new("k").expect("valid").into(),
+            keys: Key::new("k").expect("`k` is a valid key").into(),
             holder: holder(number),
             idempotency: None,
         };
@@ -319,5 +322,5 @@ impl Run<'_> {
 }
 
 fn holder(number: usize) -> Holder {
-    Holder::new(&number.to_string()).expect("valid")
+    Holder::new(&number.to_string()).expect("a decimal number is a valid holder name")
 }

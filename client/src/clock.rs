@@ -22,7 +22,7 @@ pub struct Moment(Duration);
 impl Moment {
     /// Returns the current time.
     pub fn now() -> Self {
-        let now = clock_gettime(CLOCK).expect("every supported kernel has this clock");
+        let now = clock_gettime(CLOCK).expect("the kernel provides a monotonic clock");
         Self(Duration::from(now))
     }
 

@@ -29,7 +29,7 @@ pub enum Trust<'a> {
 pub fn tls_config(trust: Trust<'_>) -> Result<ClientConfig, Error> {
     let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
-        .expect("the provider has the cipher suites of both versions");
+        .expect("aws-lc-rs supports TLS 1.2 and TLS 1.3");
     let mut roots = RootCertStore::empty();
     match trust {
         Trust::NoAuthority => {}

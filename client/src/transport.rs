@@ -69,7 +69,7 @@ impl Call {
     }
 
     pub(crate) fn json(mut self, body: &impl Serialize) -> Self {
-        let body = serde_json::to_vec(body).expect("requests have only string keys");
+        let body = serde_json::to_vec(body).expect("request types always serialize to JSON");
         self.body = Some(body.into());
         self
     }

@@ -111,7 +111,10 @@ impl LockTable {
     /// If a budget is 0: nothing would ever expire.
     #[must_use]
     pub fn with_budget(mut self, budget: ApplyBudget) -> Self {
-        assert!(budget.expire > 0 && budget.command > 0, "{budget:?}");
+        assert!(
+            budget.expire > 0 && budget.command > 0,
+            "an apply budget must not be 0: {budget:?}"
+        );
         self.apply_budget = budget;
         self
     }

@@ -360,7 +360,8 @@ fn hashed_key(key: &str) -> Result<(KeyHash, IdentityId), Failure> {
         return Err(Failure::usage(format!("--bootstrap-api-key{fault}"))
             .hint("to create one: printf 'evk_%s\\n' \"$(openssl rand -hex 32)\" > api-key"));
     }
-    let identity = IdentityId::new(BOOTSTRAP_IDENTITY).expect("the constant is a valid identity");
+    let identity =
+        IdentityId::new(BOOTSTRAP_IDENTITY).expect("BOOTSTRAP_IDENTITY is a valid identity");
     Ok((hash(key.as_bytes()), identity))
 }
 

@@ -156,7 +156,7 @@ async fn serve(
     let node = tokio::select! {
         node = Node::start(node_config, environment.connector, config.timing.numbers()) => node.map_err(|error| not_started(&error))?,
         () = signals.next() => return Ok(ExitCode::SUCCESS),
-        () = evermind_api::serve_starting(&mut listener) => unreachable!("it serves until the node has started"),
+        () = evermind_api::serve_starting(&mut listener) => unreachable!("`serve_starting` never returns"),
     };
     let (close, closed) = tokio::sync::oneshot::channel::<()>();
     tracing::info!("serving");

@@ -211,7 +211,7 @@ impl Settings {
             }
         }
         self.update_from_arg_matches(layer)
-            .expect("the layer was parsed with these settings");
+            .expect("clap has already validated these arguments");
         self.check_secrets(name)
     }
 

@@ -57,7 +57,8 @@ async fn show(args: &Args, client: &Client) -> Result<(), Failure> {
         let page = progress::wait_for(client, NO_RESPONSE_YET, reading)
             .await
             .map_err(to_failure)?;
-        let bodies: Value = serde_json::from_str(&page.body).expect("the client has parsed it");
+        let bodies: Value =
+            serde_json::from_str(&page.body).expect("the client has validated the JSON");
         for (position, event) in page.value.events.iter().enumerate() {
             if args.follow && event.outcome.is_none() && pending != Some(event.id) {
                 pending = Some(event.id);

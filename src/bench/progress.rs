@@ -34,7 +34,7 @@ impl Progress {
     }
 
     fn style(&self, template: &str) {
-        let style = ProgressStyle::with_template(template).expect("the template is a constant");
+        let style = ProgressStyle::with_template(template).expect("progress templates are valid");
         self.bar.set_style(style.progress_chars("=> "));
     }
 

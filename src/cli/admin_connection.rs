@@ -73,7 +73,9 @@ impl AdminToken {
         }
         // The line may start with the operator's name.
         let token = token.split_whitespace().last();
-        Ok(token.expect("it was parsed").to_owned())
+        Ok(token
+            .expect("the validated line contains a token")
+            .to_owned())
     }
 }
 

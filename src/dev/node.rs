@@ -263,7 +263,7 @@ fn peer_address(port: u16, id: u16) -> String {
 
 /// Formats a command so that a POSIX shell splits it into the same words.
 pub(super) fn shell_line<S: AsRef<str>>(words: &[S]) -> String {
-    shlex::try_join(words.iter().map(AsRef::as_ref)).expect("no argument has a NUL")
+    shlex::try_join(words.iter().map(AsRef::as_ref)).expect("no argument contains a NUL byte")
 }
 
 fn text(path: &Path) -> Result<String, Failure> {

@@ -98,7 +98,11 @@ pub fn offload<T: Send + 'static>(
             let _ = sender.send(job());
         }),
     );
-    async move { receiver.await.expect("the job runs to its end") }
+    async move {
+        receiver
+            .await
+            .expect("a blocking job always sends its result")
+    }
 }
 
 /// Names of the low-priority jobs. No lock request waits for them.
@@ -164,7 +168,7 @@ impl BlockingExecutor for ThreadExecutor {
                 }
                 job();
             })
-            .expect("the system provides a thread");
+            .expect("the operating system can start a thread");
     }
 
     fn clean_up(&self, job: Box<dyn FnOnce() + Send>) {

@@ -52,7 +52,7 @@ pub fn encode_into<T: Serialize>(value: &T, out: &mut Vec<u8>) {
 pub fn encode_at<T: Serialize>(level: u8, value: &T, out: &mut Vec<u8>) {
     out.push(level);
     bincode::serde::encode_into_std_write(value, out, config::<VALUE_BYTES_MAX>())
-        .expect("our types can be encoded");
+        .expect("stored types always encode with bincode");
 }
 
 /// Returns the encoding of `value`.

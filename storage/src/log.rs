@@ -100,7 +100,8 @@ impl LogOptions {
     /// Returns the maximum payload bytes of a frame (one batch of records), such that it fits a
     /// segment file after the segment's header.
     fn payload_bytes_max(&self) -> usize {
-        let room = usize::try_from(self.segment_bytes).expect("checked") - frame::SECTOR_BYTES;
+        let room = usize::try_from(self.segment_bytes).expect("a segment's size fits usize")
+            - frame::SECTOR_BYTES;
         frame::payload_bytes_max(room.min(self.frame_bytes_max))
     }
 }

@@ -45,7 +45,9 @@ impl CostsByPrefix {
         if self.0.len() > ROWS_MAX {
             let pairs = self.0.windows(2).zip(0..);
             let shared = pairs.filter_map(|(pair, at)| Some((pair[0].shared_bytes(&pair[1])?, at)));
-            let (prefix_bytes, at) = shared.max().expect("there are more rows than settings");
+            let (prefix_bytes, at) = shared
+                .max()
+                .expect("a full table has two rows with the same retry settings");
             for row in [self.0.remove(at), self.0.remove(at)] {
                 self.insert(Row {
                     prefix_bytes,

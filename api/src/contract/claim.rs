@@ -49,7 +49,7 @@ pub(crate) fn count<const N: usize>(
     name: &str,
 ) -> Result<Option<u32>, Problem> {
     let count = fields.optional_number(name, 1..=PERMITS_MAX.into())?;
-    Ok(count.map(|count| u32::try_from(count).expect("at most PERMITS_MAX")))
+    Ok(count.map(|count| u32::try_from(count).expect("the count is at most PERMITS_MAX")))
 }
 
 /// Rejects options that contradict each other.

@@ -13,7 +13,7 @@ pub(crate) fn json_bytes(body: &impl Serialize) -> Bytes {
     // Large enough for any response to a lock operation, which avoids reallocations.
     let mut text = Vec::with_capacity(512);
     // Only a map with keys that are not strings, or a failing `Serialize`, can fail here.
-    serde_json::to_writer(&mut text, body).expect("plain structs serialize");
+    serde_json::to_writer(&mut text, body).expect("response types always serialize to JSON");
     Bytes::from(text)
 }
 

@@ -84,7 +84,7 @@ impl AcquireBody {
             key,
             keys,
             lease_ms,
-            retry_attempts: u32::try_from(retry_attempts).expect("at most 1000"),
+            retry_attempts: u32::try_from(retry_attempts).expect("retry_attempts is at most 1000"),
             retry_delay_ms: fields.number_or(RETRY_DELAY, 500, step.clone())?,
             retry_jitter_ms: fields.number_or(RETRY_JITTER, 0, step)?,
             uuid: fields

@@ -19,7 +19,7 @@ const IDENTITY_BYTES: usize = 10;
 static BASE32: LazyLock<Encoding> = LazyLock::new(|| {
     let mut base32 = Specification::new();
     base32.symbols.push_str("abcdefghijklmnopqrstuvwxyz234567");
-    base32.encoding().expect("32 symbols make an encoding")
+    base32.encoding().expect("the base32 alphabet is valid")
 });
 
 /// The kind of a secret.

@@ -135,7 +135,7 @@ impl Kind {
         let Some(RefOr::T(json)) = response.content.shift_remove(JSON) else {
             return;
         };
-        let mut schema = json.schema.expect("a body has a schema");
+        let mut schema = json.schema.expect("every JSON response has a schema");
         let name = match &schema {
             RefOr::Ref(reference) => reference.ref_location.rsplit('/').next(),
             RefOr::T(_) => None,

@@ -22,7 +22,7 @@ use crate::contract::query::key_in_path;
 
 pub(crate) fn connection(head: &Parts) -> &ClientConnection {
     let connection = head.extensions.get();
-    connection.expect("App attaches it to every routed request")
+    connection.expect("the server stores the connection in each request before routing")
 }
 
 /// Requires a valid admin token, and holds the token's name.

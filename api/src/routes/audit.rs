@@ -59,7 +59,7 @@ impl<S: Sync> FromRequestParts<S> for Sender {
         Ok(Self {
             address: connection(head).address,
             request: request
-                .expect("App attaches it to every routed request")
+                .expect("the server assigns each request an id before routing")
                 .clone(),
         })
     }
@@ -344,7 +344,7 @@ fn text(full: &str) -> AuditText {
         short.truncate(end);
         short.push('…');
     }
-    AuditText::new(&short).expect("it was shortened")
+    AuditText::new(&short).expect("the text was truncated to the audit text limit")
 }
 
 /// Proposes and audits an operator's change whose response is 204.

@@ -54,7 +54,9 @@ impl<B: Backend> LockRoutes for AppState<B> {
             LockOperation::Release => {
                 Box::pin(async { release(state, connection, request).await.into_response() })
             }
-            LockOperation::Other => unreachable!("other operations go through the router"),
+            LockOperation::Other => {
+                unreachable!("only acquire, extend and release bypass the router")
+            }
         }
     }
 

@@ -83,7 +83,7 @@ struct At {
 impl At {
     fn of(key: &impl ShardKey, hash_key: HashKey) -> Self {
         let hash = key.shard_hash(hash_key);
-        let shard = usize::try_from(hash % SHARDS as u64).expect("below SHARDS");
+        let shard = usize::try_from(hash % SHARDS as u64).expect("a shard index fits usize");
         Self {
             group: shard / SHARDS_PER_GROUP,
             shard: shard % SHARDS_PER_GROUP,

@@ -13,7 +13,7 @@ pub(super) fn keep_all(t: &mut Transition<'_>, all: Vec<(KeyId, SessionId)>) -> 
         let step = SessionStep::KeepAlive;
         match run(t, SessionCommand { caller, id, step })? {
             Outcome::SessionOpen { expires_in_ms } => Ok(expires_in_ms),
-            other => unreachable!("a keep-alive has the outcome {other:?}"),
+            other => unreachable!("unexpected outcome of a keep-alive: {other:?}"),
         }
     };
     Outcome::SessionsKept(all.into_iter().map(keep).collect())

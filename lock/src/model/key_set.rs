@@ -143,7 +143,7 @@ impl KeySet {
 
     /// Returns the number of keys.
     pub fn count(&self) -> u32 {
-        u32::try_from(self.0.len()).expect("at most KEYS_PER_REQUEST_MAX")
+        u32::try_from(self.0.len()).expect("a key set has at most KEYS_PER_REQUEST_MAX keys")
     }
 }
 

@@ -30,13 +30,13 @@ pub fn retries(waited_ms: u64, retry_attempts: u32, window_ms: u64) -> u32 {
     let all = u64::from(retry_attempts);
     let waited_ms = waited_ms.min(window_ms);
     let retries = (waited_ms * all).div_ceil(window_ms.max(1)).min(all);
-    u32::try_from(retries).expect("at most retry_attempts")
+    u32::try_from(retries).expect("the retry count is capped at retry_attempts, a u32")
 }
 
 /// Returns the minimum number of retries needed to wait for `window_ms`.
 pub fn fewest_retries(window_ms: u64) -> u32 {
     let retries = window_ms.div_ceil(RETRY_STEP_MS_MAX);
-    u32::try_from(retries).expect("a window has at most RETRY_ATTEMPTS_MAX retries")
+    u32::try_from(retries).expect("a wait needs at most RETRY_ATTEMPTS_MAX retries")
 }
 
 #[cfg(test)]

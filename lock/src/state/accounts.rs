@@ -270,11 +270,11 @@ impl Accounts {
         );
         ensure!(
             self.licences.len() as u64 + 1 == self.next_licence,
-            "licences are missing"
+            "the licence count does not match the next licence id"
         );
         ensure!(
             index.keys.len() == self.api_keys.len(),
-            "two API keys have one id"
+            "two API keys have the same id"
         );
         ensure!(
             index.by_key.len() + built_in == self.licences.len(),
@@ -283,7 +283,7 @@ impl Accounts {
         for (id, _) in self.key_terms.iter() {
             ensure!(
                 index.keys.contains_key(id),
-                "restrictions of an unknown API key"
+                "restrictions are stored for an unknown API key"
             );
         }
         for (id, keys) in &index.keys_of {

@@ -276,16 +276,16 @@ impl Cluster {
         let highest = self.members.last_key_value();
         ensure!(
             next == 0 || highest.is_none_or(|(node, _)| *node < next),
-            "the next node would get the id of a member"
+            "the next node id is not above every member's id"
         );
         ensure!(
             self.reserved.len() <= MEMBERS_MAX,
-            "too many ids are reserved"
+            "too many node ids are reserved"
         );
         let mut reserved = self.reserved.keys();
         ensure!(
             reserved.all(|node| *node < next && !self.members.contains_key(node)),
-            "a reserved id is in use, or will be given to another node"
+            "a reserved node id belongs to a member, or is not below the next node id"
         );
         Ok(())
     }

@@ -405,7 +405,7 @@ impl Locks {
 }
 
 pub(crate) fn length(lease_ms: u64) -> u32 {
-    u32::try_from(lease_ms).expect("at most LEASE_MS_MAX")
+    u32::try_from(lease_ms).expect("a lease is at most LEASE_MS_MAX")
 }
 
 #[cfg(evermind_mutants)]

@@ -219,7 +219,7 @@ impl Sessions {
             (self.claims.iter()).all(|(id, claims)| {
                 claims.len() <= CLAIMS_PER_SESSION_MAX && self.records.get(id).is_some()
             }),
-            "a session has too many locks, or is gone before them"
+            "a session has too many locks, or a lock refers to a deleted session"
         );
         Ok(())
     }

@@ -35,7 +35,7 @@ impl LockTable {
             self.check_invariants();
             assert!(
                 !(has_budget && state.is_behind()),
-                "broken invariant: overdue work remains although the entry had budget left"
+                "broken invariant: expirations are overdue despite unused apply budget"
             );
         }
     }
@@ -49,11 +49,11 @@ impl LockTable {
         );
         ensure!(
             state.attachments == attachments,
-            "the attachments do not match the queues"
+            "the index of waiting requests does not match the wait queues"
         );
         ensure!(
             state.requests.clients.is_index_true(),
-            "the index does not match the clients"
+            "the client index does not match the client records"
         );
         ensure!(
             state.requests.keys.is_index_true(),
@@ -65,7 +65,7 @@ impl LockTable {
         );
         ensure!(
             state.sessions.is_index_true(state.locks.records()),
-            "the claims or expiries do not match the sessions"
+            "the session index does not match the session and lock records"
         );
         ensure!(
             state.descriptions.is_index_true()
@@ -104,7 +104,7 @@ impl LockTable {
             ensure!(
                 limit.is_none_or(|limit| lock.grants.permits() <= limit.into())
                     || state.pinned_limits.get(resource).is_some(),
-                "more permits are held than the semaphore has, and nobody has lowered its limit"
+                "a semaphore's held permits exceed its limit, which was never lowered"
             );
             for waiter in lock.queue.iter().filter(|waiter| waiter.leads(resource)) {
                 self.check_waiter(resource, waiter)?;
@@ -115,7 +115,7 @@ impl LockTable {
             let waiter = lock.and_then(|lock| lock.queue.of(holder));
             ensure!(
                 waiter.is_some_and(|waiter| waiter.names.contains(&name)),
-                "{name:?} is open, and no wait will resolve it"
+                "pending request {name:?} has no waiter in the lock's queue"
             );
         }
         Ok(())
@@ -129,13 +129,13 @@ impl LockTable {
                 .licences()
                 .get(&waiter.licence)
                 .is_some(),
-            "no licence is charged for the wait of {holder}"
+            "waiter {holder} refers to an unknown licence"
         );
         for name in &waiter.names {
             let open = self.state.requests.open(resource, name);
             ensure!(
                 open == Some((resource, holder)),
-                "the wait of {holder} has lost its request {name:?}"
+                "waiter {holder} refers to request {name:?}, which is not pending for this waiter"
             );
         }
         Ok(())

@@ -158,7 +158,7 @@ impl Transition<'_> {
             .state
             .sessions
             .next_over(now_ms)
-            .expect("a session is over");
+            .expect("the caller found an expired or closed session");
         match claim {
             Some(SessionClaim::Grant(resource, token)) => self.end_over(&resource, token),
             Some(SessionClaim::Wait(resource, ticket)) => self.expire_due_wait(&resource, ticket),

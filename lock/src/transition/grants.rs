@@ -174,7 +174,7 @@ impl Transition<'_> {
             expires_at_ms,
             release_on_disconnect,
             fifo: waiter.fifo,
-            attempts: u16::try_from(attempts).expect("at most 1 + RETRY_ATTEMPTS_MAX"),
+            attempts: u16::try_from(attempts).expect("the attempt count fits u16"),
             length_ms: length(waiter.lease_ms),
         };
         crate::mutant!(EarlyExpiry: let grant = super::mutated::shortened(grant, waiter.lease_ms));

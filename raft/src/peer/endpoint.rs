@@ -112,7 +112,9 @@ impl PeerEndpoint {
 
     pub(crate) fn join_token(&self, uses: u32, expires_ms: u64, replaces: Replaces) -> JoinToken {
         let nonce = self.nonce();
-        let (id, _) = nonce.split_first_chunk().expect("it is longer");
+        let (id, _) = nonce
+            .split_first_chunk()
+            .expect("a nonce is longer than a token id");
         let terms = JoinTerms {
             cluster: self.identity.cluster.unwrap_or_default(),
             id: u64::from_le_bytes(*id),

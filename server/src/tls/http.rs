@@ -46,7 +46,10 @@ impl Handshakes {
     async fn run(&self, handshake: Accept<TcpStream>) -> io::Result<TlsStream<TcpStream>> {
         let mut task = JoinSet::new();
         task.spawn_on(handshake, &self.0);
-        let ended = task.join_next().await.expect("there is one");
+        let ended = task
+            .join_next()
+            .await
+            .expect("the set contains the handshake task");
         ended.map_err(io::Error::other)?
     }
 }

@@ -50,7 +50,7 @@ impl Report {
     }
 
     pub(super) fn event(&self, action: &str) -> AuditEvent {
-        let text = |text: &str| AuditText::new(text).expect("short ASCII");
+        let text = |text: &str| AuditText::new(text).expect("audit fields are short ASCII");
         let (cluster, made, index) = (&self.old_cluster, date(self.made_ms), self.log_index);
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         AuditEvent {

@@ -59,8 +59,8 @@ impl Terms {
             floor(old.next_fencing_token(), made_ms, now_ms, random)?
         };
         Ok(NewCluster {
-            id: id.try_into().expect("16 bytes"),
-            disk: u128::from_le_bytes(disk.try_into().expect("16 bytes")),
+            id: id.try_into().expect("a cluster id has 16 bytes"),
+            disk: u128::from_le_bytes(disk.try_into().expect("a disk id has 16 bytes")),
             restoration: Restoration {
                 token_floor,
                 hold_off_ms: self.hold_off_ms(old)?,

@@ -44,7 +44,7 @@ impl SmallFile {
         if !(short..=BYTES_MAX).contains(&len) {
             return Err(damaged(format!("invalid length of {len} bytes")));
         }
-        let mut bytes = vec![0; usize::try_from(len).expect("bounded above")];
+        let mut bytes = vec![0; usize::try_from(len).expect("the file is at most BYTES_MAX long")];
         read_exact_at(&*file, &mut bytes, 0).map_err(io)?;
         let Some(rest) = bytes.strip_prefix(self.magic) else {
             return Err(damaged(format!("not a `{}` file", self.name)));

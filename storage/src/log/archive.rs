@@ -115,7 +115,7 @@ fn furthest(disk: &dyn Disk, copies: &[&PathBuf]) -> Result<(PathBuf, Vec<u8>), 
             best = Some((end, (*path).clone(), bytes));
         }
     }
-    let (_, path, bytes) = best.expect("a number was found in a path");
+    let (_, path, bytes) = best.expect("each segment number has at least one file");
     Ok((path, bytes))
 }
 

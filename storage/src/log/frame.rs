@@ -56,7 +56,7 @@ pub(super) fn write(sequence: u64, payload: &[u8], out: &mut Vec<u8>) {
     }
     out.resize(out.len().next_multiple_of(SECTOR_BYTES), 0);
 
-    let length = u32::try_from(payload.len()).expect("a payload is bounded by the options");
+    let length = u32::try_from(payload.len()).expect("a payload is at most the frame size limit");
     out[0] = HEAD_MARKER;
     out[1] = FORMAT;
     out[4..8].copy_from_slice(&length.to_le_bytes());
@@ -88,7 +88,7 @@ pub(super) enum HeaderSector {
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
+    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("the slice has 4 bytes"))
 }
 
 /// Returns whether a sector was never written since it was zero-filled.
@@ -112,7 +112,7 @@ pub(super) fn read_header(sector: &[u8]) -> HeaderSector {
     }
     HeaderSector::Intact(Header {
         payload_bytes: u32_at(sector, 4) as usize,
-        sequence: u64::from_le_bytes(sector[8..16].try_into().expect("eight bytes")),
+        sequence: u64::from_le_bytes(sector[8..16].try_into().expect("the slice has 8 bytes")),
         checksum: u32_at(sector, 16),
     })
 }

@@ -95,7 +95,7 @@ impl Memory {
             });
         }
         self.queued_bytes += bytes;
-        self.queue.back_mut().expect("pushed above if it was empty")
+        self.queue.back_mut().expect("the write queue has a batch")
     }
 
     pub(super) fn record_bytes_max(&self) -> usize {
@@ -126,12 +126,12 @@ impl Memory {
         let bytes = batch.payload.len() - before;
         assert!(
             bytes <= record::SMALL_RECORD_BYTES_MAX,
-            "small records are bounded"
+            "a record exceeds SMALL_RECORD_BYTES_MAX"
         );
         // The length was unknown when the batch was chosen, so the maximum was reserved.
         self.queued_bytes -= record::SMALL_RECORD_BYTES_MAX - bytes;
         let state = self.state;
-        let batch = self.queue.back_mut().expect("`batch` returned one");
+        let batch = self.queue.back_mut().expect("the write queue has a batch");
         batch.after = state;
         batch
     }

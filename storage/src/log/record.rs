@@ -98,7 +98,7 @@ fn put(kind: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.extend_from_slice(&[kind, 0, 0, 0, 0]);
     body(out);
-    let length = u32::try_from(out.len() - start - PREFIX_BYTES).expect("records are bounded");
+    let length = u32::try_from(out.len() - start - PREFIX_BYTES).expect("a record is below 4 GiB");
     out[start + 1..start + PREFIX_BYTES].copy_from_slice(&length.to_le_bytes());
 }
 
@@ -159,7 +159,8 @@ fn take(payload: &mut &[u8]) -> Result<Record, RecordError> {
     let (prefix, rest) = payload
         .split_at_checked(PREFIX_BYTES)
         .ok_or(RecordError::Short)?;
-    let length = u32::from_le_bytes(prefix[1..].try_into().expect("four bytes")) as usize;
+    let length =
+        u32::from_le_bytes(prefix[1..].try_into().expect("the slice has 4 bytes")) as usize;
     let (body, rest) = rest.split_at_checked(length).ok_or(RecordError::Short)?;
     *payload = rest;
     Ok(match prefix[0] {

@@ -92,7 +92,11 @@ pub(super) fn install(
     record::put_head(head, &mut payload);
     let mut bytes = Vec::new();
     frame::write(sequence, &payload, &mut bytes);
-    assert_eq!(bytes.len(), SECTOR_BYTES, "a head fits one sector");
+    assert_eq!(
+        bytes.len(),
+        SECTOR_BYTES,
+        "a segment header fills one sector"
+    );
 
     let path = path(dir, head.segment);
     disk::write_all_at(&*blank.file, &bytes, 0).map_err(DiskError::at("write", &blank.path))?;

@@ -200,8 +200,10 @@ impl LogStore {
     pub async fn failed(&self) -> LogFailure {
         let mut failed = self.shared().failed.subscribe();
         let failure = failed.wait_for(Option::is_some).await;
-        let failure = failure.expect("this handle keeps the sender").clone();
-        failure.expect("the wait above ends with a failure")
+        let failure = failure
+            .expect("the log owns the sender, so the channel stays open")
+            .clone();
+        failure.expect("the wait returns only after a failure is set")
     }
 
     /// Writes all queued records and waits for the background jobs to finish. Later writes fail.

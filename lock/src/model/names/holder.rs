@@ -80,7 +80,7 @@ impl Deref for HolderText<'_> {
 
     fn deref(&self) -> &str {
         match &self.0 {
-            Shown::Uuid(text) => std::str::from_utf8(text).expect("hex digits and hyphens"),
+            Shown::Uuid(text) => std::str::from_utf8(text).expect("a formatted UUID is ASCII"),
             Shown::Text(text) => text,
         }
     }

@@ -48,7 +48,7 @@ impl Accounts {
             return Ok(*id);
         }
         let licence = Licence {
-            name: LicenceName::new("built-in").expect("a valid licence name"),
+            name: LicenceName::new("built-in").expect("`built-in` is a valid licence name"),
             identity: identity.clone(),
             key: None,
             limit: None,

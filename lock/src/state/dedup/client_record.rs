@@ -193,12 +193,12 @@ impl ClientRecord {
         let operations = &self.operations;
         ensure!(
             operations.is_sorted_by(|(a, _), (b, _)| a < b),
-            "operations are not in order"
+            "a client's operations are not sorted by sequence number"
         );
         let mut settled = operations.iter().filter(|(s, _)| self.is_settled(*s));
         ensure!(
             settled.all(|(_, kept)| kept.is_open()),
-            "a settled operation is kept"
+            "a result is still stored after the client acknowledged it"
         );
         ensure!(
             operations.len() <= CLIENT_OPERATIONS_MAX + CLIENT_WAITS_MAX

@@ -292,7 +292,7 @@ impl Clients {
             let client = key.client;
             ensure!(
                 record.number < self.next_number,
-                "the record of {client} was not written yet"
+                "the record of client {client} has a number that was not issued yet"
             );
             record.check().map_err(|why| format!("{client}: {why}"))?;
         }

@@ -216,12 +216,12 @@ impl IdempotencyRecords {
         for (id, record) in self.records.iter() {
             ensure!(
                 record.sequence < self.next_sequence,
-                "the record of {id:?} was not written yet"
+                "idempotency record {id:?} has a sequence number that was not issued yet"
             );
             ensure!(
                 record.request.fits(id.operation())
                     && record.request.is_open() == record.until_ms.is_none(),
-                "the record of {id:?} answers another operation"
+                "idempotency record {id:?} has the wrong response type or expiry"
             );
         }
         Ok(())

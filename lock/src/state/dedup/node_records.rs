@@ -333,7 +333,10 @@ impl NodeRecords {
             let mut decisions = record.iter();
             let are_open = decisions
                 .all(|(sequence, _)| sequence >= below && sequence - below < OPEN_OPERATIONS_MAX);
-            ensure!(are_open, "node {node} keeps decisions of closed operations");
+            ensure!(
+                are_open,
+                "node {node} has a stored outcome outside its window of unacknowledged operations"
+            );
         }
         Ok(())
     }

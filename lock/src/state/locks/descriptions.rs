@@ -89,7 +89,7 @@ impl Descriptions {
         ensure!(
             self.bytes.total() <= DESCRIPTION_BYTES_MAX
                 && self.bytes.largest() <= DESCRIPTION_BYTES_PER_IDENTITY_MAX,
-            "the descriptions are too long"
+            "lock descriptions exceed the total or per-identity size limit"
         );
         ensure!(
             self.records

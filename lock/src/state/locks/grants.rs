@@ -241,7 +241,7 @@ impl Grants {
     #[inline]
     pub(super) fn add(&mut self, grant: Grant, waiter: &Waiter, now_ms: u64, next_ticket: u64) {
         let Some(options) = waiter.options.as_deref() else {
-            assert!(self.is_empty(), "a second grant on a held resource");
+            assert!(self.is_empty(), "an exclusive lock was granted twice");
             *self = Self::One(grant);
             return;
         };

@@ -157,14 +157,14 @@ impl Holders {
             held.options.mode.limit() == mode.limit()
                 && (self.by_token.len() == 1 || held.options.mode != LockMode::Exclusive)
         });
-        ensure!(kinds_agree, "holders of different kinds hold one resource");
+        ensure!(kinds_agree, "a lock's holders have conflicting modes");
         ensure!(
             mode.limit().is_none_or(|limit| limit <= PERMITS_MAX),
             "a semaphore has too many permits"
         );
         ensure!(
             !self.is_empty() && self.by_token.len() <= HOLDERS_PER_RESOURCE_MAX,
-            "no holders, or too many"
+            "a held lock has no holders, or too many"
         );
         Ok(())
     }

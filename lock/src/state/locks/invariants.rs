@@ -31,21 +31,21 @@ impl Locks {
         let mut tickets = BTreeSet::new();
         for (resource, lock) in self.records.iter() {
             let name = &resource.key;
-            ensure!(!lock.is_empty(), "{name} has neither grant nor waiter");
+            ensure!(!lock.is_empty(), "lock {name} has no holder or waiter");
             lock.grants.check()?;
             ensure!(
                 self.check_copies(resource),
-                "a claim on {name} and other keys is not the same on all"
+                "a multi-key lock or wait on {name} differs between its keys"
             );
             let mut modes = lock.queue.iter().map(Waiter::mode);
             ensure!(
                 modes.all(|mode| lock.check_kind(mode).is_ok()),
-                "requests of different kinds wait for {name}"
+                "a waiter for {name} has an incompatible lock type or permit limit"
             );
             for grant in lock.grants.iter() {
                 let token = grant.fencing_token;
                 let leads = lock.grants.keys().is_none_or(|keys| *keys.first() == *name);
-                ensure!(!leads || tokens.insert(token), "token {token} twice");
+                ensure!(!leads || tokens.insert(token), "duplicate token {token}");
                 ensure!(token < self.next_token, "token {token} was not granted yet");
                 ensure!(token <= FENCING_TOKEN_MAX, "token {token} is too high");
                 ensure!(
@@ -55,7 +55,7 @@ impl Locks {
                 );
                 ensure!(
                     lock.queue.of(&grant.holder).is_none(),
-                    "the holder of {name} waits for it"
+                    "a holder of lock {name} is also in its wait queue"
                 );
             }
             ensure!(
@@ -66,7 +66,7 @@ impl Locks {
                 let (holder, ticket) = (&waiter.holder, waiter.ticket);
                 ensure!(
                     !waiter.leads(resource) || tickets.insert(ticket),
-                    "ticket {ticket} twice"
+                    "duplicate queue ticket {ticket}"
                 );
                 ensure!(
                     ticket < self.next_ticket,

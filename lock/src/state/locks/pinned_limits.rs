@@ -105,7 +105,7 @@ impl PinnedLimits {
     pub(crate) fn check(&self) -> Result<(), String> {
         ensure!(
             self.ends.len() <= PINNED_LIMITS_MAX,
-            "too many limits are pinned"
+            "too many semaphore limits are pinned"
         );
         Ok(())
     }

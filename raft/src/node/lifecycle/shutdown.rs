@@ -113,8 +113,10 @@ impl Shutdown {
     pub(crate) async fn requested(&self) -> StopReason {
         let mut reason = self.reason.subscribe();
         let reason = reason.wait_for(Option::is_some).await;
-        let reason = reason.expect("this keeps the sender").clone();
-        reason.expect("waited for one")
+        let reason = reason
+            .expect("`self` owns the sender, so the channel stays open")
+            .clone();
+        reason.expect("the wait returns only after a stop reason is set")
     }
 
     pub(crate) fn begin(&self) {

@@ -220,7 +220,7 @@ fn audit_text(text: &str) -> AuditText {
     let printable = text.chars().filter(|c| !c.is_control());
     let mut text: String = printable.collect();
     text.truncate(text.floor_char_boundary(AUDIT_TEXT_BYTES_MAX));
-    AuditText::new(&text).expect("it was shortened")
+    AuditText::new(&text).expect("the text is printable and within the audit text limit")
 }
 
 #[cfg(test)]

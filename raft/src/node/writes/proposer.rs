@@ -113,7 +113,7 @@ pub(crate) async fn run(
                 continue;
             };
             match leader {
-                LeaderHint::None => unreachable!("checked above"),
+                LeaderHint::None => unreachable!("commands are sent only when a leader is known"),
                 LeaderHint::Local { term } => {
                     let on_result = {
                         let (state, permit) = (Arc::clone(&state), inflight.enter());

@@ -87,12 +87,12 @@ fn put_append(
         vote: request.vote.into(),
         prev: prev.map(Into::into),
         commit: request.leader_commit.map(Into::into),
-        entries: u32::try_from(count).expect("entries of one frame"),
+        entries: u32::try_from(count).expect("a frame's entry count fits u32"),
     });
     out.extend_from_slice(&stream.to_le_bytes());
     out.extend_from_slice(
         &u32::try_from(head.len())
-            .expect("a small head")
+            .expect("an append header is far below 4 GiB")
             .to_le_bytes(),
     );
     out.extend_from_slice(&head);

@@ -143,7 +143,7 @@ impl InboundConnection {
                 let receive = snapshot::run(from, &**handler, queue, replies, config.snapshot_idle);
                 drive(read, receive, write).await
             }
-            Purpose::Enrol => unreachable!("answered above"),
+            Purpose::Enrol => unreachable!("enrolment connections are handled before this match"),
         }
     }
 }

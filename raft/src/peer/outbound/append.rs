@@ -215,7 +215,8 @@ where
             .len()
             .div_ceil(1 << 10)
             .min(APPEND_BYTES_IN_FLIGHT_MAX >> 10);
-        let kibibytes = u32::try_from(kibibytes).expect("limited above");
+        let kibibytes =
+            u32::try_from(kibibytes).expect("the size is capped at the in-flight limit");
         let permits = self.connection.kibibyte_permits.clone();
         let kibibytes = timeout(self.idle, permits.acquire_many_owned(kibibytes))
             .await

@@ -76,7 +76,7 @@ pub(in crate::lock) enum Event {
 }
 
 pub(in crate::lock) fn line(message: &impl Serialize) -> Vec<u8> {
-    let mut line = serde_json::to_vec(message).expect("a message has no maps and no floats");
+    let mut line = serde_json::to_vec(message).expect("watchdog messages always serialize to JSON");
     line.push(b'\n');
     line
 }

@@ -81,7 +81,7 @@ impl StateMachineHandle {
             level: records.level(),
             state: meta,
             wall_ms: origin.wall_ms,
-            members: u32::try_from(records.members()).expect("at most MEMBERS_MAX"),
+            members: u32::try_from(records.members()).expect("the member count fits u32"),
             version: origin.version,
         };
         let writer = SnapshotWriter::start(Vec::new(), BACKUP, &header).expect(IN_MEMORY);

@@ -135,7 +135,7 @@ impl<W: io::Write> SnapshotWriter<W> {
 
     pub(super) fn push(&mut self, record: &RawRecord) -> io::Result<()> {
         for part in [&record.key, &record.value] {
-            let len = u32::try_from(part.len()).expect("bounded by the codec");
+            let len = u32::try_from(part.len()).expect("encoded data is far below 4 GiB");
             self.payload.extend_from_slice(&len.to_le_bytes());
             self.payload.extend_from_slice(part);
         }
@@ -168,7 +168,7 @@ impl<W: io::Write> SnapshotWriter<W> {
 
     fn end_frame(&mut self, kind: u8) -> io::Result<()> {
         let payload = std::mem::take(&mut self.payload);
-        let len = u32::try_from(payload.len()).expect("bounded by the codec");
+        let len = u32::try_from(payload.len()).expect("encoded data is far below 4 GiB");
         let mut head = [0; FRAME_HEAD_BYTES];
         head[..4].copy_from_slice(&len.to_le_bytes());
         head[4..8].copy_from_slice(&checksum(len, kind, &payload).to_le_bytes());

@@ -27,7 +27,7 @@ struct SledTable {
 
 impl SledTable {
     fn db(&self) -> &sled::Db {
-        self.db.as_ref().expect("only `drop` takes it")
+        self.db.as_ref().expect("the database is open until `drop`")
     }
 }
 
