@@ -70,7 +70,7 @@ pub struct ClusterStatus {
     pub members: Vec<MemberStatus>,
     /// The index of the newest applied entry.
     pub applied_index: u64,
-    /// The cluster-wide prefix that is shown before each lock's name.
+    /// The first part of the full lock names in error messages. It is only displayed.
     pub global_prefix: String,
     /// The cluster version: see [`evermind_lock::level`].
     pub level: u8,

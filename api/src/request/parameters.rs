@@ -14,7 +14,7 @@ use crate::contract::lock_statistics::Sort;
 use crate::contract::query::{PAGE_DEFAULT, PAGE_MAX};
 use crate::limits::REQUEST_ID_BYTES_MAX;
 
-/// The maximum length of the `Evermind-Operation` header: 2 numbers, 16 ranges and both flags.
+/// The maximum length of the `Evermind-Operation` header, in bytes.
 const OPERATION_BYTES_MAX: usize = 588;
 const PRINTABLE: &str = r"^[^\u0000-\u001f\u007f-\u009f]+$";
 const VISIBLE: &str = "^[!-~]+$";

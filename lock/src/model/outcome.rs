@@ -142,7 +142,7 @@ pub enum Refusal {
     KeyRevoked {
         /// The reason why the API key is invalid.
         reason: RevokeReason,
-        /// The attempts (tries and retries) charged to the quota for the wait.
+        /// The acquisition attempts charged to the licence's quota for the wait.
         attempts: u32,
     },
     /// The membership or version change was refused.

@@ -96,7 +96,7 @@ pub(crate) struct Grant {
     /// request has received the grant.
     pub(crate) release_on_disconnect: Option<SoleRequest>,
     pub(crate) fifo: bool,
-    /// The attempts (tries and retries) charged to the quota for the acquire.
+    /// The acquisition attempts charged to the licence's quota for the acquire.
     pub(crate) attempts: u16,
     /// The remaining lease at the grant or the last extension, in ms.
     pub(crate) length_ms: u32,

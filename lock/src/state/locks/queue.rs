@@ -19,7 +19,7 @@ struct Waiters {
     by_ticket: BTreeMap<u64, Arc<Waiter>>,
     /// Derived: the ticket of each holder.
     tickets: BTreeMap<Holder, u64>,
-    /// Derived: the tickets of waiters with an attached request. Only these can be granted.
+    /// Derived: the tickets of waiters with a connected client. Only these can be granted.
     attached: BTreeSet<u64>,
     /// Derived: the tickets of attached waiters for a shared lock.
     shared: BTreeSet<u64>,
@@ -99,8 +99,7 @@ impl Queue {
         self.0.as_ref().map_or(0, |queue| queue.by_ticket.len())
     }
 
-    /// The number of waiters that can be granted: waiters without an attached request are not
-    /// counted.
+    /// Returns the number of waiters whose client is still connected.
     pub(crate) fn waiting(&self) -> usize {
         self.0.as_ref().map_or(0, |queue| queue.attached.len())
     }
@@ -132,12 +131,12 @@ impl Queue {
         self.0.as_ref()?.by_ticket.get(&ticket).map(AsRef::as_ref)
     }
 
-    /// The ticket of the first waiter with an attached request.
+    /// The ticket of the first waiter with a connected client.
     pub(crate) fn first_attached(&self) -> Option<u64> {
         self.0.as_ref()?.attached.first().copied()
     }
 
-    /// The number of keys that a waiter with an attached request waits for.
+    /// The number of keys that a waiter with a connected client waits for.
     #[inline]
     pub(super) fn key_count_of(&self, ticket: u64) -> u32 {
         match &self.0 {

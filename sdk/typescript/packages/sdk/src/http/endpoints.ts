@@ -46,7 +46,7 @@ export class Endpoints {
     this.#current = (Math.floor(this.#current / count) + 1) * count;
   }
 
-  /** Makes later calls use this endpoint, which responded, unless the client has since moved past it. */
+  /** Makes later calls use this endpoint, unless another call has already failed over to a later one. */
   stay(endpoint: number): void {
     this.#current = Math.max(this.#current, endpoint);
   }
