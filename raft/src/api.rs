@@ -70,7 +70,7 @@ pub struct ClusterStatus {
     pub members: Vec<MemberStatus>,
     /// The index of the newest applied entry.
     pub applied_index: u64,
-    /// The first part of the full lock names in error messages. It is only displayed.
+    /// A prefix for displaying lock names. It is not part of any lock key.
     pub global_prefix: String,
     /// The cluster version: see [`evermind_lock::level`].
     pub level: u8,
