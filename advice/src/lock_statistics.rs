@@ -61,7 +61,7 @@ pub struct LockStatistics {
     records: Vec<LockRecord>,
     /// Usage of each record, indexed like `records`.
     uses: Vec<Usage>,
-    /// The number of records, by the hash of their identity.
+    /// The number of lock records of each identity, by the identity's hash.
     shares: BTreeMap<u64, usize>,
     /// Indexes of the records that store their lock's recent acquires for simulation.
     with_arrivals: Vec<usize>,

@@ -32,8 +32,8 @@ pub struct Job {
     pub at_ms: u64,
     /// Time for which the client needs the lock, in ms.
     pub work_ms: u64,
-    /// Time after which the client disconnects, in ms, regardless of its wait window. 0 if it does
-    /// not wait.
+    /// Time after which the client disconnects, in ms, regardless of its maximum wait for the lock.
+    /// 0 if it does not wait.
     pub patience_ms: u64,
     /// True if the client keeps extending its lease while it works.
     pub extends: bool,

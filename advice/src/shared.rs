@@ -73,12 +73,12 @@ impl SharedStatistics {
         statistics.summary(slot, identity, prefix, now_ms)
     }
 
-    /// See [`LockStatistics::better_lease_ms`].
+    /// Returns the recommended lease for a lock, in ms.
     pub fn better_lease_ms(&self, resource: &Resource, now_ms: u64) -> Option<u64> {
         self.statistics.lock().better_lease_ms(resource, now_ms)
     }
 
-    /// See [`LockStatistics::arrivals`].
+    /// Returns a lock's recent acquires in arrival order. Empty if they are not recorded.
     pub fn arrivals(&self, resource: &Resource) -> Vec<Arrival> {
         self.statistics.lock().arrivals(resource)
     }

@@ -76,7 +76,8 @@ pub enum Error {
         /// The target of the redirect. Empty if the response has none.
         location: String,
     },
-    /// It is unknown whether an API key or a licence was created. A retry could create another one.
+    /// A request to create an API key or a licence has an unknown result. A retry could create a
+    /// duplicate.
     #[error("{what} may or may not have been created: {endpoint}: {why}")]
     MaybeCreated {
         /// The object being created: `an API key` or `a licence`.

@@ -59,10 +59,10 @@ impl Default for ApplyBudget {
 /// Invariants, all checked by [`LockTable::check_invariants`]:
 /// - a resource has one exclusive holder, or only shared holders, or only semaphore holders;
 /// - every grant has a unique fencing token, lower than the next token;
-/// - no free resource has an attached waiter, and no expired lease or wait is left, unless the
+/// - no free resource has a connected waiter, and no expired lease or wait is left, unless the
 ///   entry used up its budget: see [`ApplyBudget`];
-/// - every lease, window, expiring ticket and decided idempotency record has its deadline, and
-///   there are no other deadlines;
+/// - every lease, wait, expiring ticket and decided idempotency record has its deadline, and there
+///   are no other deadlines;
 /// - an open idempotency record belongs to exactly one waiter, which lists its key;
 /// - every API key and every wait has its licence, which is charged once for each attempt: for the
 ///   first when the wait begins, for the rest when it ends;

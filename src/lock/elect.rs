@@ -96,7 +96,7 @@ async fn observe(args: &Args) -> Result<ExitCode, Failure> {
 /// Tracks the leader from the lock's events.
 #[derive(Debug, Default)]
 struct Observer {
-    /// The newest leader's fencing token. Its event may be repeated after a reconnect.
+    /// The newest leader's fencing token. The election event may be repeated after a reconnect.
     newest: u64,
     leads: Option<bool>,
     /// True if a leader was seen since the event stream started or restarted.

@@ -29,7 +29,7 @@ impl RetrySettings {
     }
 }
 
-/// Returns the fewest retries that cover a wait window.
+/// Returns the fewest retries that cover an acquire's maximum wait of `window_ms`.
 pub(crate) fn advised_attempts(window_ms: u64) -> u32 {
     fewest_retries(window_ms).max(1)
 }

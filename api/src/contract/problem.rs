@@ -49,7 +49,8 @@ pub(crate) struct Problem {
     retry_after: Option<u64>,
     holder: Option<CurrentGrant>,
     facts: Option<Box<Facts>>,
-    /// Boxed to keep `Problem` small: it is rarely set, and most functions return a `Problem`.
+    /// Boxed to keep `Problem` small: this field is rarely set, and most functions return a
+    /// `Problem`.
     rate_limit: Option<Box<RateLimited>>,
     /// The number of acquire attempts that are charged to the licence's quota.
     attempts: u32,

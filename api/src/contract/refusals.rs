@@ -248,7 +248,8 @@ fn member(refusal: MemberRefusal) -> Problem {
     }
 }
 
-/// Returns the `quota_exceeded` error. It has no `Retry-After`, which depends on the node's clock.
+/// Returns the `quota_exceeded` error. The response has no `Retry-After`, which depends on the
+/// node's clock.
 fn quota(limit: u64, next_period_ms: Option<u64>) -> Problem {
     let next = next_period_ms.and_then(dates::format);
     let next = next.map_or_else(

@@ -15,7 +15,7 @@ static UNAVAILABLE: LogThrottle = LogThrottle::new();
 static UNKNOWN: LogThrottle = LogThrottle::new();
 static FAILED: LogThrottle = LogThrottle::new();
 
-/// A request in progress. Its path, query, headers and body can contain secrets, and are never
+/// A request in progress. The path, query, headers and body can contain secrets, and are never
 /// logged.
 pub(crate) struct AccessLog<'a> {
     metrics: &'a HttpMetrics,

@@ -140,7 +140,8 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         Arc::make_mut(&mut group.shards[at.shard]).get_mut(key)
     }
 
-    /// See [`AdaptiveMap::alter`].
+    /// Updates a key's value, starting from the default if absent. `change` returns whether to keep
+    /// it. Also returns whether the key existed before, and whether it exists afterwards.
     pub(crate) fn alter<T>(
         &mut self,
         key: &K,

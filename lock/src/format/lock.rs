@@ -25,7 +25,7 @@ pub(super) struct TermedLock {
     holders: Vec<TermedGrant>,
     phase_below: u64,
     fence_from: u64,
-    /// See [`Grants::Delayed`].
+    /// An active lock delay: the cluster time at which it ends, and the expired fencing token.
     delayed: Option<(u64, u64)>,
     /// The options of waiters, in ticket order.
     waiters: Vec<(u64, ClaimOptions)>,

@@ -22,8 +22,8 @@ pub struct ClientOperation {
     pub closes: bool,
 }
 
-/// The sequence numbers that a client has acknowledged or abandoned: all below a low-water mark,
-/// plus some ranges above it.
+/// The sequence numbers that a client has acknowledged or abandoned: all numbers below a threshold,
+/// plus some ranges above the threshold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settled {
     below: u64,
@@ -68,7 +68,8 @@ impl Settled {
         sequence < self.below || ranges.any(|(first, last)| (*first..=*last).contains(&sequence))
     }
 
-    /// Returns the low-water mark, and the inclusive ranges above it.
+    /// Returns the threshold below which the client has acknowledged or abandoned every sequence
+    /// number, and the inclusive ranges of such numbers above the threshold.
     pub fn parts(&self) -> (u64, &[(u64, u64)]) {
         (self.below, &self.ranges)
     }
@@ -81,7 +82,7 @@ impl Settled {
     }
 
     /// Merges `other` into this set, and returns `true` if the set grew. If the union has too many
-    /// ranges, only the low-water mark of `other` is merged.
+    /// ranges, only the sequence numbers below `other.below` are added.
     pub(crate) fn merge(&mut self, other: &Self) -> bool {
         // The usual case: one operation after the other.
         let mark = self.below.max(other.below);

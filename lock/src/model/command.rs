@@ -35,8 +35,8 @@ pub struct Stamp {
 pub struct Operation {
     /// The id, unique in the cluster.
     pub id: OpId,
-    /// The node's low-water mark: it has answered all lower sequence numbers of this incarnation.
-    /// Their outcomes are deleted, and late duplicates are ignored.
+    /// The proposing node has answered all its operations with a lower sequence number since it
+    /// started. Their outcomes are deleted, and late duplicates are ignored.
     pub answered_below: u64,
 }
 
@@ -150,7 +150,7 @@ pub enum Action {
     EndAudit {
         /// The event.
         event: AuditId,
-        /// See [`crate::audit::AuditEvent::outcome`].
+        /// The result of the audited request: `done`, or an error code.
         outcome: AuditText,
     },
     /// Force-releases another client's grant.
@@ -319,7 +319,7 @@ pub struct SetLimit {
 pub struct CreateLicence {
     /// The licence's display name. Need not be unique.
     pub name: LicenceName,
-    /// The identity whose locks its API keys can use. Several licences may share one.
+    /// The identity whose locks the licence's API keys can use. Licences may share an identity.
     pub identity: IdentityId,
     /// The hash of the licence key.
     pub key: KeyHash,

@@ -28,7 +28,7 @@ pub enum LicenceStatus {
     Active,
     /// The expiry date has passed. Only setting a later date reactivates the licence.
     Expired,
-    /// The operator revoked it. Permanent.
+    /// The operator has permanently revoked the licence.
     Revoked,
 }
 
@@ -143,7 +143,7 @@ pub(crate) struct DeletedKey {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Licence {
     pub(crate) name: LicenceName,
-    /// The identity whose locks its API keys can access. Several licences may share an identity.
+    /// The identity whose locks the licence's API keys can access. Licences may share an identity.
     pub(crate) identity: IdentityId,
     /// `None` for a built-in licence, whose API keys come from the configuration.
     pub(crate) key: Option<KeyHash>,
@@ -235,7 +235,7 @@ pub struct LicenceView {
     pub usage: Usage,
     /// The time of this view, in wall-clock ms since 1970.
     pub wall_ms: u64,
-    /// The number of its API keys.
+    /// The number of API keys that belong to the licence.
     pub api_keys: usize,
 }
 
@@ -257,11 +257,11 @@ pub struct ApiKeyView {
 pub struct FoundKey {
     /// The public id.
     pub id: KeyId,
-    /// Its licence.
+    /// The licence that the API key belongs to.
     pub licence: LicenceId,
     /// The identity whose locks the API key can access.
     pub identity: IdentityId,
-    /// The status of its licence.
+    /// The status of the API key's licence.
     pub status: LicenceStatus,
     /// The key's restrictions, if it has any.
     pub terms: Option<KeyTerms>,

@@ -37,7 +37,7 @@ pub const CLIENT_SILENCE_MS: u64 = 60_000;
 pub const CLIENT_OPENING_MS: u64 = 10_000;
 /// The highest operation number: 2^53 - 1, the largest exact integer in JavaScript.
 pub const CLIENT_SEQUENCE_MAX: u64 = (1 << 53) - 1;
-/// Maximum ranges of acknowledged sequence numbers above a client's low-water mark.
+/// Maximum separate ranges of sequence numbers that a client has acknowledged out of order.
 pub const SETTLED_RANGES_MAX: usize = 16;
 /// Maximum stored outcomes that one client has not yet acknowledged.
 pub const CLIENT_OPERATIONS_MAX: usize = 1_024;

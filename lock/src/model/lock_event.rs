@@ -75,7 +75,7 @@ pub enum LockChange {
     Extended(u64),
     /// A session expired or was closed. Follows the events of all its grants and waits.
     SessionEnded {
-        /// True if its client closed it. Otherwise it has expired.
+        /// True if the client closed the session; false if the session expired.
         is_closed: bool,
     },
     /// A request changed neither the holders nor the queue. Used only for statistics.

@@ -22,7 +22,7 @@ pub struct NodeInfo {
 /// The desired role of a member. The leader changes the Raft membership to match it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Role {
-    /// Votes, once it has caught up.
+    /// The member becomes a voter once it has caught up with the log.
     #[default]
     Voter,
     /// Replicates the log and serves clients, but does not vote.

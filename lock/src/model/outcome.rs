@@ -23,7 +23,7 @@ pub enum Outcome {
     Queued,
     /// The lease was extended.
     Extended {
-        /// The fencing token of the grant. It stays the same.
+        /// The fencing token of the grant. The token does not change.
         fencing_token: u64,
         /// The remaining lease as of this log entry, in ms.
         expires_in_ms: u64,
@@ -56,12 +56,12 @@ pub enum Outcome {
     },
     /// The semaphore's limit was set.
     LimitSet {
-        /// The permits in use when the limit changed. They can exceed a lowered limit.
+        /// The permits in use when the limit changed. The count can exceed a lowered limit.
         permits: u64,
     },
     /// The result of each keep-alive, in order: the ms until its session expires, or a refusal.
     SessionsKept(Vec<Result<u64, Refusal>>),
-    /// The request is a retry, and the session that it opened is still open.
+    /// The request is a retry, and the session that the original request opened is still open.
     SessionOpenedBefore {
         /// The id of the original session.
         id: SessionId,
@@ -212,7 +212,7 @@ pub enum Missing {
 /// The reason why a membership or version change was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberRefusal {
-    /// No member has this id, or it is not leaving.
+    /// No member has this id, or the member is not leaving the cluster.
     Unknown(NodeId),
     /// The change would leave the cluster without a voter.
     LastVoter,
@@ -269,42 +269,46 @@ pub struct CurrentGrant {
 /// Identifies which of the [`crate::limits`] was reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Limit {
-    /// [`crate::limits::WAITERS_PER_RESOURCE_MAX`]
+    /// The lock has too many waiters: [`crate::limits::WAITERS_PER_RESOURCE_MAX`].
     WaitersPerResource,
-    /// [`crate::limits::WAITERS_PER_IDENTITY_MAX`]
+    /// The identity has too many waiters: [`crate::limits::WAITERS_PER_IDENTITY_MAX`].
     WaitersPerIdentity,
-    /// [`crate::limits::LOCKS_PER_IDENTITY_MAX`]
+    /// The identity holds too many locks: [`crate::limits::LOCKS_PER_IDENTITY_MAX`].
     LocksPerIdentity,
-    /// [`crate::limits::LOCKS_MAX`]
+    /// The cluster holds too many locks: [`crate::limits::LOCKS_MAX`].
     Locks,
-    /// [`crate::limits::ATTACHMENTS_PER_WAITER_MAX`]
+    /// Too many requests share a queue entry: [`crate::limits::ATTACHMENTS_PER_WAITER_MAX`].
     AttachmentsPerWaiter,
-    /// [`crate::limits::IDEMPOTENCY_KEYS_MAX`]
+    /// The cluster stores too many idempotency keys: [`crate::limits::IDEMPOTENCY_KEYS_MAX`].
     IdempotencyKeys,
-    /// [`crate::limits::OPEN_OPERATIONS_MAX`]
+    /// The node has too many unanswered operations: [`crate::limits::OPEN_OPERATIONS_MAX`].
     OpenOperations,
-    /// [`crate::limits::API_KEYS_MAX`]
+    /// The cluster has too many API keys: [`crate::limits::API_KEYS_MAX`].
     ApiKeys,
-    /// [`crate::limits::MEMBERS_MAX`]
+    /// The cluster has too many members: [`crate::limits::MEMBERS_MAX`].
     Members,
-    /// [`crate::limits::LICENCES_MAX`]
+    /// The cluster has too many licences: [`crate::limits::LICENCES_MAX`].
     Licences,
-    /// [`crate::limits::API_KEYS_PER_LICENCE_MAX`]
+    /// The licence has too many API keys: [`crate::limits::API_KEYS_PER_LICENCE_MAX`].
     ApiKeysPerLicence,
-    /// [`crate::limits::IDEMPOTENCY_KEYS_PER_WAITER_MAX`]
+    /// A waiter has too many idempotency keys: [`crate::limits::IDEMPOTENCY_KEYS_PER_WAITER_MAX`].
     IdempotencyKeysPerWaiter,
-    /// [`crate::limits::CLIENTS_MAX`] and [`crate::limits::CLIENTS_PER_IDENTITY_MAX`]
+    /// Too many clients use sequence numbers, in the cluster or in one identity:
+    /// [`crate::limits::CLIENTS_MAX`] and [`crate::limits::CLIENTS_PER_IDENTITY_MAX`].
     Clients,
-    /// [`crate::limits::CLIENT_OPERATIONS_MAX`]
+    /// Too many client operations are stored for deduplication:
+    /// [`crate::limits::CLIENT_OPERATIONS_MAX`].
     ClientOperations,
-    /// [`crate::limits::DESCRIPTION_BYTES_MAX`] and
-    /// [`crate::limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX`]
+    /// Owner labels and metadata use too much memory: [`crate::limits::DESCRIPTION_BYTES_MAX`] and
+    /// [`crate::limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX`].
     Descriptions,
-    /// [`crate::limits::SESSIONS_MAX`] and [`crate::limits::SESSIONS_PER_IDENTITY_MAX`]
+    /// The cluster or the identity has too many sessions: [`crate::limits::SESSIONS_MAX`] and
+    /// [`crate::limits::SESSIONS_PER_IDENTITY_MAX`].
     Sessions,
-    /// [`crate::limits::CLAIMS_PER_SESSION_MAX`]
+    /// The session holds or waits for too many locks: [`crate::limits::CLAIMS_PER_SESSION_MAX`].
     ClaimsPerSession,
-    /// [`crate::limits::PINNED_LIMITS_MAX`] and [`crate::limits::PINNED_LIMITS_PER_IDENTITY_MAX`]
+    /// The cluster or the identity has too many semaphore limit overrides:
+    /// [`crate::limits::PINNED_LIMITS_MAX`] and [`crate::limits::PINNED_LIMITS_PER_IDENTITY_MAX`].
     PinnedLimits,
 }
 

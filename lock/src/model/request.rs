@@ -60,11 +60,11 @@ pub(crate) enum RequestId {
 /// An HTTP operation that takes an `Idempotency-Key`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum OperationKind {
-    /// `POST /lock/acquire`
+    /// A request to acquire a lock (`POST /lock/acquire`).
     Acquire,
-    /// `POST /lock/extend`
+    /// A request to extend a lease (`POST /lock/extend`).
     Extend,
-    /// `POST /lock/release`
+    /// A request to release a lock (`POST /lock/release`).
     Release,
     /// `POST /v1/sessions`. Since cluster version 2.
     OpenSession,

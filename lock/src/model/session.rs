@@ -44,7 +44,7 @@ pub struct Session {
     pub(crate) ttl_ms: u64,
     /// The session expires once cluster time exceeds this.
     pub(crate) ends_ms: u64,
-    /// Cluster time at which its client closed it.
+    /// The cluster time at which the client closed the session, in ms.
     pub(crate) closed_ms: Option<u64>,
     pub(crate) description: Description,
     /// True if the session was restored from a backup, so that keep-alives are refused.

@@ -65,8 +65,8 @@ impl Frozen {
     /// - The node [`Frozen::restored_node`] is its only member.
     /// - Every lease and every session starts again with its full length: its client may have
     ///   extended it since.
-    /// - Waits are gone, with the connections of their clients, and so are the open operations of
-    ///   the old nodes.
+    /// - Waits are gone, with the connections of their clients, and so are the unanswered
+    ///   operations of the old nodes.
     /// - Decided operations with an idempotency key are kept. Clients that number their operations
     ///   are unknown, so that none is applied twice: see `docs/clients.md`.
     pub fn into_restored(

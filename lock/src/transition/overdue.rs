@@ -14,8 +14,8 @@ use crate::state::accounts::revocations::Revocation;
 use crate::state::locks::waiter::{Waiter, WaitingRequest};
 
 impl State {
-    /// Returns `true` if an attached request still waits: its node was not considered dead since,
-    /// and its API key is accepted.
+    /// Returns `true` if a queued request is still connected: its node was not considered dead
+    /// since, and its API key is accepted.
     fn is_connected(&self, request: &WaitingRequest) -> bool {
         let record = self.node_records.get(request.operation.node);
         record.is_some_and(|record| record.generation() == request.generation)

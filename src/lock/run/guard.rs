@@ -54,7 +54,8 @@ pub(super) struct Guard<'a> {
     /// already received those, so they must not be forwarded.
     canary: Option<Canary>,
     command: Option<Pid>,
-    /// True if a shell with job control may be waiting. It must see that the command was stopped.
+    /// True if a shell with job control may be waiting. The shell must see that the command was
+    /// stopped.
     at_terminal: bool,
     extend_at: Moment,
     /// The error to report if the lock is not extended in time.

@@ -27,7 +27,7 @@ pub enum DataDirError {
         path: PathBuf,
         /// The node id stored in the directory.
         found: NodeId,
-        /// The node that tried to open it.
+        /// The id of the node that tried to open the data directory.
         wanted: NodeId,
     },
     /// The node file cannot be read.

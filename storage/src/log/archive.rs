@@ -19,11 +19,11 @@ use crate::types::Entry;
 pub enum LogEvent {
     /// An entry was appended.
     Entry(Entry),
-    /// The entries after this one were removed, or all entries if it is `None`.
+    /// The log entries after the given log id were removed; all entries if `None`.
     Truncated(Option<LogIdRecord>),
-    /// The entries up to this one were purged.
+    /// The log entries up to the given log id were purged.
     Purged(LogIdRecord),
-    /// The entries up to this one are known to be committed.
+    /// The log entries up to the given log id are known to be committed.
     Committed(LogIdRecord),
 }
 
@@ -33,8 +33,8 @@ pub struct LogRange {
     /// The newest entry that compaction had already purged when the first of these segments was
     /// started.
     pub purged_before: Option<LogIdRecord>,
-    /// The last entry of the log when the first of these segments was started. Entries up to this
-    /// one are in earlier segments, which compaction normally deletes, so they were not read.
+    /// The last log entry at the time the first segment of this range was created. Entries up to it
+    /// are in earlier segments, which compaction normally deletes, so they were not read.
     pub last_before: Option<LogIdRecord>,
     /// The newest entry that compaction had purged by the end of the last segment.
     pub purged: Option<LogIdRecord>,

@@ -16,7 +16,7 @@ use crate::data_dir::REPLACE_OR_RESTORE;
 pub struct DiskError {
     /// The operation, as a verb.
     pub action: &'static str,
-    /// Its file or directory.
+    /// The file or directory on which the operation failed.
     pub path: PathBuf,
     /// The error of the file system. Shared, because every caller gets a copy.
     pub error: Arc<io::Error>,

@@ -16,7 +16,7 @@ pub(super) struct FrameRef {
     pub(super) bytes: usize,
     /// The frame's sequence number, which reads verify.
     pub(super) sequence: u64,
-    /// Total bytes of all frames written before this one.
+    /// Total bytes of all frames written before this frame.
     pub(super) position: u64,
 }
 

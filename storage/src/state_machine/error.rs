@@ -18,7 +18,7 @@ pub enum StateOpenError {
     LogVanished {
         /// The checkpoint or snapshot.
         path: PathBuf,
-        /// The newest entry that it covers.
+        /// The last log entry that the checkpoint or snapshot covers.
         covered: LogId,
         /// The newest entry of the log.
         log_last: Option<LogId>,

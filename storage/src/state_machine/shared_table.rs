@@ -96,7 +96,7 @@ impl SharedTable {
         }
     }
 
-    /// Returns the generation of the table and the newest applied entry.
+    /// Returns how many times the lock table has been replaced, and the last applied log entry.
     pub(super) fn position(&self) -> (u64, Option<LogId>) {
         let state = self.read();
         (state.generation, state.last_applied)

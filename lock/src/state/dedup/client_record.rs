@@ -20,7 +20,7 @@ pub struct ClientRecord {
     pub(super) number: u64,
     /// The time of the next expiry check. No outcome depends on it.
     pub(super) check_ms: u64,
-    /// Cluster time of the last entry that applied, answered or ended one of its operations.
+    /// Cluster time of the last entry that applied, answered or ended an operation of this client.
     last_ms: u64,
     settled: Settled,
     /// The sequence number that closed the client, or the maximum while it is open. Later

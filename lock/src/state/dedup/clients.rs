@@ -119,7 +119,8 @@ impl Clients {
         }
     }
 
-    /// Looks up an operation, and deletes the outcomes that its client has settled.
+    /// Looks up an operation, and deletes the outcomes that its client has acknowledged or
+    /// abandoned.
     pub(crate) fn look_up(
         &mut self,
         identity: &IdentityId,

@@ -20,13 +20,13 @@ const CHUNK: u64 = 256;
 #[serde(from = "NodeRecordFormat", into = "NodeRecordFormat")]
 pub struct NodeRecord {
     incarnation: u64,
-    /// The low-water mark, at least 1. Lower sequence numbers were answered: their decisions are
-    /// deleted, and late duplicates are ignored.
+    /// The node has answered all operations below this sequence number (at least 1). Their
+    /// decisions are deleted, and late duplicates are ignored.
     answered_below: u64,
     /// A counter, incremented each time the node is considered dead or restarts. Waiting requests
     /// stamped with a lower value count as disconnected.
     generation: u64,
-    /// Cluster time at which `generation` was last incremented.
+    /// Cluster time at which the node was last considered dead or found to have restarted.
     detached_ms: u64,
     /// Sorted decisions, in chunks of [`CHUNK`] sequence numbers. The first chunk may be empty.
     chunks: BTreeMap<u64, Arc<VecDeque<(u64, Decision)>>>,
@@ -198,7 +198,8 @@ impl NodeRecords {
     }
 
     /// Returns `None` if the operation should be applied, and otherwise the decision for its node.
-    /// If the node has restarted, calls `detach_below` with its new generation.
+    /// If the node has restarted, calls `detach_below` to mark its earlier waiting requests as
+    /// disconnected.
     pub(crate) fn admit(
         &mut self,
         log_index: u64,
@@ -297,8 +298,8 @@ impl NodeRecords {
         }
     }
 
-    /// Marks all waiting requests of a node as disconnected, by incrementing its generation
-    /// counter. Returns the new value.
+    /// Marks all waiting requests of a node as disconnected, by incrementing the count of its
+    /// failures and restarts (`generation`). Returns the new count.
     pub(crate) fn detach(&mut self, node: NodeId, now_ms: u64) -> u64 {
         self.change(node, |record| {
             record.generation += 1;

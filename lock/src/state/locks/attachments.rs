@@ -21,13 +21,14 @@ type Generation = BTreeMap<(u64, u64), Wait>;
 /// An index from HTTP requests to their queue entries. A request is attached to its entry while its
 /// node can still deliver the grant, and detached once that node is considered dead.
 ///
-/// Incrementing the generation in a [`crate::state::dedup::node_records::NodeRecord`] detaches all
-/// of that node's requests at once. Their waiters are updated lazily.
+/// Incrementing the failure count (`generation`) in a
+/// [`crate::state::dedup::node_records::NodeRecord`] detaches all of that node's requests at once.
+/// Their waiters are updated lazily.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attachments {
     attached: BTreeMap<(NodeId, u64), Generation>,
-    /// The node and generation of requests that count as disconnected, but whose queue entries have
-    /// not been updated yet.
+    /// Groups of requests that count as disconnected, but whose queue entries are not updated yet.
+    /// Each group is a node id and that node's count of failures and restarts.
     stale: BTreeSet<(NodeId, u64)>,
     /// Requests whose node was considered dead, and that may still return to their queue entries.
     detached: BTreeMap<OpId, Wait>,
@@ -115,8 +116,8 @@ impl Attachments {
         self.detached.get(&operation)
     }
 
-    /// Marks a node's waiting requests as disconnected if their generation counter is below this
-    /// one.
+    /// Marks a node's waiting requests as disconnected if they were added before its count of
+    /// failures and restarts reached `generation`.
     pub(crate) fn detach_below(&mut self, node: NodeId, generation: u64) {
         let stale = self.attached.range((node, 0)..(node, generation));
         self.stale.extend(stale.map(|(key, _)| *key));
@@ -145,7 +146,7 @@ impl Attachments {
         Some(wait)
     }
 
-    /// Returns `true` if the node has any request that is attached or may reattach.
+    /// Returns `true` if the node has a waiting request that is connected or may reconnect.
     pub(crate) fn has_requests_of(&self, node: NodeId) -> bool {
         let operation = |number| OpId {
             node,
@@ -156,7 +157,7 @@ impl Attachments {
         self.generations(node).next().is_some() || detached.next().is_some()
     }
 
-    /// Returns each node with attached requests, and the newest incarnation among those requests.
+    /// Returns each node with connected waiting requests, and the highest node start count in them.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = (NodeId, u64)> {
         let attached = self.attached.iter();
         let live = attached.filter(|(key, _)| !self.stale.contains(key));

@@ -11,21 +11,21 @@ use crate::names::{IdentityId, Resource};
 /// Indexes over all locks. A deadline is inclusive: it passes when cluster time exceeds it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
-    /// The earliest lease of each lock with an attached waiter, by expiry and fencing token.
+    /// The earliest lease of each lock with a connected waiter, by expiry and fencing token.
     contended: ChunkedMap<Resource>,
-    /// The earliest lease of each lock without an attached waiter.
+    /// The earliest lease of each lock without a connected waiter.
     uncontended: ChunkedMap<Resource>,
     /// Waiters, ordered by timeout and then by queue ticket.
     waits: ChunkedMap<Resource>,
     /// Disconnected waiters, ordered by the time at which they lose their queue position.
     tickets: ChunkedMap<Resource>,
-    /// Locks that can be granted now, by the ticket of their first attached waiter.
+    /// Locks that can be granted now, by the ticket of their first connected waiter.
     pub(super) grantable: BTreeMap<u64, Resource>,
     /// For each multi-key waiter's ticket, the free locks on which it is first in the queue.
     ready: BTreeMap<u64, BTreeSet<Resource>>,
     /// The number of multi-key grants and waits.
     pub(super) multi_key: usize,
-    /// Resources that an attached waiter waits for, by the session and the fencing token of their
+    /// Resources that a connected waiter waits for, by the session and the fencing token of their
     /// oldest holder.
     pub(super) with_session: BTreeMap<(SessionId, u64), Resource>,
     /// Counts per identity. Identities with no locks or waiters are omitted.

@@ -21,11 +21,11 @@ struct Waiters {
     tickets: BTreeMap<Holder, u64>,
     /// Derived: the tickets of waiters with a connected client. Only these can be granted.
     attached: BTreeSet<u64>,
-    /// Derived: the tickets of attached waiters for a shared lock.
+    /// Derived: the tickets of connected waiters for a shared lock.
     shared: BTreeSet<u64>,
-    /// Derived: the number of attached waiters that require strict FIFO order.
+    /// Derived: the number of connected waiters that require strict FIFO order.
     strict: usize,
-    /// Derived: the tickets of the attached waiters that wait for several keys.
+    /// Derived: the tickets of the connected waiters that wait for several keys.
     multi_key: BTreeSet<u64>,
     /// Derived: the number of waiters with options.
     with_options: usize,
@@ -57,7 +57,7 @@ impl Waiters {
         self.by_ticket.insert(waiter.ticket, Arc::new(waiter));
     }
 
-    /// Records whether a waiter has an attached request.
+    /// Records whether a waiter has a connected request.
     fn attach(&mut self, ticket: u64, is_attached: bool, kind: Kind) {
         if is_attached && self.attached.insert(ticket) {
             self.strict += usize::from(kind.is_strict);
@@ -109,7 +109,7 @@ impl Queue {
         queue.flat_map(|queue| queue.by_ticket.values().map(AsRef::as_ref))
     }
 
-    /// The waiters with a ticket above this one, in order.
+    /// Returns the waiters whose ticket (queue sequence number) is above `ticket`, in order.
     pub(crate) fn after(&self, ticket: u64) -> impl Iterator<Item = &Waiter> {
         let range = (Bound::Excluded(ticket), Bound::Unbounded);
         let queue = self.0.iter();
@@ -189,8 +189,8 @@ impl Queue {
         Some(changed)
     }
 
-    /// Changes the semaphore limit of all waiters, and ends the windows of waits that exceed it.
-    /// Returns their tickets, with the old and the new window ends.
+    /// Changes the semaphore limit of all waiters, and times out those that need more permits than
+    /// the limit. Returns their tickets, with the old and the new wait deadlines.
     pub(super) fn set_limit(&mut self, limit: u32, now_ms: u64) -> Vec<(u64, u64, u64)> {
         let queue = self.0.as_mut().map(Arc::make_mut).into_iter();
         let mut ended = Vec::new();

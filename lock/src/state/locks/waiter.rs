@@ -18,8 +18,8 @@ pub(crate) struct WaitingRequest {
     pub(crate) caller: KeyId,
     /// Cluster time of the entry that first applied `operation`.
     pub(crate) since_ms: u64,
-    /// The node's generation counter when this request was added. The request counts as
-    /// disconnected once the counter is higher: see
+    /// The node's count of failures and restarts when this request was added. The request is
+    /// considered disconnected once the count is higher: see
     /// [`crate::state::dedup::node_records::NodeRecord`].
     pub(crate) generation: u64,
     /// The deduplication id, if the client sent one.
@@ -32,7 +32,7 @@ pub(crate) struct Waiter {
     pub(crate) holder: Holder,
     /// The licence that is charged: one attempt when the wait begins, the rest when it ends.
     pub(crate) licence: LicenceId,
-    /// The position in the queue: unique in the cluster, and rising. Assigned when it joins.
+    /// The position in the queue: unique in the cluster, and rising. Assigned on enqueue.
     pub(crate) ticket: u64,
     /// The cluster time of joining the queue, from which attempts are billed.
     pub(crate) joined_ms: u64,
@@ -56,7 +56,8 @@ pub(crate) struct Waiter {
     pub(crate) ticket_expires_ms: Option<u64>,
     /// The deduplication keys of this entry's requests, including disconnected ones.
     pub(crate) names: Vec<RequestId>,
-    /// `None` if the claim has no options. `format/` stores them apart from the other fields.
+    /// `None` if the claim has no options. `format/` stores the options apart from the other
+    /// fields.
     #[serde(skip)]
     pub(crate) options: Option<Box<ClaimOptions>>,
 }
@@ -98,7 +99,7 @@ impl Waiter {
         self.keys().is_none_or(|keys| keys.is_led_by(resource))
     }
 
-    /// Returns `true` if its grant can increase the number of leases. Other grants replace a lease.
+    /// Returns `true` if granting to this waiter can add a lease. Other grants replace a lease.
     pub(crate) fn adds_lease(&self) -> bool {
         self.mode() != LockMode::Exclusive || self.keys().is_some()
     }

@@ -22,7 +22,7 @@ pub(crate) struct WallClock {
     /// The newest wall-clock timestamp (ms) applied after log replay, and the monotonic time at
     /// which it was applied. `None` if there is none yet.
     newest: Option<(u64, Duration)>,
-    /// The lock table's wall-clock time (ms) when log replay finished. Timestamps up to this one
+    /// The lock table's wall-clock time (ms) when log replay finished. Timestamps up to this time
     /// are old, and do not indicate the current time.
     replayed_ms: Option<u64>,
     warning: LogThrottle,

@@ -119,7 +119,7 @@ impl Acquisition {
     ///
     /// # Errors
     /// [`NodeError::NoLeader`] after 5 s without a leader, [`NodeError::Unknown`] if there is no
-    /// decision 10 s after the waiting window, [`NodeError::TooManyOperations`] and
+    /// decision 10 s after the maximum wait for the lock, [`NodeError::TooManyOperations`] and
     /// [`NodeError::Stopping`].
     pub async fn decision(&mut self) -> Result<Decision, NodeError> {
         let answer = loop {

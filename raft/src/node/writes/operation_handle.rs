@@ -80,11 +80,12 @@ impl OperationHandle {
         &self.state
     }
 
-    /// Waits for the decision. Cancel-safe.
+    /// Waits for the result of the operation. Cancel-safe.
     ///
     /// # Errors
     /// [`NodeError::NoLeader`] if the operation was not proposed within [`LEADER_WAIT_MAX`].
-    /// [`NodeError::Unknown`] if it is still undecided [`UNKNOWN_AFTER`] after its waiting window.
+    /// [`NodeError::Unknown`] if there is still no result [`UNKNOWN_AFTER`] after the operation's
+    /// maximum wait for the lock has elapsed.
     pub(crate) async fn decision(&mut self) -> Answer {
         if let Ok(answer) = timeout_at(self.leader_by, &mut self.answer).await {
             return answer.map_err(|_| NodeError::Unknown)?;

@@ -13,7 +13,7 @@ pub enum PeerRejection {
     /// The two nodes belong to different clusters.
     #[error("it belongs to another cluster")]
     WrongCluster,
-    /// The peer is not the node that this one dialed, or it claims this node's own id.
+    /// The peer is not the node that was dialed, or it claims the local node's id.
     #[error("it is not the expected node")]
     WrongNode,
     /// The two nodes speak different versions of the protocol.

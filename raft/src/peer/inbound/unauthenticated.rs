@@ -33,7 +33,7 @@ pub(super) struct UnauthenticatedConnection {
     all: Arc<UnauthenticatedConnections>,
     number: u64,
     from: IpAddr,
-    /// Cancelled when a newer connection replaces this one.
+    /// Cancelled when this connection is evicted to admit a newer connection.
     pub(super) replaced: CancellationToken,
 }
 

@@ -53,7 +53,7 @@ pub(crate) enum AppendError {
 
 impl Appends {
     /// Returns the replies to the requests of `input`, in order. Polling the stream sends as many
-    /// requests as the window allows.
+    /// requests as the limit on in-flight requests allows.
     ///
     /// The stream ends with the input, with the first reply that is not a success, or with an
     /// error. It is an error if a reply is due and none arrives for `idle`.
@@ -146,7 +146,7 @@ struct Pipeline<S> {
     /// `None` once the input is exhausted.
     input: Option<S>,
     unsent: VecDeque<Vec<u8>>,
-    /// A reserved slot in the window of in-flight requests, for the next frame.
+    /// A slot within the limit on in-flight requests, reserved for the next frame.
     permit: Option<OwnedSemaphorePermit>,
     outstanding: usize,
     /// When the last reply arrived, or the first outstanding frame was sent.

@@ -44,7 +44,7 @@ impl<T> InFlight<T> {
         Ok(InFlightRequest { id, reply })
     }
 
-    /// Delivers a reply. It is dropped if its caller no longer waits.
+    /// Delivers the reply to a request, or drops the reply if the caller no longer waits.
     pub(super) fn resolve(&self, id: u64, reply: T) {
         let caller = self
             .0

@@ -25,7 +25,7 @@ const BUILD_SLOWDOWN: u32 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::state_machine) enum SnapshotOrigin {
-    /// Built from this node's own table: its log had all entries.
+    /// The snapshot was built from this node's own lock table, so the local log had all entries.
     Built,
     /// Received from a leader: this node's log may never have had the entries.
     Installed,

@@ -36,10 +36,10 @@ pub(super) struct Resumable {
 
 impl Resumable {
     /// Returns the command that requeues a wait which was dropped because this node seemed dead,
-    /// and the remaining waiting window. `waited` is the time since the request arrived.
+    /// and the remaining wait time. `waited` is the time since the request arrived.
     ///
-    /// `None` for any other `answer`, after the window, or if the request may already have taken
-    /// effect.
+    /// `None` for any other `answer`, after the wait timeout, or if the request may already have
+    /// taken effect.
     pub(super) fn resume(&self, answer: &Answer, waited: Duration) -> Option<(Resume, Duration)> {
         let window = Duration::from_millis(self.acquire.window_ms);
         let rest = window.checked_sub(waited).filter(|rest| !rest.is_zero())?;
