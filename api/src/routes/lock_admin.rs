@@ -48,7 +48,7 @@ impl Principal {
     }
 
     /// Checks the `force` permission before anything is proposed; the state machine checks it
-    /// again. Each attempt writes to the audit log, so API keys are also rate-limited by address.
+    /// again. Also applies the rate limit per client address, because each attempt is audited.
     fn may_force<B>(&self, state: &AppState<B>, from: &Sender, key: &str) -> Result<(), Problem> {
         let Self::Key(admitted) = self else {
             return Ok(());

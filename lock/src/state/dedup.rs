@@ -162,7 +162,8 @@ impl Requests {
         }
     }
 
-    /// Runs one due expiry check or removal. Returns its budget cost, or `None` if none is due.
+    /// Removes one expired idempotency record, or checks one idle client for expiry. Returns the
+    /// units of work that this took, or `None` if nothing is due.
     pub(crate) fn remove_expired(&mut self, now_ms: u64) -> Option<usize> {
         if let Some(id) = self.keys.first_expired(now_ms).cloned() {
             self.keys.remove(&id);

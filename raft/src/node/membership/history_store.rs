@@ -35,8 +35,8 @@ pub(crate) struct HistoryStore {
 struct Known {
     histories: PeerHistories,
     changes: u64,
-    /// For each peer, the value of `changes` when its latest restart was recorded. Its handshake
-    /// waits until that change is on disk.
+    /// For each peer, the version of this store that recorded the peer's latest restart. The peer's
+    /// handshake waits until that version is on disk.
     starts: BTreeMap<NodeId, u64>,
 }
 
