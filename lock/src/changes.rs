@@ -29,7 +29,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Returns the number of records.
+    /// Returns the number of changed records.
     pub fn len(&self) -> usize {
         usize::from(self.meta)
             + self.locks.len()
@@ -53,7 +53,7 @@ impl Changes {
         self.len() == 0
     }
 
-    /// Returns the keys, in order.
+    /// Returns the keys of the changed records, in ascending order.
     pub fn keys(&self) -> impl Iterator<Item = RecordKey> {
         let meta = self.meta.then_some(RecordKey::Meta).into_iter();
         let locks = self.locks.keys().cloned().map(RecordKey::Lock);

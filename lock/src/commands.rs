@@ -23,7 +23,7 @@ mod session;
 
 use request::Progress;
 
-/// Runs an action. `operation` is its id, if it must take effect at most once.
+/// Executes an action. `operation` is the deduplication id, if the command has one.
 pub(crate) fn run(t: &mut Transition<'_>, operation: Option<OpId>, mut action: Action) -> Outcome {
     // Nearly all entries are one of these. The rest is out of line to keep this function small.
     let outcome = match (&mut action, operation) {
@@ -94,10 +94,10 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
     Ok(Outcome::Done)
 }
 
-/// Removes a leaving member and its deduplication record, and ignores its later commands.
+/// Removes a member that is leaving the cluster, and ignores that node's later commands.
 ///
-/// The member must have no waiting client requests. The leader first marks them as disconnected, so
-/// that their queue entries expire.
+/// Refused while client requests on that node wait for locks. The leader first marks those requests
+/// as disconnected, so that their queue entries expire.
 fn remove_member(t: &mut Transition<'_>, node: NodeId) -> Result<(), Refusal> {
     if t.state.attachments.has_requests_of(node) {
         return Err(Refusal::Member(MemberRefusal::HasWaits));

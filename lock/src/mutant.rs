@@ -81,12 +81,12 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 /// A marker that only binaries with seeded bugs contain.
 pub static MARK: &str = "this evermind was built with seeded bugs";
 
-/// Position in [`Mutant::ALL`], from 1; 0 is none.
+/// The enabled bug, as its 1-based position in [`Mutant::ALL`]; 0 if no bug is enabled.
 static PICKED: AtomicU8 = AtomicU8::new(0);
 
 macro_rules! mutants {
     ($($mutant:ident = $name:literal: $about:literal;)*) => {
-        /// A seeded bug.
+        /// A deliberate bug that mutation tests enable, to verify that the checker detects it.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         pub enum Mutant {
             $(#[doc = $about] $mutant,)*
@@ -106,63 +106,63 @@ macro_rules! mutants {
 }
 
 mutants! {
-    EarlyExpiry = "early-expiry": "a lease ends after nine tenths of the time its holder was given";
+    EarlyExpiry = "early-expiry": "a lease expires after 90 % of the duration reported to its holder";
     LostFsync = "lost-fsync": "log writes are reported as durable without a sync";
-    TokenResetOnRestart = "token-reset-on-restart": "the next token is derived from the leases that live, so tokens of ended ones return";
-    DoubleExtendOnRetry = "double-extend-on-retry": "an extend that is repeated with its idempotency key extends again";
-    ZombieAcquire = "zombie-acquire": "a duplicate of a decided acquire is applied as a new one";
-    GrantToDeadWaiter = "grant-to-dead-waiter": "the lock is granted to the first in the queue although its clients have disconnected";
+    TokenResetOnRestart = "token-reset-on-restart": "after a restart, the next fencing token is derived from the held locks only, so old tokens are reused";
+    DoubleExtendOnRetry = "double-extend-on-retry": "a retried extend with the same idempotency key extends the lease again";
+    ZombieAcquire = "zombie-acquire": "a duplicate of a completed acquire is applied again";
+    GrantToDeadWaiter = "grant-to-dead-waiter": "the lock is granted to the first waiter even if its client has disconnected";
     StaleRead = "stale-read": "a linearizable read answers from the local state";
-    FifoBypass = "fifo-bypass": "the lock is granted to the last in the queue";
-    ReleaseOfAnothersLock = "release-of-anothers-lock": "a release does not check the holder";
-    UsageCountedTwice = "usage-counted-twice": "an acquire that is repeated with its idempotency key or its number is charged again";
-    VoteNotPersisted = "vote-not-persisted": "a vote is kept in memory only";
-    AckBeforeSync = "ack-before-sync": "a batch is acknowledged before it is written and synced";
-    ClockJumpsOnFailover = "clock-jumps-on-failover": "a new leader's clock starts at its machine's time since boot";
-    IdempotencyForgottenBySnapshot = "idempotency-forgotten-by-snapshot": "a restored table has no answers for idempotency keys";
-    WaiterLostOverSnapshot = "waiter-lost-over-snapshot": "a restored queue does not know which waiters have a connected client";
-    DisconnectEndsRetriedGrant = "disconnect-ends-retried-grant": "a disconnect releases the lock even if another request was answered with the grant";
-    HandOffGrantsTwo = "hand-off-grants-two": "the second in the queue is answered with the grant as well";
-    ExtensionNotKept = "extension-not-kept": "an extend does not mark its lock as changed, so a checkpoint has the old expiry";
-    DamagedTailCut = "damaged-tail-cut": "any unreadable end of the log is treated as a torn write";
+    FifoBypass = "fifo-bypass": "the lock is granted to the last waiter instead of the first";
+    ReleaseOfAnothersLock = "release-of-anothers-lock": "a release does not check that the caller holds the lock";
+    UsageCountedTwice = "usage-counted-twice": "a retried acquire is charged to the quota a second time";
+    VoteNotPersisted = "vote-not-persisted": "a Raft vote is not written to disk";
+    AckBeforeSync = "ack-before-sync": "log entries are acknowledged before they are written and synced";
+    ClockJumpsOnFailover = "clock-jumps-on-failover": "a new leader sets the cluster time to its machine's uptime";
+    IdempotencyForgottenBySnapshot = "idempotency-forgotten-by-snapshot": "loading a snapshot drops the responses stored for idempotency keys";
+    WaiterLostOverSnapshot = "waiter-lost-over-snapshot": "loading a snapshot marks all waiters as disconnected";
+    DisconnectEndsRetriedGrant = "disconnect-ends-retried-grant": "a client disconnect releases the lock even if a retry has already received the grant";
+    HandOffGrantsTwo = "hand-off-grants-two": "a released lock is reported as granted to the first two waiters";
+    ExtensionNotKept = "extension-not-kept": "a lease extension is left out of the next checkpoint, which keeps the old expiry";
+    DamagedTailCut = "damaged-tail-cut": "corruption at the end of the log is truncated as if it were a torn write";
     DeposedLeaderRead = "deposed-leader-read": "a leader answers reads without confirming that it still leads";
-    ExpiredLeaseExtended = "expired-lease-extended": "an expired lease can be extended until an entry removes it";
-    GrantToExpiredWait = "grant-to-expired-wait": "the lock is granted to a wait that has ended and that no entry has removed yet";
-    ReadJoinsRound = "read-joins-round": "a read is answered by a leadership confirmation that began before it";
-    GrantNotReported = "grant-not-reported": "one granted wait in eight is never answered";
+    ExpiredLeaseExtended = "expired-lease-extended": "an expired lease can still be extended until it is cleaned up";
+    GrantToExpiredWait = "grant-to-expired-wait": "the lock is granted to a waiter that has timed out but is not yet cleaned up";
+    ReadJoinsRound = "read-joins-round": "a read reuses a `ReadIndex` round that began before the read arrived";
+    GrantNotReported = "grant-not-reported": "every eighth waiter that is granted a lock gets no response";
     TenthRefused = "tenth-refused": "every tenth operation is refused as if there were no leader";
-    ForwardedDropped = "forwarded-dropped": "every tenth forwarded command is accepted and not proposed";
-    SnapshotSettlesNothing = "snapshot-settles-nothing": "waits that ended in a snapshot are not resolved";
+    ForwardedDropped = "forwarded-dropped": "the leader accepts every tenth forwarded command without proposing it";
+    SnapshotSettlesNothing = "snapshot-settles-nothing": "after installing a snapshot, a node does not respond to the waiting requests that the snapshot completed";
     DisconnectNotPropagated = "disconnect-not-propagated": "the disconnect of a waiting client is not propagated to the cluster";
-    UndeliveredGrantKept = "undelivered-grant-kept": "a grant whose client disconnected is not released";
-    EndsLate = "ends-late": "leases and waits end 700 ms late";
+    UndeliveredGrantKept = "undelivered-grant-kept": "a lock stays held although its client disconnected before receiving the grant";
+    EndsLate = "ends-late": "leases expire and waits time out 700 ms late";
     PreVoteGranted = "pre-vote-granted": "a pre-vote is always granted";
-    NeverReattached = "never-reattached": "a node that is back leaves its clients detached";
-    AllBelowAnswered = "all-below-answered": "every command reports all operations before it as answered";
-    FullLeaseReported = "full-lease-reported": "an acquire is answered with its full lease, not with the rest of it";
-    LocalRead = "local-read": "a read without `consistency` answers from the local state";
-    WindowOneShort = "window-one-short": "a wait is one attempt shorter than requested";
-    NotOwnerAsNotFound = "not-owner-as-not-found": "an extend or release by another holder is answered as if the lock were free";
+    NeverReattached = "never-reattached": "a node that was wrongly considered dead never reconnects its waiting requests to their queues";
+    AllBelowAnswered = "all-below-answered": "each command acknowledges all earlier operations of its node, even those still in flight";
+    FullLeaseReported = "full-lease-reported": "an acquire response reports the requested lease instead of the remaining time";
+    LocalRead = "local-read": "a read without a `consistency` parameter is served from local state, which may be stale";
+    WindowOneShort = "window-one-short": "an acquire waits for one retry interval less than requested";
+    NotOwnerAsNotFound = "not-owner-as-not-found": "an extend or release by a client that is not the holder reports the lock as free";
     ConnectionClosedSilently = "connection-closed-silently": "a connection is closed after fifty requests without notice";
-    CloseWithoutTombstone = "close-without-tombstone": "a client that closes is forgotten at once";
-    MarkGoesBack = "mark-goes-back": "an older request of a client takes back what it has settled since";
-    SilentClientKept = "silent-client-kept": "a client is never forgotten";
-    LateOpening = "late-opening": "an opening request is applied however long ago its node read it";
-    OutcomeOfAnother = "outcome-of-another": "an operation is answered with the outcome of the client's last one";
-    ForceReleasesNext = "force-releases-next": "a forced release ends whatever grant the lock has";
-    ReaderPassesWriter = "reader-passes-writer": "a shared request joins the holders although others wait";
-    ReaderFencesReaders = "reader-fences-readers": "the `fenceFrom` of a reader is its own token";
-    WriterNotFenced = "writer-not-fenced": "the `fenceFrom` of a reader lets earlier writers pass";
-    OnePermitTooMany = "one-permit-too-many": "a semaphore grants one permit more than it has";
-    DelayLostOverSnapshot = "delay-lost-over-snapshot": "a restored lock does not know that nobody gets it yet";
-    DelayAfterRelease = "delay-after-release": "a lock stays closed after a release as after an expired lease";
-    LimitNotChecked = "limit-not-checked": "two clients use one semaphore with different limits";
-    HalfOfSeveral = "half-of-several": "a request for several keys gets them as soon as the first is free";
-    EventsLostOverSnapshot = "events-lost-over-snapshot": "watchers are not told that a snapshot has replaced events";
-    CursorSkipsEntry = "cursor-skips-entry": "a client that resumes after an event misses the others of the same entry";
-    PinLostOverSnapshot = "pin-lost-over-snapshot": "a restored table does not know the limits that were set";
-    WaitAboveLimitKept = "wait-above-limit-kept": "a wait for more permits than there are continues when the limit is lowered";
-    NameWithoutBody = "name-without-body": "an idempotency key is valid for any request";
+    CloseWithoutTombstone = "close-without-tombstone": "a client's deduplication record is deleted as soon as the client closes, so late duplicates are applied";
+    MarkGoesBack = "mark-goes-back": "a delayed request resets the set of sequence numbers that its client has acknowledged";
+    SilentClientKept = "silent-client-kept": "the deduplication record of an idle client never expires";
+    LateOpening = "late-opening": "a client's first request is applied no matter how long ago it arrived";
+    OutcomeOfAnother = "outcome-of-another": "a request gets the stored outcome of the same client's previous operation";
+    ForceReleasesNext = "force-releases-next": "a forced release ignores the fencing token, and so can release a later grant";
+    ReaderPassesWriter = "reader-passes-writer": "a shared request is granted ahead of earlier waiters";
+    ReaderFencesReaders = "reader-fences-readers": "a shared holder's `fenceFrom` (lowest valid token) is its own token, which fences off the other shared holders";
+    WriterNotFenced = "writer-not-fenced": "a shared holder's `fenceFrom` (lowest valid token) is 1, so earlier exclusive holders are not fenced off";
+    OnePermitTooMany = "one-permit-too-many": "a semaphore grants one permit more than its limit";
+    DelayLostOverSnapshot = "delay-lost-over-snapshot": "loading a snapshot drops the delay that blocks a lock after its lease expires";
+    DelayAfterRelease = "delay-after-release": "the delay that blocks a lock after its lease expires is also applied after a normal release";
+    LimitNotChecked = "limit-not-checked": "a semaphore accepts requests that state a different permit limit";
+    HalfOfSeveral = "half-of-several": "a multi-key request is granted as soon as its first key is free";
+    EventsLostOverSnapshot = "events-lost-over-snapshot": "watchers are not told that they missed events when their node installs a snapshot";
+    CursorSkipsEntry = "cursor-skips-entry": "a watch that resumes after an event misses the remaining events of the same log entry";
+    PinLostOverSnapshot = "pin-lost-over-snapshot": "loading a snapshot drops the semaphore limits set by administrative requests";
+    WaitAboveLimitKept = "wait-above-limit-kept": "a waiter stays queued after the semaphore's limit is lowered below the permits it needs";
+    NameWithoutBody = "name-without-body": "an idempotency key is accepted for a request that differs from the original";
 }
 
 impl Mutant {
@@ -183,7 +183,7 @@ impl fmt::Display for Mutant {
     }
 }
 
-/// There is no seeded bug of this name.
+/// The error for a name that matches no seeded bug.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("there is no seeded bug {name:?}; there are: {known}", known = names())]
 pub struct UnknownMutant {
@@ -221,7 +221,7 @@ pub fn is(mutant: Mutant) -> bool {
     PICKED.load(Ordering::Relaxed) == mutant as u8 + 1
 }
 
-/// Returns `true` on one in `one_in` calls, if this seeded bug is enabled.
+/// Returns `true` on every `one_in`-th call, if this seeded bug is enabled.
 pub fn is_turn(mutant: Mutant, one_in: u64) -> bool {
     static TURNS: AtomicU64 = AtomicU64::new(0);
     is(mutant) && TURNS.fetch_add(1, Ordering::Relaxed) % one_in == one_in - 1

@@ -1,7 +1,7 @@
 //! The macro that injects a seeded bug. It expands to nothing in normal builds.
 
-/// A seeded bug of `mutant::Mutant`. Without `--cfg evermind_mutants` it is left out by the
-/// compiler.
+/// Injects a deliberate bug (a `mutant::Mutant`) for mutation tests. Compiled out unless `--cfg
+/// evermind_mutants` is set.
 ///
 /// - `mutant!(Bug)`: whether this process has the bug; `false` in other builds.
 /// - `mutant!(Bug: let name = wrong)`: gives `name` another value.
@@ -17,7 +17,7 @@ macro_rules! mutant {
     ($bug:ident, one in $turns:literal: $($wrong:tt)*) => {};
 }
 
-/// A seeded bug, in a build that has them: see [`mutant::Mutant`](crate::mutant::Mutant).
+/// Injects a deliberate bug for mutation tests: see [`mutant::Mutant`](crate::mutant::Mutant).
 #[cfg(evermind_mutants)]
 #[macro_export]
 macro_rules! mutant {

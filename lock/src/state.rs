@@ -43,7 +43,7 @@ mod shares;
 pub(crate) struct State {
     /// Cluster time, in ms. Never decreases.
     pub(crate) now_ms: u64,
-    /// The newest wall clock of any entry, in ms since 1970.
+    /// The latest wall-clock time in any applied log entry, in ms since 1970.
     pub(crate) wall_ms: u64,
     pub(crate) locks: Locks,
     pub(crate) attachments: Attachments,
@@ -58,7 +58,7 @@ pub(crate) struct State {
     pub(crate) forced_releases: ForcedReleases,
     pub(crate) sessions: Sessions,
     pub(crate) pinned_limits: PinnedLimits,
-    /// The events of the current entry. Not replicated.
+    /// The lock events emitted by the log entry being applied. Not replicated.
     pub(crate) lock_events: Vec<LockEvent>,
 }
 
@@ -84,7 +84,7 @@ impl State {
         }
     }
 
-    /// Emits a lock event. `waiter` is the acquire that it concerns.
+    /// Emits a lock event for watchers. `waiter` supplies the acquire's parameters, if any.
     pub(crate) fn note(
         &mut self,
         resource: &Resource,
@@ -105,7 +105,7 @@ impl State {
         });
     }
 
-    /// Emits an event for each key of a waiter's claim.
+    /// Emits a lock event for each key that a waiter requested.
     #[inline]
     pub(crate) fn note_waiter(&mut self, resource: &Resource, waiter: &Waiter, change: LockChange) {
         for resource in resource.each(waiter.keys()) {
@@ -146,14 +146,14 @@ impl State {
         });
     }
 
-    /// Emits an event if the refusal shows that a client used a grant that no longer exists.
+    /// Emits a statistics event if an extend or release was refused because its grant is gone.
     pub(crate) fn note_if_late(&mut self, resource: &Resource, refusal: &Refusal) {
         if matches!(refusal, Refusal::LockNotFound | Refusal::NotOwner) {
             self.note_use(resource, LockUse::CameTooLate, AcquireParams::default());
         }
     }
 
-    /// Returns a holder's lock and grant, or the refusal if it does not hold the lock.
+    /// Returns the lock and the holder's grant, or a refusal if `holder` does not hold the lock.
     pub(crate) fn held_by(
         &self,
         resource: &Resource,
@@ -182,8 +182,8 @@ impl State {
         }))
     }
 
-    /// Returns `true` if a request names several keys, and its uuid holds or waits for one of them
-    /// as part of a different claim. `resource` supplies the identity.
+    /// Returns `true` if `holder` already holds or waits for a key of a multi-key request, but with
+    /// a different key set. `resource` supplies only the tenant identity.
     #[inline]
     pub(crate) fn has_other_keys(
         &self,
@@ -222,8 +222,7 @@ impl State {
         Some((token, end_ms - self.now_ms))
     }
 
-    /// Returns `true` if cleanup or grants are pending that must run without waiting for a
-    /// deadline.
+    /// Returns `true` if grants or cleanup are pending that do not depend on a deadline.
     pub(crate) fn has_follow_ups(&self) -> bool {
         self.locks.first_grantable().is_some()
             || self.attachments.has_stale()
@@ -231,8 +230,8 @@ impl State {
             || self.has_over_session()
     }
 
-    /// Returns the earliest deadline of a lease, wait or ticket. Deduplication records have none,
-    /// so that an idle cluster writes nothing for them.
+    /// Returns the earliest expiry of a lease, session or queue entry. Deduplication records are
+    /// excluded, so that their expiry causes no log writes in an idle cluster.
     pub(crate) fn first_deadline_ms(&self) -> Option<u64> {
         let session_ms = self.sessions.first_over_ms();
         let last_ms = session_ms.map(|over_ms| over_ms.saturating_sub(1));
@@ -240,13 +239,13 @@ impl State {
         first_ms.into_iter().chain(last_ms).min()
     }
 
-    /// Returns `true` if an expired or closed session still has locks or waits.
+    /// Returns `true` if an expired or closed session has not been removed yet.
     pub(crate) fn has_over_session(&self) -> bool {
         self.sessions.first_over(self.now_ms).is_some()
     }
 
-    /// Returns a lock that others wait for and that the earliest expired or closed session still
-    /// holds, with the grant's fencing token.
+    /// Finds a lock that has waiters and is still held by the first expired or closed session.
+    /// Returns the lock and the grant's fencing token.
     pub(crate) fn contended_of_session(&self) -> Option<(&Resource, u64)> {
         let session = self.sessions.first_over(self.now_ms)?;
         self.locks.contended_of(session)

@@ -22,18 +22,18 @@ pub use read::AttachmentState;
 pub use restored::Restoration;
 pub use snapshot::{Frozen, RestoreError};
 
-/// The position of an entry in the log, and its time.
+/// The log index, term and timestamps of the log entry to apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EntryContext {
     /// The log index.
     pub log_index: u64,
     /// The term in which the entry was appended.
     pub term: u64,
-    /// The leader's clocks. Blank and membership entries have none.
+    /// The leader's timestamps; `None` for Raft's blank and membership entries.
     pub stamp: Option<Stamp>,
 }
 
-/// The maximum number of removals, grants and detachments per log entry.
+/// The maximum units of work (expiries, grants and disconnects) per log entry.
 ///
 /// This bounds the time to apply an entry. Commands and reads treat a lease or wait as expired even
 /// before it is removed. All nodes of a cluster must use the same budget.
@@ -41,7 +41,7 @@ pub struct EntryContext {
 pub struct ApplyBudget {
     /// The units of work allowed in one [`Action::Expire`] entry.
     pub expire: u32,
-    /// The units of work allowed in any other entry: once before its command, and once during it.
+    /// The work allowed for any entry but `Expire`: once for prior cleanup, once for its command.
     pub command: u32,
 }
 
@@ -105,7 +105,7 @@ impl LockTable {
         }
     }
 
-    /// Returns the table with another budget, for tests with short histories.
+    /// Sets the work budget per log entry, so that short tests can exhaust it.
     ///
     /// # Panics
     /// If a budget is 0: nothing would ever expire.
@@ -168,12 +168,12 @@ impl LockTable {
         decision
     }
 
-    /// Takes the lock events of the last entry, in order. The next entry discards any left.
+    /// Drains the lock events of the last applied entry, in order. The next `apply` discards them.
     pub fn take_lock_events(&mut self) -> impl Iterator<Item = LockEvent> {
         self.state.lock_events.drain(..)
     }
 
-    /// Advances time to the entry's stamp. A stamp from another term is ignored.
+    /// Advances the clocks to the entry's timestamps, unless those were taken in another Raft term.
     fn advance(&mut self, at: EntryContext) {
         self.is_meta_changed = true;
         if let Some(stamp) = at.stamp.filter(|stamp| stamp.term == at.term) {
@@ -186,7 +186,7 @@ impl LockTable {
     }
 }
 
-/// Runs a command, unless its operation was decided before.
+/// Runs a command. A duplicate gets the stored outcome of the original instead.
 fn run(t: &mut Transition<'_>, command: Command) -> Decision {
     let log_index = t.log_index;
     let operation = command.operation;

@@ -19,18 +19,18 @@ mod overdue;
 mod pinned;
 mod waits;
 
-/// An entry that is being applied.
+/// The context in which one log entry is applied: the state, the events and the work budget.
 ///
-/// Removals and grants take time, so each entry has a budget for them: see
-/// [`crate::table::ApplyBudget`]. The next entries do the rest.
+/// The budget ([`crate::table::ApplyBudget`]) bounds the expiries and grants per entry. Work beyond
+/// it is left to later entries.
 pub(crate) struct Transition<'a> {
     pub(crate) state: &'a mut State,
     pub(crate) log_index: u64,
     pub(crate) events: &'a mut Vec<Event>,
     /// The units of work (expiries, grants and disconnects) that this log entry may still perform.
     pub(crate) budget: u32,
-    /// Shared grants exempt from the budget, so that one release can wake all readers of a typical
-    /// queue.
+    /// The number of shared-lock grants that this entry may make outside its work budget, so that
+    /// one release can wake all readers of a typical queue.
     pub(crate) free_readers: u32,
 }
 
@@ -48,7 +48,7 @@ impl Transition<'_> {
         self.budget = self.budget.saturating_sub(count);
     }
 
-    /// Emits the response to a waiting request, and deducts its cost from the budget.
+    /// Emits the response to a waiting request, and deducts its cost from the entry's work budget.
     fn end_wait(&mut self, resource: &Resource, operation: OpId, outcome: Outcome) {
         self.budget = self.budget.saturating_sub(ANSWER_COST);
         self.events.push(Event::WaitEnded {
@@ -58,7 +58,7 @@ impl Transition<'_> {
         });
     }
 
-    /// Returns `None` if the operation should be applied, and otherwise the decision for its node.
+    /// Deduplicates an operation. Returns `None` to apply it, or else the outcome to respond with.
     pub(crate) fn admit(&mut self, operation: Operation) -> Option<Decision> {
         let state = &mut *self.state;
         if state.cluster.is_removed(operation.id.node) {
@@ -80,7 +80,7 @@ impl Transition<'_> {
         self.state.accounts.charge(bill.licence, due, wall_ms);
     }
 
-    /// Charges the first try of an acquire.
+    /// Charges the first try of an acquire to the licence's quota.
     pub(crate) fn charge_first(&mut self, bill: Bill) {
         self.charge(bill, bill.attempts(0));
     }

@@ -7,11 +7,11 @@ use std::collections::btree_map::{self, BTreeMap, Entry};
 use std::ops::{Bound, RangeBounds};
 use std::slice;
 
-/// Maximum length of a list. A shard averages 60 entries at 1,000,000 in total, so only adversarial
-/// keys exceed it. A tree stays a tree until it is empty.
+/// Maximum entries in the sorted list; a larger map is a tree until it is empty again. A shard
+/// averages 60 entries at 1,000,000 in total, so only adversarial keys exceed this limit.
 const LIST_MAX: usize = 256;
 
-/// Lists grow by this many entries, and shrink once twice as many are unused.
+/// The step by which the list's capacity grows, in entries. It shrinks once two steps are unused.
 const ROOM: usize = 4;
 
 #[derive(Debug)]
@@ -145,8 +145,8 @@ impl<K: Ord, V> AdaptiveMap<K, V> {
         }
     }
 
-    /// Updates a key's value, starting from the default if absent. `change` returns whether to keep
-    /// it. Also returns whether the key existed before, and whether it exists afterwards.
+    /// Calls `change` on a key's value (the default if absent), and keeps the entry if `change`
+    /// says so. Returns the result of `change`, and whether the key existed before and after.
     pub(crate) fn alter<T>(
         &mut self,
         key: &K,

@@ -10,13 +10,13 @@ pub(crate) type At = (u64, u64);
 
 const CHUNK_LEN: usize = 64;
 
-/// Chunks grow by this many entries, and shrink once twice as many are unused.
+/// The step by which a chunk's capacity grows, in entries. It shrinks once two steps are unused.
 const ROOM: usize = 4;
 
 /// A map ordered by deadline. An insert or a removal costs a search and a shift within one chunk.
 #[derive(Debug)]
 pub(crate) struct ChunkedMap<V> {
-    /// Non-empty chunks, keyed by a lower bound of their entries that is above the previous chunk.
+    /// Non-empty chunks. Each key is at most its chunk's first entry, and above all earlier chunks.
     chunks: BTreeMap<At, Vec<(At, V)>>,
 }
 
@@ -47,7 +47,7 @@ impl<V> ChunkedMap<V> {
         chunk.first().map(|(at, value)| (*at, value))
     }
 
-    /// Adds an entry, or replaces the one at the same time.
+    /// Adds an entry, replacing any entry with the same deadline and tie-breaker.
     pub(crate) fn insert(&mut self, at: At, value: V) {
         let Some((_, chunk)) = self.chunks.range_mut(..=at).next_back() else {
             return self.insert_between(at, value);

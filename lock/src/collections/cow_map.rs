@@ -17,16 +17,15 @@ const SHARDS_PER_GROUP: usize = 128;
 /// copying one takes about 10 us and a batch of 64 log entries may copy 64 shards.
 pub(crate) const SHARDS: usize = GROUPS * SHARDS_PER_GROUP;
 
-/// The secret seed that maps keys to shards. Each node generates it at startup, so that clients
-/// cannot overload one shard. No outcome depends on it.
+/// The secret seed of the hash that maps keys to shards. Each node generates its own at startup, so
+/// that clients cannot overload one shard. The results of commands do not depend on the seed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct HashKey(pub [u8; 16]);
 
 impl HashKey {
-    /// The hash of a key with two parts.
     pub(crate) fn hash(self, parts: [&[u8]; 2]) -> u64 {
         let key = u128::from_le_bytes(self.0);
-        #[allow(clippy::cast_possible_truncation, reason = "see above")]
+        #[allow(clippy::cast_possible_truncation, reason = "splits a u128 in two")]
         let state = RandomState::with_seeds(key as u64, (key >> 64) as u64, 0, 0);
         let mut hasher = state.build_hasher();
         for part in parts {
@@ -40,11 +39,11 @@ pub(crate) trait ShardKey: Ord + Clone {
     fn shard_hash(&self, key: HashKey) -> u64;
 }
 
-/// Shards whose pointers are copied together.
+/// A group of shards, whose pointers are copied together on the first write after a clone.
 #[derive(Debug, Clone)]
 struct Group<K, V> {
     shards: Vec<Arc<AdaptiveMap<K, V>>>,
-    /// Entries in all shards. Empty groups are skipped.
+    /// The number of entries in the group's shards, so that iteration can skip empty groups.
     len: usize,
 }
 
@@ -114,8 +113,8 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         self.groups[at.group].shards[at.shard].get(key)
     }
 
-    /// Changes a shard, which is copied first if it is shared. `change` also returns how many
-    /// entries were added, or removed if negative.
+    /// Calls `change` on a shard, first copying the shard if a clone shares it. `change` returns
+    /// its result and the net number of entries that it added.
     fn change<T>(
         &mut self,
         at: &At,
@@ -140,8 +139,8 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         Arc::make_mut(&mut group.shards[at.shard]).get_mut(key)
     }
 
-    /// Updates a key's value, starting from the default if absent. `change` returns whether to keep
-    /// it. Also returns whether the key existed before, and whether it exists afterwards.
+    /// Calls `change` on a key's value (the default if absent), and keeps the entry if `change`
+    /// says so. Returns the result of `change`, and whether the key existed before and after.
     pub(crate) fn alter<T>(
         &mut self,
         key: &K,
@@ -182,7 +181,7 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         self.shards().flat_map(AdaptiveMap::iter)
     }
 
-    /// Consumes the map, dropping each shard once read so that other clones can avoid copying it.
+    /// Consumes the map. Frees each shard once read, so that writes to a clone need not copy it.
     pub(crate) fn into_entries(self) -> impl Iterator<Item = (K, V)> {
         let groups = self.groups.into_iter().filter(|group| group.len > 0);
         let shards = groups.flat_map(|group| Arc::unwrap_or_clone(group).shards);

@@ -17,8 +17,8 @@ use crate::state::accounts::Caller;
 use crate::state::dedup::record::{Answer, Lookup, RequestSlot};
 use crate::transition::Transition;
 
-/// Runs an acquire. For one that resumes an interrupted wait, `progress` has the time and the quota
-/// already used: it rejoins the queue at the tail, and is charged as one uninterrupted wait.
+/// Grants a lock, queues the request, or refuses it. If the request resumes an interrupted wait, it
+/// joins the tail of the queue, and `progress` has the time and the quota already used.
 pub(super) fn run(
     t: &mut Transition<'_>,
     operation: OpId,
@@ -100,7 +100,7 @@ pub(super) fn run(
     outcome
 }
 
-/// Looks up an acquire's deduplication record, after applying any overdue expiry to its wait.
+/// Looks up an acquire's deduplication record, after removing its queue entry if that has expired.
 fn look_up_current(t: &mut Transition<'_>, acquire: &Acquire) -> Result<(Caller, Lookup), Refusal> {
     let find = |t: &mut Transition<'_>| {
         let (key, idempotency) = (acquire.claim.keys.first(), acquire.idempotency.clone());
@@ -117,7 +117,7 @@ fn look_up_current(t: &mut Transition<'_>, acquire: &Acquire) -> Result<(Caller,
     }
 }
 
-/// Returns the existing grant to a client that already holds the lock. Charges one try.
+/// Returns the existing grant to a client that already holds the lock. Charges the quota once.
 fn confirm(
     t: &mut Transition<'_>,
     request: &Request<'_>,
@@ -145,7 +145,7 @@ fn grant(t: &mut Transition<'_>, request: &Request<'_>) -> Result<Outcome, Refus
     Ok(grant.answer.map_or(Outcome::Stale, Outcome::Granted))
 }
 
-/// Queues a request, or refuses it if it does not wait.
+/// Adds a request to the wait queue, or refuses the request if its wait timeout is 0.
 fn wait(
     t: &mut Transition<'_>,
     request: &Request<'_>,
@@ -167,8 +167,8 @@ fn wait(
     Ok(Outcome::Queued)
 }
 
-/// Checks the session and the quota of a new claim. Returns its lease in ms and its description,
-/// taking the session's values into account.
+/// Checks the session and the quota of a new acquire. Returns its lease in ms and its owner label
+/// and metadata. A session supplies the lease (its TTL) and defaults for the rest.
 #[inline]
 fn admit(state: &State, request: &Request<'_>) -> Result<(u64, Description), Refusal> {
     let claim = &request.acquire.claim;
@@ -185,8 +185,8 @@ fn admit(state: &State, request: &Request<'_>) -> Result<(u64, Description), Ref
     Ok(admitted)
 }
 
-/// Stores the description of a new claim and charges its first try, unless it exceeds a limit. The
-/// retries are charged when the wait ends, as only then is their number known.
+/// Stores a new acquire's owner label and metadata, and charges its first attempt to the quota.
+/// Fails if a capacity limit is reached. Time spent waiting is charged when the wait ends.
 #[inline]
 fn begin(
     t: &mut Transition<'_>,
@@ -209,7 +209,7 @@ fn begin(
     Ok(())
 }
 
-/// Responds to a retried acquire with the current state of its lease. Changes nothing.
+/// Responds to a retried acquire with the original result and the lease time that now remains.
 fn replay(
     t: &mut Transition<'_>,
     resource: &Resource,

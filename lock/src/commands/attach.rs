@@ -7,8 +7,8 @@ use crate::outcome::{Limit, Outcome, Refusal};
 use crate::state::locks::waiter::Waiter;
 use crate::transition::Transition;
 
-/// Adds an acquire request to the queue entry that its holder id already has. An entry whose
-/// clients had all disconnected keeps its position, and is granted at once if the lock is free.
+/// Adds an acquire request to the existing queue entry of the same holder id. If the entry was
+/// disconnected, it keeps its queue position, and gets the lock at once if the lock is free.
 ///
 /// A new request replaces the entry's lease length and timeout. A retry changes neither.
 pub(super) fn attach(

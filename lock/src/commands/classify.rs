@@ -8,7 +8,7 @@ use crate::state::locks::grant::Grant;
 use crate::state::locks::lock::Lock;
 
 pub(super) enum Case {
-    /// The uuid holds the lock. `downgrades` is true if it changes from exclusive to shared.
+    /// The requester already holds the lock. `downgrades` is true if exclusive becomes shared.
     AlreadyHolds { granted: Granted, downgrades: bool },
     /// The holder id is already queued for the lock, with the same mode, keys and session.
     AlreadyWaits,
@@ -88,8 +88,8 @@ fn already_holds(
     })
 }
 
-/// Returns whether a new request can be granted a lock, and the length of its queue. A free lock
-/// with waiters is reserved for the first of them: a new request must not overtake it.
+/// Returns whether a new request can get the lock now, and the length of the lock's queue. A free
+/// lock with connected waiters is reserved for the first waiter.
 fn availability(lock: Option<&Lock>, mode: LockMode) -> Result<(bool, usize), Refusal> {
     let Some(lock) = lock else {
         return Ok((true, 0));

@@ -1,4 +1,4 @@
-//! Detaches all waiting requests of an unresponsive node.
+//! Marks all waiting requests of an unresponsive node as disconnected.
 
 use crate::ids::NodeId;
 use crate::transition::Transition;

@@ -12,7 +12,7 @@ use crate::state::locks::forced_releases::ForcedRelease;
 use crate::state::locks::lock::Lock;
 use crate::transition::Transition;
 
-/// Force-releases the grant with a given token. A retry gets the original outcome.
+/// Force-releases the grant with a given fencing token. A retry gets the original outcome.
 pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Outcome, Refusal> {
     let resource = authorized(t, force.caller, force.resource)?;
     let token = force.fencing_token;
@@ -28,7 +28,7 @@ pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Out
         }
         return match lock.and_then(|lock| t.state.shown(lock)) {
             None => Err(Refusal::LockNotFound),
-            // Its lease has expired, and the lock is still closed.
+            // The lease has expired, but its lock delay is still running.
             Some((current, _)) if current == token => {
                 t.end_grant(&resource, token, LockChange::ForceReleased);
                 Ok(Outcome::ForceReleased(None))
@@ -89,7 +89,7 @@ pub(super) fn set_limit(t: &mut Transition<'_>, set: SetLimit) -> Result<Outcome
     Ok(Outcome::LimitSet { permits })
 }
 
-/// Checks authorisation: an API key is confined to its identity, an operator is not.
+/// Checks the `force` permission, and confines an API key to its tenant's locks. Operators pass.
 fn authorized(
     t: &mut Transition<'_>,
     caller: Option<KeyId>,

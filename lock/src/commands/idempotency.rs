@@ -39,7 +39,7 @@ pub(super) struct HolderRequest<'a> {
     pub(super) holder: &'a Holder,
 }
 
-/// Runs an extend or a release, and stores its answer for retries.
+/// Runs an extend or a release at most once, and stores the response for retries.
 pub(super) fn run_once(
     t: &mut Transition<'_>,
     request: &HolderRequest<'_>,

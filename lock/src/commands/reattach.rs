@@ -1,4 +1,4 @@
-//! Reattaches a request that is still connected after its node was wrongly considered dead.
+//! Reconnects a waiting request to its queue entry after its node was wrongly considered dead.
 
 use crate::command::Attachment;
 use crate::limits::ATTACHMENTS_PER_WAITER_MAX;

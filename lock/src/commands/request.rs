@@ -14,7 +14,7 @@ pub(super) struct Request<'a> {
     pub(super) operation: OpId,
     /// The acquire, with all values clamped to their limits.
     pub(super) acquire: &'a Acquire,
-    /// The first lock of the claim.
+    /// The requested lock, or the first lock in key order of a multi-key request.
     pub(super) resource: Resource,
     pub(super) name: Option<RequestId>,
     pub(super) bill: Bill,
@@ -22,7 +22,6 @@ pub(super) struct Request<'a> {
 }
 
 impl Request<'_> {
-    /// Returns the request in the form that a waiter stores.
     pub(super) fn attached(&self, t: &Transition<'_>) -> WaitingRequest {
         WaitingRequest {
             operation: self.operation,
@@ -33,7 +32,7 @@ impl Request<'_> {
         }
     }
 
-    /// Returns a new waiter for this request. Its ticket is assigned when it joins the queue.
+    /// Builds a queue entry for this request. Its sequence number (`ticket`) is assigned later.
     #[inline]
     pub(super) fn waiter(&self, t: &Transition<'_>, lease_ms: u64) -> Waiter {
         let (acquire, claim) = (self.acquire, &self.acquire.claim);
@@ -56,7 +55,7 @@ impl Request<'_> {
         }
     }
 
-    /// Refuses a non-waiting request for a held lock, and charges all its retries.
+    /// Refuses a request that does not wait for a held lock, and charges the quota for all retries.
     pub(super) fn refuse(&self, t: &mut Transition<'_>) -> Refusal {
         let attempts = self.bill.attempts(self.acquire.retry_attempts);
         t.charge(self.bill, attempts);
@@ -69,13 +68,13 @@ impl Request<'_> {
         t.lock_held(&self.resource, keys, reason, attempts)
     }
 
-    /// Returns the start of the wait, as if it had never been interrupted.
+    /// Returns the cluster time at which the wait began, including any part before an interruption.
     fn since_ms(&self, t: &Transition<'_>) -> u64 {
         t.now_ms().saturating_sub(self.progress.waited_ms)
     }
 }
 
-/// The progress of a resumed acquire before its interruption. Zero for a new acquire.
+/// The time and the quota that an acquire used before its wait was interrupted. Zero if it is new.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Progress {
     pub(super) waited_ms: u64,

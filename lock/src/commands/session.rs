@@ -60,8 +60,8 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
     }
 }
 
-/// A retry never opens a session, even after the original one has ended: the client would mistake
-/// the new session for the one that held its locks.
+/// Opens a session at most once. A retry is refused if the original session has ended, because the
+/// client would mistake a new session for the session that held its locks.
 fn open_once(
     t: &mut Transition<'_>,
     id: SessionId,

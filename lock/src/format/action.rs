@@ -13,7 +13,7 @@ use crate::key_set::LockKeys;
 use crate::level::{ClusterVersion, LEVEL_MIN};
 use crate::session::{SessionCommand, SessionStep};
 
-/// An upper bound on the fields of a layout. It is not stored.
+/// The tuple length passed to serde: at least the field count of any action. Not written to disk.
 const FIELDS_MAX: usize = 16;
 
 /// The stored tag of an action layout. Variant indexes are on disk, so only append variants.
@@ -155,7 +155,6 @@ impl Serialize for Action {
     }
 }
 
-/// Encodes an acquire, followed by `rest`.
 #[inline]
 fn write_acquire<S: Serializer>(
     s: S,
@@ -309,7 +308,7 @@ impl<'de> Visitor<'de> for ActionVisitor {
     }
 }
 
-/// Decodes a field that only the newer of two layouts has.
+/// Decodes the next field if `is_stored`, for fields that an older format version lacks.
 fn next_if<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(
     is_stored: bool,
     f: &mut A,

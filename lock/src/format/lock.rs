@@ -11,28 +11,28 @@ use crate::state::locks::holders::{Holders, Holding};
 use crate::state::locks::lock::Lock;
 use crate::state::locks::waiter::Waiter;
 
-/// The layout of cluster version 1: the grant and the waiters, without options.
+/// The stored form of a lock in cluster version 1: at most one exclusive grant, and the waiters.
 pub(super) type PlainLock = (Option<Grant>, Vec<Waiter>);
 
-/// A grant with its options, its grant time in ms, and its requested lease in ms.
+/// A stored grant, its acquire options, the cluster time of the grant, and the lease in ms.
 type TermedGrant = (Grant, ClaimOptions, u64, u64);
 
-/// The layout of a lock with options or a lock delay.
+/// The stored form of a lock that uses version 2 features, such as shared mode or sessions.
 #[derive(Serialize, Deserialize)]
 pub(super) struct TermedLock {
     plain: PlainLock,
-    /// The holders with options. Empty if the grant is stored in `plain`.
+    /// The holders that used acquire options, such as shared mode. Empty if `plain` has the grant.
     holders: Vec<TermedGrant>,
     phase_below: u64,
     fence_from: u64,
-    /// An active lock delay: the cluster time at which it ends, and the expired fencing token.
+    /// If grants are blocked after a lease expired: the end of that delay, and the lease's token.
     delayed: Option<(u64, u64)>,
-    /// The options of waiters, in ticket order.
+    /// The queue sequence number and the acquire options of each waiter that has options, in order.
     waiters: Vec<(u64, ClaimOptions)>,
 }
 
 impl Lock {
-    /// Returns `true` if the layout of cluster version 1 can hold this lock.
+    /// Returns `true` if this lock can be stored in the format of cluster version 1.
     pub(super) fn is_plain(&self) -> bool {
         matches!(self.grants, Grants::None | Grants::One(_)) && !self.queue.has_options()
     }

@@ -1,4 +1,4 @@
-//! The layout of a claim's options, which actions and lock records share.
+//! The stored form of acquire options, used in both log entries and lock records.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

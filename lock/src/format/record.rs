@@ -38,13 +38,13 @@ pub enum RecordKey {
     Lock(Resource),
     /// The deduplication state of a node's unacknowledged operations.
     Node(NodeId),
-    /// An operation with an idempotency key.
+    /// The stored result of a request with an `Idempotency-Key`.
     Idempotency(IdempotencyId),
     /// An API key, by its hash.
     ApiKey(KeyHash),
     /// A node of the cluster.
     Member(NodeId),
-    /// A licence, with its usage.
+    /// A tenant's licence, with its quota usage.
     Licence(LicenceId),
     /// The deduplication state of a client that uses sequence numbers.
     Client(ClientKey),
@@ -62,12 +62,12 @@ pub enum RecordKey {
     Session(SessionId),
     /// A semaphore limit that overrides the limits in requests.
     PinnedLimit(Resource),
-    /// A [`Record::Idempotency`] that is keyed by the digest of its idempotency key.
+    /// The stored result of a request with an `Idempotency-Key`, keyed by that key's digest.
     IdempotencyDigest(DigestId),
 }
 
 impl RecordKey {
-    /// Returns the cluster version that the key is stored with: 2 if it has a [`KeyDigest`].
+    /// Returns the lowest cluster version that can store this key: 2 with a [`KeyDigest`], else 1.
     pub fn level(&self) -> ClusterVersion {
         match self {
             Self::IdempotencyDigest(_) => DIGEST_LEVEL,
@@ -87,7 +87,7 @@ impl From<DedupId> for RecordKey {
 
 /// One stored record of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each is the record of the key with its name")]
+#[allow(missing_docs, reason = "see the matching `RecordKey` variant")]
 pub enum Record {
     Meta(Meta),
     Lock(Lock),
@@ -107,8 +107,8 @@ pub enum Record {
 }
 
 impl Record {
-    /// Returns the cluster version that the record is stored with: 2 for a lock with options, a
-    /// lock delay or a [`KeyDigest`].
+    /// Returns the format version of the stored record: 2 for a lock with a [`KeyDigest`] or with
+    /// acquire options such as shared mode, a session or a lock delay; otherwise 1.
     pub fn level(&self) -> ClusterVersion {
         match self {
             Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => DIGEST_LEVEL,

@@ -10,7 +10,7 @@ use crate::names::AuditText;
 /// An administrative change that is about to be made.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
-    /// The credentials: the name of an admin token, or the id of a licence.
+    /// The actor that made the change: the name of an admin token, or the id of a licence.
     pub by: AuditText,
     /// The IP address of the client, or of the proxy in front of the node.
     pub address: AuditText,
@@ -29,6 +29,6 @@ pub struct AuditEvent {
     pub at_ms: u64,
     /// The actor and the change.
     pub entry: AuditEntry,
-    /// `done`, or the code of a failure. `None` if it is not known.
+    /// The result of the change: `done` or an error code. `None` if no result was recorded.
     pub outcome: Option<AuditText>,
 }

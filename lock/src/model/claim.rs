@@ -1,4 +1,4 @@
-//! The claim of an acquire: its keys, mode, lifetime and options.
+//! The terms of an acquire request: its keys, mode, lifetime and options.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ pub enum LockMode {
 }
 
 impl LockMode {
-    /// Returns the permits of the whole semaphore; `None` for a lock.
+    /// Returns the semaphore's total permits; `None` for an exclusive or shared lock.
     pub fn limit(self) -> Option<u32> {
         match self {
             Self::Exclusive | Self::Shared => None,
@@ -33,12 +33,12 @@ impl LockMode {
         }
     }
 
-    /// Returns `true` if the permits exceed the limit, which was lowered after the request.
+    /// Returns `true` if more permits are requested than the semaphore's (since lowered) limit.
     pub(crate) fn is_above_limit(self) -> bool {
         self.limit().is_some_and(|limit| self.permits() > limit)
     }
 
-    /// Returns the mode with another semaphore limit. Other modes are unchanged.
+    /// Replaces the total permits of a semaphore mode. Other modes are returned unchanged.
     #[must_use]
     pub(crate) fn with_limit(self, limit: u32) -> Self {
         match self {
@@ -47,7 +47,7 @@ impl LockMode {
         }
     }
 
-    /// Returns the permits that this holder takes; 0 for a lock.
+    /// Returns the semaphore permits that this holder takes; 0 for an exclusive or shared lock.
     pub fn permits(self) -> u32 {
         match self {
             Self::Exclusive | Self::Shared => 0,
@@ -61,7 +61,7 @@ impl LockMode {
 pub enum Lifetime {
     /// The grant expires unless it is extended.
     Lease {
-        /// Duration from the grant, in ms: 1 to [`LEASE_MS_MAX`].
+        /// The lease duration in ms, counted from the grant: 1 to [`LEASE_MS_MAX`].
         ms: u64,
     },
     /// The grant lasts as long as this session, and cannot be extended.
@@ -92,28 +92,28 @@ impl Lifetime {
     }
 }
 
-/// The locks that an acquire requests, and the terms on which it holds them. The rules clamp
-/// values that are out of range.
+/// The locks that an acquire requests, with their mode, lifetime and options. Values that are out
+/// of range are clamped when the command is applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
     /// The keys, which are granted together or not at all.
     pub keys: LockKeys,
-    /// The lock mode. A claim on several keys is always exclusive.
+    /// The lock mode. A request for several keys is always exclusive.
     pub mode: LockMode,
-    /// The lease or the session.
+    /// The lifetime of the grant: a fixed lease, or as long as a session.
     pub lifetime: Lifetime,
-    /// Maximum time from the grant to the expiry, including all extensions, in ms: from the lease
-    /// to [`LEASE_MS_MAX`].
+    /// Maximum time for which the lock may be held, including all extensions, in ms. At least the
+    /// lease, and at most [`LEASE_MS_MAX`].
     pub max_hold_ms: Option<u64>,
-    /// Time for which the lock is not granted again after the lease expires, in ms: up to
-    /// [`LOCK_DELAY_MS_MAX`]. Applies only to an exclusive claim on one key, not after a release.
+    /// Time for which nobody gets the lock after the lease expires, in ms: up to
+    /// [`LOCK_DELAY_MS_MAX`]. Only for exclusive single-key locks. A release has no delay.
     pub lock_delay_ms: u64,
     /// The owner label and metadata shown to other clients.
     pub description: Description,
 }
 
 impl Claim {
-    /// Returns an exclusive claim with a lease and no options.
+    /// Returns a request for an exclusive lock with a lease of `lease_ms` and no other options.
     #[inline]
     pub fn exclusive(keys: impl Into<LockKeys>, lease_ms: u64) -> Self {
         Self {
@@ -126,8 +126,8 @@ impl Claim {
         }
     }
 
-    /// Returns `true` for anything other than an exclusive lease on one key. The description does
-    /// not count.
+    /// Returns `true` if the request uses several keys, a non-exclusive mode, a session, a maximum
+    /// hold time or a lock delay. The owner label and metadata are ignored.
     #[inline]
     pub fn has_options(&self) -> bool {
         self.keys.set().is_some()
@@ -137,8 +137,8 @@ impl Claim {
             || self.lock_delay_ms > 0
     }
 
-    /// Returns `true` if the claim has neither options nor a description. Cluster version 1
-    /// supports only plain claims.
+    /// Returns `true` for an exclusive lease on one key, without further options, owner label or
+    /// metadata. Cluster version 1 supports only such requests.
     #[inline]
     pub fn is_plain(&self) -> bool {
         !self.has_options() && self.description.is_empty()
@@ -176,8 +176,8 @@ impl Claim {
     }
 }
 
-/// The acquire options that are stored with a queue entry or a grant: a subset of [`Claim`]. A
-/// single key and the owner label and metadata are stored elsewhere.
+/// The acquire options that a queue entry or a grant stores: mode, maximum hold time, lock delay,
+/// session, and the keys of a multi-key request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClaimOptions {
     /// The lock mode. Changes only on a downgrade or when the semaphore's limit is changed.
@@ -185,7 +185,7 @@ pub(crate) struct ClaimOptions {
     pub(crate) max_hold_ms: Option<u64>,
     pub(crate) lock_delay_ms: u64,
     pub(crate) session: Option<SessionId>,
-    /// All keys of a multi-key claim; `None` for a single key.
+    /// All keys of a multi-key request; `None` for a single key.
     pub(crate) keys: Option<KeySet>,
 }
 
@@ -198,7 +198,7 @@ pub(crate) static NO_OPTIONS: ClaimOptions = ClaimOptions {
 };
 
 impl ClaimOptions {
-    /// Returns `true` if a claim has the same keys and the same session.
+    /// Returns `true` if the request `claim` has the same key set and session as these options.
     pub(crate) fn has_scope_of(&self, claim: &Claim) -> bool {
         self.keys.as_ref() == claim.keys.set() && self.session == claim.lifetime.session()
     }

@@ -8,15 +8,15 @@ use crate::limits::{CLIENT_SEQUENCE_MAX, SETTLED_RANGES_MAX};
 /// The client id and sequence number by which an operation is deduplicated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientOperation {
-    /// The client.
+    /// The id of the client that sent the operation.
     pub client: ClientId,
     /// The operation's sequence number for this client: 1 to [`CLIENT_SEQUENCE_MAX`].
     pub sequence: u64,
     /// The operations that the client has acknowledged or abandoned. They are never applied again,
     /// and their outcomes are deleted.
     pub settled: Settled,
-    /// The cluster time that the receiving node had applied when the request arrived, in ms. Set
-    /// only if the request may register a new client; a request that is too old cannot.
+    /// The receiving node's cluster time when the request arrived, in ms. Set only if the request
+    /// may register a new client, which is refused after [`crate::limits::CLIENT_OPENING_MS`].
     pub opened_ms: Option<u64>,
     /// True if this is the client's last operation.
     pub closes: bool,
@@ -27,7 +27,7 @@ pub struct ClientOperation {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settled {
     below: u64,
-    /// Sorted inclusive ranges, not adjacent to each other or to `below`.
+    /// Inclusive ranges of sequence numbers above `below`: sorted, with adjacent ranges merged.
     ranges: Vec<(u64, u64)>,
 }
 
@@ -41,9 +41,9 @@ impl Default for Settled {
 }
 
 impl Settled {
-    /// Creates the set of all sequences below `below`, plus the inclusive `ranges`. Returns `None`
-    /// if a range is empty or exceeds [`CLIENT_SEQUENCE_MAX`], or if there are more than
-    /// [`SETTLED_RANGES_MAX`].
+    /// Creates the set of all sequence numbers below `below`, plus the inclusive `ranges`. Returns
+    /// `None` if a number is outside 1 to [`CLIENT_SEQUENCE_MAX`], a range is empty, or there are
+    /// more than [`SETTLED_RANGES_MAX`] ranges.
     pub fn new(below: u64, ranges: &[(u64, u64)]) -> Option<Self> {
         let is_range = |(first, last): &(u64, u64)| {
             (1..=CLIENT_SEQUENCE_MAX).contains(first)
@@ -62,14 +62,14 @@ impl Settled {
         })
     }
 
-    /// Returns `true` if a sequence is in the set.
+    /// Returns `true` if the client has acknowledged or abandoned this sequence number.
     pub fn contains(&self, sequence: u64) -> bool {
         let mut ranges = self.ranges.iter();
         sequence < self.below || ranges.any(|(first, last)| (*first..=*last).contains(&sequence))
     }
 
-    /// Returns the threshold below which the client has acknowledged or abandoned every sequence
-    /// number, and the inclusive ranges of such numbers above the threshold.
+    /// Returns the acknowledged or abandoned sequence numbers as a threshold (all lower numbers)
+    /// and a list of inclusive ranges above it.
     pub fn parts(&self) -> (u64, &[(u64, u64)]) {
         (self.below, &self.ranges)
     }

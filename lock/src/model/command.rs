@@ -22,21 +22,21 @@ pub use crate::session::{SessionCommand, SessionStep};
 /// The leader's clocks when it proposed an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
-    /// Cluster time, in ms.
+    /// The cluster time (the replicated monotonic clock by which leases expire), in ms.
     pub cluster_ms: u64,
     /// The leader's Raft term. The stamp is ignored if the entry is appended in a different term.
     pub term: u64,
-    /// The wall clock, in ms since 1970. Only for the dates of licences, never for leases.
+    /// The wall clock, in ms since 1970. Used for licences, API keys and audits, never for leases.
     pub wall_ms: u64,
 }
 
 /// The deduplication id of a command, which makes it take effect at most once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// The id, unique in the cluster.
+    /// The operation's id, unique in the cluster.
     pub id: OpId,
-    /// The proposing node has answered all its operations with a lower sequence number since it
-    /// started. Their outcomes are deleted, and late duplicates are ignored.
+    /// The proposing node no longer needs the outcomes of its operations below this sequence
+    /// number. Those outcomes are deleted, and late duplicates are ignored.
     pub answered_below: u64,
 }
 
@@ -82,11 +82,11 @@ pub enum Action {
     DetachNode {
         /// The unresponsive node.
         node: NodeId,
-        /// The node's latest start count that the leader has seen. Requests that the node received
-        /// after a later restart are unaffected.
+        /// The node's start count as known to the leader. If the node has restarted since, the
+        /// command has no effect.
         incarnation: u64,
     },
-    /// Removes expired leases, waits and records. Also carries cluster time into the log.
+    /// Removes expired leases, waiters and records, and advances the replicated cluster time.
     Expire,
     /// Sets the initial cluster configuration. Later bootstraps are ignored.
     Bootstrap {
@@ -95,18 +95,18 @@ pub enum Action {
         /// The initial members, up to [`crate::limits::MEMBERS_MAX`].
         founders: BTreeSet<NodeId>,
     },
-    /// Records a member's addresses and version and, on first contact, its disk id.
+    /// Records a member's addresses and version. The first report also sets its data directory id.
     RecordMember(MemberReport),
-    /// Adds a configured API key to an identity's built-in licence, creating the licence if needed.
+    /// Adds an API key from the node configuration, creating a built-in licence for it if needed.
     AddApiKey {
         /// The hash of the API key.
         hash: KeyHash,
-        /// The identity whose locks the API key can access.
+        /// The tenant identity (lock namespace) that the API key can access.
         identity: IdentityId,
     },
     /// Creates a licence.
     CreateLicence(CreateLicence),
-    /// Revokes a licence permanently. Its API keys are rejected, and their waits are cancelled.
+    /// Revokes a licence permanently. Its API keys are rejected, and their queued acquires fail.
     RevokeLicence(LicenceId),
     /// Creates an API key under a licence.
     CreateApiKey {
@@ -117,14 +117,14 @@ pub enum Action {
         /// Restrictions of the key; `None` if it may do everything that its licence allows.
         terms: Option<KeyTerms>,
     },
-    /// Deletes an API key of a licence, and cancels the key's waits.
+    /// Deletes an API key of a licence, and cancels the acquires that are waiting with that key.
     DeleteApiKey {
         /// The hash of the licence key.
         licence: KeyHash,
         /// The hash of the API key.
         hash: KeyHash,
     },
-    /// Deletes an API key by its id, for operators. Also works for built-in licences.
+    /// Deletes an API key by its id, for operators. Also accepts keys from the node configuration.
     DeleteApiKeyById {
         /// The licence that the key belongs to.
         licence: LicenceId,
@@ -142,13 +142,13 @@ pub enum Action {
     RemoveMember(NodeId),
     /// Raises the cluster version, if every member supports the new version.
     RaiseLevel(ClusterVersion),
-    /// Changes the name, the limit or the expiry of a licence. Its keys and its usage stay.
+    /// Changes the name, the quota or the expiry of a licence. Its API keys and usage are kept.
     UpdateLicence(UpdateLicence),
     /// Adds an audit event for a change that is about to be made.
     BeginAudit(AuditEntry),
     /// Adds the outcome to an audit event.
     EndAudit {
-        /// The event.
+        /// The id of the audit event to complete.
         event: AuditId,
         /// The result of the audited request: `done`, or an error code.
         outcome: AuditText,
@@ -162,7 +162,7 @@ pub enum Action {
     /// Reserves the next node id for a join token, so that the node's certificate can be issued in
     /// advance.
     ReserveNode {
-        /// The number of the join token.
+        /// The id of the join token.
         token: u64,
     },
     /// Changes the number of permits that a semaphore has.
@@ -218,14 +218,14 @@ impl Action {
 /// A request to acquire locks. Values that are out of range are clamped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acquire {
-    /// The API key, which determines the identity.
+    /// The id of the caller's API key, which determines the tenant namespace of the lock.
     pub caller: KeyId,
-    /// The requested locks, within the identity of the API key.
+    /// The requested locks and their mode, lifetime and options.
     pub claim: Claim,
     /// The holder's id (`uuid` in the API).
     pub holder: Holder,
-    /// The number of retries that a polling client would make during the wait, up to
-    /// [`crate::limits::RETRY_ATTEMPTS_MAX`]. Used only for billing.
+    /// The client's retry count, up to [`crate::limits::RETRY_ATTEMPTS_MAX`]. Used only for
+    /// billing: a wait is charged as if the client had retried this often, evenly over `window_ms`.
     pub retry_attempts: u32,
     /// The maximum wait in ms, up to [`crate::limits::WINDOW_MS_MAX`]; 0 does not wait.
     pub window_ms: u64,
@@ -243,18 +243,18 @@ pub struct Resume {
     pub acquire: Acquire,
     /// The time already spent waiting, in ms.
     pub waited_ms: u64,
-    /// The quota attempts charged before the interruption: at least 1 for each key.
+    /// The attempts charged to the quota before the wait was interrupted: at least 1 per lock key.
     pub attempts: u32,
 }
 
 /// A request to extend a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Extend {
-    /// The API key, which determines the identity.
+    /// The id of the caller's API key, which determines the tenant namespace of the lock.
     pub caller: KeyId,
     /// The lock to extend. For a multi-key lock: either any one of its keys, or all of them.
     pub keys: LockKeys,
-    /// The uuid that holds the lock.
+    /// The id of the lock's holder (`uuid` in the API).
     pub holder: Holder,
     /// Time added to the current expiry, in ms: 1 to [`crate::limits::LEASE_MS_MAX`].
     pub extend_by_ms: u64,
@@ -265,11 +265,11 @@ pub struct Extend {
 /// A request to release a lock or cancel a wait.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
-    /// The API key, which determines the identity.
+    /// The id of the caller's API key, which determines the tenant namespace of the lock.
     pub caller: KeyId,
     /// The lock to release. For a multi-key lock: either any one of its keys, or all of them.
     pub keys: LockKeys,
-    /// The uuid that holds the lock or waits for it.
+    /// The id of the holder or waiter (`uuid` in the API).
     pub holder: Holder,
     /// Identifies retries of this request; `None` disables deduplication.
     pub idempotency: Option<Idempotency>,
@@ -278,12 +278,12 @@ pub struct Release {
 /// A request to release another client's grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForceRelease {
-    /// The API key, which needs the `force` permission and is confined to its identity. `None` for
-    /// an operator.
+    /// The caller's API key, which needs the `force` permission and can affect only its own
+    /// tenant's locks. `None` for an operator.
     pub caller: Option<KeyId>,
     /// The lock.
     pub resource: Resource,
-    /// The token of the grant to release. A later grant of the lock is unaffected.
+    /// The fencing token of the grant to release. A later grant of the lock is unaffected.
     pub fencing_token: u64,
     /// The reason reported to the former holder.
     pub reason: Reason,
@@ -292,8 +292,8 @@ pub struct ForceRelease {
 /// A request to remove another client's waiter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EvictWaiter {
-    /// The API key, which needs the `force` permission and is confined to its identity. `None` for
-    /// an operator.
+    /// The caller's API key, which needs the `force` permission and can affect only its own
+    /// tenant's locks. `None` for an operator.
     pub caller: Option<KeyId>,
     /// The lock.
     pub resource: Resource,
@@ -304,13 +304,13 @@ pub struct EvictWaiter {
 /// A request to change the limit of a semaphore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetLimit {
-    /// The API key, which needs the `force` permission and is confined to its identity. `None` for
-    /// an operator.
+    /// The caller's API key, which needs the `force` permission and can affect only its own
+    /// tenant's locks. `None` for an operator.
     pub caller: Option<KeyId>,
-    /// The semaphore. It need not be in use.
+    /// The semaphore to change. It need not have holders or waiters yet.
     pub resource: Resource,
-    /// The new limit, clamped to 1 to [`crate::limits::PERMITS_MAX`]. Overrides the limits in
-    /// requests until [`crate::limits::PINNED_LIMIT_MS`] after the last use.
+    /// The new total permits, clamped to between 1 and [`crate::limits::PERMITS_MAX`]. Overrides
+    /// the limit in acquires until the semaphore is unused for [`crate::limits::PINNED_LIMIT_MS`].
     pub limit: u32,
 }
 
@@ -319,11 +319,11 @@ pub struct SetLimit {
 pub struct CreateLicence {
     /// The licence's display name. Need not be unique.
     pub name: LicenceName,
-    /// The identity whose locks the licence's API keys can use. Licences may share an identity.
+    /// The tenant identity (lock namespace) of the licence's API keys. Licences may share one.
     pub identity: IdentityId,
     /// The hash of the licence key.
     pub key: KeyHash,
-    /// The quota in attempts per period, up to [`crate::limits::ALLOWANCE_MAX`]; `None` is
+    /// The quota in acquire attempts per period, up to [`crate::limits::ALLOWANCE_MAX`]; `None` is
     /// unlimited.
     pub limit: Option<u64>,
     /// The interval at which the quota resets.
@@ -334,9 +334,9 @@ pub struct CreateLicence {
 
 /// A request to update a licence. A field that is `None` is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(clippy::option_option, reason = "unchanged, removed, or a value")]
+#[allow(clippy::option_option, reason = "a field is kept, cleared or set")]
 pub struct UpdateLicence {
-    /// The licence. Built-in ones can be updated too.
+    /// The id of the licence to update, which may be a built-in licence.
     pub licence: LicenceId,
     /// The new display name.
     pub name: Option<LicenceName>,
@@ -348,14 +348,14 @@ pub struct UpdateLicence {
     pub expires_ms: Option<Option<u64>>,
 }
 
-/// Identifies one acquire request and the wait or grant that it belongs to.
+/// Identifies one acquire request by its operation id, lock and holder id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attachment {
     /// The id of the acquire.
     pub operation: OpId,
     /// The requested lock.
     pub resource: Resource,
-    /// The uuid of the request.
+    /// The holder id in the request (`uuid` in the API).
     pub holder: Holder,
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::collections::{HashKey, ShardKey};
 use crate::names::{Holder, Metadata, Owner, Resource};
 
-/// The public description of a holder or a waiter. Excludes the uuid, which authorises a release.
+/// The owner label and metadata that a holder or a waiter shows to other clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
     /// The owner label.
@@ -41,12 +41,12 @@ impl Description {
     }
 }
 
-/// Identifies a holder or a waiter by its lock and uuid.
+/// Identifies a holder or a waiter by its lock and its holder id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ClaimId {
-    /// The resource.
+    /// The lock that is held or waited for.
     pub resource: Resource,
-    /// The uuid.
+    /// The holder id (`uuid` in the API).
     pub holder: Holder,
 }
 

@@ -10,14 +10,14 @@ use crate::collections::{HashKey, ShardKey};
 /// The id of a node. Never reused after the node is wiped or removed.
 pub type NodeId = u64;
 
-/// The cluster-wide unique id of an operation: node, incarnation and sequence number.
+/// The cluster-wide unique id of an operation: node id, node start count and sequence number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OpId {
     /// The node that serves the HTTP request.
     pub node: NodeId,
-    /// The start count of the node's data directory.
+    /// The number of times that the node has been started with its data directory.
     pub incarnation: u64,
-    /// The operation's sequence number, starting at 1 in each incarnation.
+    /// The operation's sequence number, which restarts at 1 each time the node starts.
     pub sequence: u64,
 }
 

@@ -24,7 +24,7 @@ impl From<Key> for LockKeys {
 }
 
 impl LockKeys {
-    /// Returns the keys of `set` if there is one, and otherwise the single `key`.
+    /// Returns the keys of `set`, or the single `key` if `set` is `None`.
     pub fn new(key: Key, set: Option<KeySet>) -> Self {
         set.map_or(Self::One(key), Self::MultiKey)
     }
@@ -61,7 +61,8 @@ impl LockKeys {
 }
 
 impl Resource {
-    /// Returns all locks of a claim in byte order: those in `keys`, or only this lock if `None`.
+    /// Returns the locks of a request in key order: one per key in `keys`, or only `self` if
+    /// `None`.
     #[inline]
     pub(crate) fn each<'a>(
         &'a self,
@@ -75,7 +76,7 @@ impl Resource {
         })
     }
 
-    /// Returns the locks in `keys` other than this first one. They store copies of the claim.
+    /// Returns the locks of a multi-key request except `self`, which must be the first.
     #[inline]
     pub(crate) fn others<'a>(&'a self, keys: Option<&'a KeySet>) -> impl Iterator<Item = Self> {
         let others = keys.map_or(&[][..], |keys| &keys.0[1..]);
@@ -130,12 +131,12 @@ impl KeySet {
         self.0.binary_search(key).is_ok()
     }
 
-    /// Returns the first key in byte order, under which a multi-key claim is indexed.
+    /// Returns the first key in byte order, under which a multi-key grant or wait is indexed.
     pub fn first(&self) -> &Key {
         &self.0[0]
     }
 
-    /// Returns `true` if this is the first lock of the set.
+    /// Returns `true` if `resource` has the first key of this set, in byte order.
     #[inline]
     pub(crate) fn is_led_by(&self, resource: &Resource) -> bool {
         *self.first() == resource.key

@@ -44,13 +44,13 @@ impl Permissions {
     }
 }
 
-/// The immutable restrictions of an API key. A key without them may acquire and read every lock of
-/// its identity until it is deleted.
+/// The immutable restrictions of an API key. An API key without restrictions never expires, and may
+/// acquire and read every lock of its tenant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyTerms {
-    /// A display name.
+    /// The API key's display name.
     pub name: Option<KeyName>,
-    /// The expiry, in ms since 1970.
+    /// The API key's expiry, in ms since 1970; `None` if it never expires.
     pub expires_ms: Option<u64>,
     /// The prefix that every accessible lock key must have.
     pub prefix: Option<Key>,
@@ -59,7 +59,7 @@ pub struct KeyTerms {
 }
 
 impl KeyTerms {
-    /// Returns `true` if this is equivalent to a key without restrictions.
+    /// Returns `true` if there is no name, expiry or prefix, and the permissions are the default.
     pub fn is_unlimited(&self) -> bool {
         let Self {
             name,
@@ -79,10 +79,10 @@ impl KeyTerms {
             .is_some_and(|expires_ms| expires_ms <= wall_ms)
     }
 
-    /// Checks an access to a lock.
+    /// Checks that the API key has `permission`, and that the lock `key` (if any) has its prefix.
     ///
     /// # Errors
-    /// [`Refusal::Forbidden`], with the missing permission or the prefix violation.
+    /// [`Refusal::Forbidden`] if the permission is missing or `key` lacks the required prefix.
     pub fn check(&self, permission: Permission, key: Option<&str>) -> Result<(), Refusal> {
         if !self.permissions.allow(permission) {
             return Err(Refusal::Forbidden(match permission {

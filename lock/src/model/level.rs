@@ -17,7 +17,7 @@
 /// A cluster version: [`LEVEL_MIN`] to [`LEVEL_MAX`] in this release.
 pub type ClusterVersion = u8;
 
-/// The version of a new cluster, and the lowest that this release supports.
+/// The cluster version of a new cluster, and the lowest that this release supports.
 pub const LEVEL_MIN: ClusterVersion = 1;
 /// The highest cluster version that this release supports.
 pub const LEVEL_MAX: ClusterVersion = 2;

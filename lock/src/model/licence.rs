@@ -53,11 +53,11 @@ pub struct PastPeriod {
 pub struct Usage {
     /// The start of the current period, in ms since 1970.
     pub start_ms: u64,
-    /// The end of the current period, in ms since 1970; `None` if it is unlimited.
+    /// The end of the current quota period, in ms since 1970; `None` if the quota never resets.
     pub end_ms: Option<u64>,
     /// The quota used since `start_ms`, in acquire attempts.
     pub used: u64,
-    /// Earlier periods with usage, oldest first: the newest [`PAST_PERIODS_MAX`].
+    /// Up to [`PAST_PERIODS_MAX`] of the most recent past periods that had usage, oldest first.
     pub past: Vec<PastPeriod>,
 }
 
@@ -76,7 +76,7 @@ impl Usage {
         }
     }
 
-    /// Returns `true` if `wall_ms` is in a later period.
+    /// Returns `true` if the current quota period has ended by `wall_ms`.
     pub(crate) fn is_over(&self, wall_ms: u64) -> bool {
         self.end_ms.is_some_and(|end_ms| end_ms <= wall_ms)
     }
@@ -139,15 +139,15 @@ pub(crate) struct DeletedKey {
     pub(crate) hash: KeyHash,
 }
 
-/// A licence, as an operator issues it to a team.
+/// A licence that the operator issues to a team: a lock namespace, a quota and its usage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Licence {
     pub(crate) name: LicenceName,
-    /// The identity whose locks the licence's API keys can access. Licences may share an identity.
+    /// The tenant identity (lock namespace) of the licence's API keys. Licences may share one.
     pub(crate) identity: IdentityId,
-    /// `None` for a built-in licence, whose API keys come from the configuration.
+    /// The hash of the licence key; `None` if the API keys come from the node configuration.
     pub(crate) key: Option<KeyHash>,
-    /// The quota in attempts per period; `None` is unlimited.
+    /// The quota in acquire attempts per period; `None` is unlimited.
     pub(crate) limit: Option<u64>,
     pub(crate) period: Period,
     pub(crate) expires_ms: Option<u64>,
@@ -155,7 +155,7 @@ pub struct Licence {
     pub(crate) created_ms: u64,
     pub(crate) revoked_ms: Option<u64>,
     pub(crate) usage: Usage,
-    /// The newest deleted keys, oldest first.
+    /// The most recently deleted API keys, oldest first.
     pub(crate) deleted: Vec<DeletedKey>,
 }
 
@@ -183,7 +183,8 @@ impl Licence {
         })
     }
 
-    /// Records a deleted key. Returns the oldest deleted key if it was evicted from the list.
+    /// Records a deleted API key. If the list is full, evicts the oldest entry and returns its
+    /// hash.
     pub(crate) fn remember_deleted(&mut self, id: KeyId, hash: KeyHash) -> Option<KeyHash> {
         // Deleted keys may remain in the configuration for a long time.
         let max = match self.key {
@@ -203,8 +204,7 @@ pub struct ApiKey {
     pub(crate) id: KeyId,
     pub(crate) licence: LicenceId,
     pub(crate) created_ms: u64,
-    /// The last use, in wall-clock ms, to within
-    /// [`crate::limits::LAST_USE_EVERY_MS`].
+    /// The last use in ms since 1970, accurate to [`crate::limits::LAST_USE_EVERY_MS`].
     pub(crate) used_ms: Option<u64>,
 }
 
@@ -215,9 +215,9 @@ pub struct LicenceView {
     pub id: LicenceId,
     /// The licence's display name. Need not be unique.
     pub name: LicenceName,
-    /// The identity whose locks the licence's API keys can access.
+    /// The tenant identity (lock namespace) that the licence's API keys can access.
     pub identity: IdentityId,
-    /// The quota in attempts per period; `None` is unlimited.
+    /// The quota in acquire attempts per period; `None` is unlimited.
     pub limit: Option<u64>,
     /// The interval at which the quota resets.
     pub period: Period,
@@ -225,13 +225,13 @@ pub struct LicenceView {
     pub expires_ms: Option<u64>,
     /// The creation time, in ms since 1970.
     pub created_ms: u64,
-    /// The revocation time, in ms since 1970.
+    /// The revocation time, in ms since 1970; `None` if the licence is not revoked.
     pub revoked_ms: Option<u64>,
-    /// The status at `wall_ms`.
+    /// The licence's status as of the time of this view (`wall_ms`).
     pub status: LicenceStatus,
     /// True if the API keys come from the node configuration.
     pub is_built_in: bool,
-    /// The usage at `wall_ms`.
+    /// The quota usage as of the time of this view (`wall_ms`).
     pub usage: Usage,
     /// The time of this view, in wall-clock ms since 1970.
     pub wall_ms: u64,
@@ -259,7 +259,7 @@ pub struct FoundKey {
     pub id: KeyId,
     /// The licence that the API key belongs to.
     pub licence: LicenceId,
-    /// The identity whose locks the API key can access.
+    /// The tenant identity (lock namespace) that the API key can access.
     pub identity: IdentityId,
     /// The status of the API key's licence.
     pub status: LicenceStatus,

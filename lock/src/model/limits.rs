@@ -1,15 +1,15 @@
-//! The limits of the lock table. `apply` enforces each for the whole cluster.
+//! The limits of the lock table. They apply to the whole cluster.
 
-/// Maximum bytes in an identity id.
+/// Maximum bytes in the id of a tenant identity.
 pub const IDENTITY_BYTES_MAX: usize = 64;
-/// Maximum bytes in a key.
+/// Maximum bytes in a lock key.
 pub const KEY_BYTES_MAX: usize = 512;
 /// Maximum keys that one request locks together.
 pub const KEYS_PER_REQUEST_MAX: usize = 64;
-/// Maximum bytes in all keys of one request, if it has several. Keeps the record of a full queue
-/// below 128 MiB.
+/// Maximum total bytes in the keys of a multi-key request. Keeps the stored record of a lock with a
+/// full wait queue below 128 MiB.
 pub const KEY_SET_BYTES_MAX: usize = 4_096;
-/// Maximum wait of a multi-key request: 1 min. Its free keys are reserved while it waits.
+/// Maximum wait of a multi-key request, in ms. Short, because the wait reserves its free keys.
 pub const SEVERAL_WINDOW_MS_MAX: u64 = 60_000;
 /// Maximum bytes in a holder's uuid or an idempotency key.
 pub const HOLDER_BYTES_MAX: usize = 128;
@@ -33,9 +33,9 @@ pub const CLIENTS_MAX: usize = 4_194_304;
 pub const CLIENTS_PER_IDENTITY_MAX: usize = 1_048_576;
 /// Retention of a client's record after its last operation, in ms.
 pub const CLIENT_SILENCE_MS: u64 = 60_000;
-/// Maximum age of a client's first request when it is applied, in ms from its arrival at a node.
+/// Maximum time from the arrival of a client's first request until it is applied, in ms.
 pub const CLIENT_OPENING_MS: u64 = 10_000;
-/// The highest operation number: 2^53 - 1, the largest exact integer in JavaScript.
+/// The highest client sequence number: 2^53 - 1, the largest exact integer in JavaScript.
 pub const CLIENT_SEQUENCE_MAX: u64 = (1 << 53) - 1;
 /// Maximum separate ranges of sequence numbers that a client has acknowledged out of order.
 pub const SETTLED_RANGES_MAX: usize = 16;
@@ -43,22 +43,22 @@ pub const SETTLED_RANGES_MAX: usize = 16;
 pub const CLIENT_OPERATIONS_MAX: usize = 1_024;
 /// Maximum waiting acquires per client. Keeps the client's record below 16 MiB.
 pub const CLIENT_WAITS_MAX: usize = 8_192;
-/// Maximum stored operations of all clients.
+/// Maximum operations stored for deduplication, summed over all clients that use sequence numbers.
 pub const CLIENT_OPERATIONS_IN_ALL_MAX: usize = 4_194_304;
-/// Gap between log entries, in ms, above which the cluster counts as idle. Idle time does not count
-/// towards [`CLIENT_OPENING_MS`]. While leases exist, there is an entry at least every 1.25 s.
+/// Minimum gap between log entries, in ms, that counts as idle time. A client's first request does
+/// not age during idle time (see [`CLIENT_OPENING_MS`]).
 pub const LOG_GAP_MS: u64 = 3_000;
-/// Maximum unanswered operations per node.
+/// Maximum operations that one node has proposed and not yet responded to.
 pub const OPEN_OPERATIONS_MAX: u64 = 65_536;
-/// Maximum waiters for one resource.
+/// Maximum waiters in the queue of one lock.
 pub const WAITERS_PER_RESOURCE_MAX: usize = 10_000;
-/// Maximum waiters of one identity.
+/// Maximum waiters per tenant identity, across all its locks.
 pub const WAITERS_PER_IDENTITY_MAX: usize = 131_072;
 /// Minimum session TTL, in ms.
 pub const SESSION_MS_MIN: u64 = 1_000;
 /// Maximum sessions in total.
 pub const SESSIONS_MAX: usize = 131_072;
-/// Maximum sessions of one identity.
+/// Maximum sessions per tenant identity.
 pub const SESSIONS_PER_IDENTITY_MAX: usize = 16_384;
 /// Maximum bytes in the owners and metadata of all sessions.
 pub const SESSION_TEXT_BYTES_MAX: usize = 32 << 20;
@@ -66,8 +66,8 @@ pub const SESSION_TEXT_BYTES_MAX: usize = 32 << 20;
 pub const CLAIMS_PER_SESSION_MAX: usize = 262_144;
 /// Maximum permits of one semaphore.
 pub const PERMITS_MAX: u32 = 1_000_000;
-/// Retention of a semaphore limit set with [`crate::command::Action::SetLimit`] after its last use,
-/// in ms.
+/// Time for which a limit set with [`crate::command::Action::SetLimit`] is kept after the
+/// semaphore's last use, in ms (24 h).
 pub const PINNED_LIMIT_MS: u64 = 86_400_000;
 /// Maximum semaphore limit overrides (set by an administrative request) in total.
 pub const PINNED_LIMITS_MAX: usize = 131_072;
@@ -78,12 +78,12 @@ pub const PINNED_LIMITS_PER_IDENTITY_MAX: usize = 16_384;
 pub const HOLDERS_PER_RESOURCE_MAX: usize = 2_048;
 /// Maximum lock delay after a lease expires, in ms.
 pub const LOCK_DELAY_MS_MAX: u64 = 60_000;
-/// Default maximum hold time of a shared holder while others wait, in multiples of its lease. Never
-/// less than [`MAX_HOLD_MS_MIN`].
+/// Default maximum time for which a shared lock or semaphore permit may be held while others wait,
+/// as a multiple of the lease. The resulting time is at least [`MAX_HOLD_MS_MIN`].
 pub const MAX_HOLD_LEASES: u64 = 10;
-/// Lower bound of the default maximum hold time ([`MAX_HOLD_LEASES`]), in ms.
+/// Minimum time, in ms, for which [`MAX_HOLD_LEASES`] lets a holder extend while others wait.
 pub const MAX_HOLD_MS_MIN: u64 = 60_000;
-/// Maximum locks held by one identity.
+/// Maximum locks held per tenant identity.
 pub const LOCKS_PER_IDENTITY_MAX: usize = 2_097_152;
 /// Maximum locks held in total. The memory of a node is sized for this.
 pub const LOCKS_MAX: usize = 4_194_304;
@@ -95,15 +95,15 @@ pub const IDEMPOTENCY_KEYS_PER_WAITER_MAX: usize = 4;
 pub const LICENCE_NAME_BYTES_MAX: usize = 128;
 /// Maximum bytes in the name of an API key.
 pub const KEY_NAME_BYTES_MAX: usize = 128;
-/// Maximum licences, including revoked ones, whose usage is kept. Built-in licences are not
-/// counted.
+/// Maximum licences, including revoked licences. Built-in licences count towards the limit, but are
+/// created even if it is reached.
 pub const LICENCES_MAX: usize = 16_384;
-/// Maximum API keys in total, excluding the keys of built-in licences.
+/// Maximum API keys in total. Keys from the node configuration are added even at the limit.
 pub const API_KEYS_MAX: usize = 65_536;
 /// Maximum API keys of one licence.
 pub const API_KEYS_PER_LICENCE_MAX: usize = 1_024;
-/// Deleted keys retained per licence, to make deletion idempotent. A built-in licence retains
-/// [`API_KEYS_PER_LICENCE_MAX`], as they may remain in the configuration.
+/// Deleted API keys remembered per licence, to make deletion idempotent. A built-in licence
+/// remembers [`API_KEYS_PER_LICENCE_MAX`], as deleted keys may remain in the node configuration.
 pub const DELETED_KEYS_REMEMBERED: usize = 16;
 /// Maximum past usage periods retained per licence: two years of monthly periods.
 pub const PAST_PERIODS_MAX: usize = 24;
@@ -111,11 +111,11 @@ pub const PAST_PERIODS_MAX: usize = 24;
 pub const ALLOWANCE_MAX: u64 = (1 << 53) - 1;
 /// Minimum interval between updates of an API key's last use, in ms.
 pub const LAST_USE_EVERY_MS: u64 = 60_000;
-/// Maximum events of the audit log. The oldest is dropped for a new one.
+/// Maximum events in the audit log. At the limit, a new event evicts the oldest.
 pub const AUDIT_EVENTS_MAX: usize = 65_536;
 /// Maximum bytes in each text field of an audit event.
 pub const AUDIT_TEXT_BYTES_MAX: usize = 512;
-/// Maximum bytes in the owner of a lock.
+/// Maximum bytes in the owner label of a holder or a waiter.
 pub const OWNER_BYTES_MAX: usize = 128;
 /// Maximum bytes in the metadata of a holder or a waiter.
 pub const METADATA_BYTES_MAX: usize = 1_024;
@@ -127,33 +127,33 @@ pub const DESCRIPTION_BYTES_MAX: usize = 256 << 20;
 pub const DESCRIPTION_BYTES_PER_IDENTITY_MAX: usize = 64 << 20;
 /// Maximum bytes in the reason of a forced release.
 pub const REASON_BYTES_MAX: usize = 256;
-/// Maximum time for which a forced release is reported to the former holder: 10 min.
+/// Maximum time for which a forced release is reported to the former holder, in ms (10 min).
 pub const FORCED_RELEASE_MS: u64 = 600_000;
-/// Maximum forced releases that are remembered.
+/// Maximum forced releases that are stored so that they can be reported to the former holders.
 pub const FORCED_RELEASES_MAX: usize = 16_384;
-/// Maximum forced-release records per identity, so that it cannot evict other identities' records.
+/// Maximum forced-release records per tenant, so that no tenant can evict all others' records.
 pub const FORCED_RELEASES_PER_IDENTITY_MAX: usize = 4_096;
 /// Maximum forced-release records per lock.
 pub const FORCED_RELEASES_PER_LOCK_MAX: usize = 16;
 /// Maximum cluster members. Each node must have capacity for their connections.
 pub const MEMBERS_MAX: usize = 64;
-/// Maximum amount by which one command may raise a node's start count or its acknowledged sequence
-/// number. Otherwise one forged command could make all later ones from that node look outdated.
+/// Maximum increase of a node's start count or acknowledged sequence number in one command. Without
+/// this limit, one forged command could make all of the node's later commands look outdated.
 pub const NODE_STEP_MAX: u64 = 1 << 32;
 /// The highest fencing token: 2^53 - 1, the largest exact integer in JavaScript.
 pub const FENCING_TOKEN_MAX: u64 = (1 << 53) - 1;
 /// Maximum units of work (an expiry, a grant or a disconnect) in one
 /// [`crate::command::Action::Expire`] entry. Limits the delay for other commands to a few ms.
 pub const EXPIRE_BUDGET: u32 = 1_000;
-/// Units of a log entry's work budget that one response to a waiting request uses. With 3,
-/// cancelling 20,000 waits raised other clients' p99 latency to 100 ms on two CPU cores. With 11 it
-/// stays below 50 ms, and the last response takes 2.3 s.
+/// The cost of responding to one waiting request, in units of a log entry's work budget. When
+/// 20,000 waits are cancelled on two CPU cores, a cost of 11 keeps other clients' p99 latency below
+/// 50 ms (a cost of 3 gave 100 ms), and the last response takes 2.3 s.
 pub const ANSWER_COST: u32 = 11;
-/// Maximum units of work (an expiry, a grant or a disconnect) in a log entry other than
-/// [`crate::command::Action::Expire`], allowed once before its command and once during it. A batch
-/// of entries then costs no more than one `Expire`.
+/// The work budget of a log entry other than [`crate::command::Action::Expire`], in expiries,
+/// grants and disconnects. It applies once to the cleanup before the command, and once to the
+/// command. A batch of entries then costs no more than one `Expire`.
 ///
-/// The command itself may also grant a shared lock to twice as many waiters.
+/// In addition, the command may grant a shared lock to twice this number of waiters.
 pub const COMMAND_BUDGET: u32 = 16;
 
 /// Maximum keep-alives in one log entry.

@@ -8,13 +8,13 @@ use crate::outcome::{HeldReason, RevokeReason};
 /// A change to a lock or its queue. All nodes emit the same events in the same order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockEvent {
-    /// The lock. For [`LockChange::SessionEnded`] it is [`Resource::of_identity`].
+    /// The lock that changed. For [`LockChange::SessionEnded`], a placeholder with an empty key.
     pub resource: Resource,
     /// The kind of change.
     pub change: LockChange,
     /// The cluster time of the change, in ms.
     pub at_ms: u64,
-    /// The client's description and lock mode. Boxed, as most events have neither.
+    /// The client's owner label, metadata and lock mode. `None` for an unlabelled exclusive lock.
     pub details: Option<Box<(Description, LockMode)>>,
     /// The acquire's parameters. All zero if the event does not concern an acquire request.
     pub asked: AcquireParams,
@@ -23,13 +23,13 @@ pub struct LockEvent {
 /// The parameters of an acquire, for statistics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AcquireParams {
-    /// The start of the wait, or the time of an immediate grant, in cluster ms.
+    /// The cluster time in ms at which the wait began, or at which the lock was granted at once.
     pub since_ms: u64,
-    /// The lease in ms; 0 for a session lock.
+    /// The lease in ms; 0 if the lock lasts as long as a session.
     pub lease_ms: u32,
     /// The maximum wait in ms, from joining the queue to the timeout of the newest request.
     pub window_ms: u32,
-    /// The number of retries that a polling client would make during the wait.
+    /// The retry count in the request, by which time spent waiting is billed.
     pub retry_attempts: u32,
     /// True if the request requires strict FIFO order.
     pub fifo: bool,
@@ -73,7 +73,7 @@ pub enum LockChange {
     WaitEnded(u64, WaitEnd),
     /// The lease of the grant with this fencing token was extended.
     Extended(u64),
-    /// A session expired or was closed. Follows the events of all its grants and waits.
+    /// A session expired or was closed. Emitted after the events for all its locks and waits.
     SessionEnded {
         /// True if the client closed the session; false if the session expired.
         is_closed: bool,

@@ -25,9 +25,9 @@ pub enum Role {
     /// The member becomes a voter once it has caught up with the log.
     #[default]
     Voter,
-    /// Replicates the log and serves clients, but does not vote.
+    /// The member replicates the log and serves clients, but does not vote.
     Learner,
-    /// Is being removed from the cluster.
+    /// The member is being removed from the cluster.
     Leaving,
 }
 
@@ -42,7 +42,7 @@ pub struct Member {
     pub info: NodeInfo,
     /// The desired role.
     pub role: Role,
-    /// The member that this node replaces, and which leaves in the same membership change.
+    /// The member that this node replaces. Both changes happen in one Raft membership change.
     pub replaces: Option<NodeId>,
     /// The id of the join token.
     pub token: Option<u64>,
@@ -81,6 +81,6 @@ pub struct ChangeMember {
     pub node: NodeId,
     /// The desired role.
     pub role: Role,
-    /// The member that this node replaces, and which leaves in the same membership change.
+    /// The member that this node replaces. Both changes happen in one Raft membership change.
     pub replaces: Option<NodeId>,
 }

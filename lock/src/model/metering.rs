@@ -3,29 +3,29 @@
 use crate::ids::LicenceId;
 use crate::limits::RETRY_STEP_MS_MAX;
 
-/// The billing state of one acquire. The first try and each retry cost one attempt per lock key.
+/// The billing state of one acquire. The first try and each retry cost one quota unit per lock key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bill {
     pub(crate) licence: LicenceId,
     pub(crate) key_count: u32,
-    /// Attempts that were already charged for this acquire. They are never charged again.
+    /// The quota units already charged for this acquire. They are never charged again.
     pub(crate) paid: u32,
 }
 
 impl Bill {
-    /// Returns the total attempts of an acquire that tries once and retries `retries` times.
+    /// Returns the quota cost of an acquire's first try plus `retries` retries.
     pub(crate) fn attempts(self, retries: u32) -> u32 {
         self.key_count * (1 + retries)
     }
 
-    /// Returns the quota attempts already charged for retries, which excludes the first try.
+    /// Returns the quota units already charged beyond the cost of the first try.
     pub(crate) fn credit(self) -> u32 {
         self.paid.saturating_sub(self.key_count)
     }
 }
 
-/// Returns the number of retries that a polling client would have made in `waited_ms`, given
-/// `retry_attempts` spread evenly over `window_ms`. Rounds up.
+/// Returns the retries to bill for a wait of `waited_ms`, as if `retry_attempts` retries were
+/// spread evenly over the timeout `window_ms`. Rounds up; at most `retry_attempts`.
 pub fn retries(waited_ms: u64, retry_attempts: u32, window_ms: u64) -> u32 {
     let all = u64::from(retry_attempts);
     let waited_ms = waited_ms.min(window_ms);
@@ -33,7 +33,7 @@ pub fn retries(waited_ms: u64, retry_attempts: u32, window_ms: u64) -> u32 {
     u32::try_from(retries).expect("the retry count is capped at retry_attempts, a u32")
 }
 
-/// Returns the minimum number of retries needed to wait for `window_ms`.
+/// Returns the fewest retries that span a wait of `window_ms`, at [`RETRY_STEP_MS_MAX`] per retry.
 pub fn fewest_retries(window_ms: u64) -> u32 {
     let retries = window_ms.div_ceil(RETRY_STEP_MS_MAX);
     u32::try_from(retries).expect("a wait needs at most RETRY_ATTEMPTS_MAX retries")

@@ -45,10 +45,10 @@ macro_rules! name {
         }
 
         impl $name {
-            /// Returns the name if the text is valid.
+            /// Validates `text` and returns it as a name.
             ///
             /// # Errors
-            /// [`NameError`] if the text is invalid.
+            /// [`NameError`] if the text violates the length or character rules of this type.
             pub fn new(text: &str) -> Result<Self, NameError> {
                 Self::try_from(ArcStr::from(text))
             }
@@ -143,19 +143,18 @@ name!(
     |text| (1..=REASON_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
 
-/// The full name of a lock: identity and key. Kept as a pair, so that names of different identities
-/// cannot collide. Ordered by identity, then key, so an identity's locks are contiguous.
+/// The full name of a lock: its tenant identity and its key. Ordered by identity and then by key,
+/// so that each tenant's locks are contiguous.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Resource {
-    /// The identity that owns the lock.
+    /// The tenant identity (lock namespace) that owns the lock.
     pub identity: IdentityId,
     /// The lock's key within the identity.
     pub key: Key,
 }
 
 impl Resource {
-    /// Returns a placeholder for events that concern an identity rather than a lock. Its key is
-    /// empty.
+    /// Returns a placeholder with an empty key, for events that concern a tenant but no lock.
     pub fn of_identity(identity: IdentityId) -> Self {
         Self {
             identity,

@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{AuditId, KeyId, LicenceId, NodeId, OpId, SessionId};
 use crate::names::{Holder, Owner, Reason, Resource};
 
-/// The outcome of a command, and the entry that decided it.
+/// The outcome of a command, and the index of the log entry that produced it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decision {
     /// The index of the deciding log entry. For a duplicate, the index of the original entry.
     pub log_index: u64,
-    /// The outcome.
+    /// The result of applying the command.
     pub outcome: Outcome,
 }
 
@@ -28,26 +28,26 @@ pub enum Outcome {
         /// The remaining lease as of this log entry, in ms.
         expires_in_ms: u64,
     },
-    /// The lock was released, or the wait ended.
+    /// The lock was released, or the client's wait was cancelled.
     Released,
     /// The command was refused; see [`Refusal`].
     Refused(Refusal),
-    /// An internal cluster command succeeded.
+    /// The command succeeded and has no result to return.
     Done,
-    /// The command was ignored: it duplicates an answered operation, or comes from an older
-    /// incarnation of its node. No client is waiting for this outcome.
+    /// The command was ignored, for example as a duplicate of a completed operation or because its
+    /// node has since restarted. No client is waiting for this outcome.
     Stale,
     /// The licence was created.
     LicenceCreated(LicenceId),
     /// The API key was created.
     ApiKeyCreated(KeyId),
-    /// The node is a member under this id.
+    /// The node was added to the cluster with this node id.
     MemberAdded(NodeId),
     /// The audit event was recorded under this id.
     Audited(AuditId),
     /// The lock was force-released. Contains the former holder's owner label.
     ForceReleased(Option<Owner>),
-    /// The node that joins with the token will have this id.
+    /// This node id was reserved for the node that will use the join token.
     NodeReserved(NodeId),
     /// The session is open.
     SessionOpen {
@@ -81,7 +81,7 @@ pub struct Granted {
     pub expires_in_ms: u64,
     /// The time that this request waited, in ms; 0 if the client already held the lock.
     pub waited_ms: u64,
-    /// The billed attempts: the number of requests that a polling client would have made.
+    /// The attempts charged to the quota: the first try, plus retries for the time spent waiting.
     pub attempts: u32,
 }
 
@@ -90,11 +90,12 @@ pub struct Granted {
 pub enum Refusal {
     /// Another holder has the lock.
     LockHeld {
-        /// The reason why the request is not waiting.
+        /// The reason why the request stopped waiting, or never waited.
         reason: HeldReason,
-        /// The billed attempts: the number of requests that a polling client would have made.
+        /// The attempts charged to the quota: the first try, plus retries for the time spent
+        /// waiting.
         attempts: u32,
-        /// The current grant, if there is one.
+        /// The grant that currently holds the lock, if there is one.
         current: Option<CurrentGrant>,
     },
     /// Another client holds the lock, and the caller is not in its queue.
@@ -115,12 +116,12 @@ pub enum Refusal {
     /// The client's deduplication record is missing or has expired. This request was not applied,
     /// but an earlier transmission of it may have been.
     ClientExpired,
-    /// Not applied: the client has acknowledged or abandoned this operation, or has closed.
+    /// The operation was not applied: its client already acknowledged or abandoned it, or shut
+    /// down.
     OperationStale,
     /// The request duplicates a successful one, but that grant has since expired or been released.
     GrantEnded {
-        /// The quota attempts charged when the acquire first succeeded; 0 if the duplicate request
-        /// is an extend, which is free.
+        /// The attempts charged to the quota by the original acquire; 0 for an extend.
         attempts: u32,
     },
     /// The licence has expired or was revoked.
@@ -133,7 +134,7 @@ pub enum Refusal {
     ApiKeyNotFound,
     /// The licence's quota is used up.
     QuotaExceeded {
-        /// The quota, in attempts per period.
+        /// The quota, in acquire attempts per period.
         limit: u64,
         /// The start of the next period, in ms since 1970; `None` if there is none.
         next_period_ms: Option<u64>,
@@ -147,8 +148,8 @@ pub enum Refusal {
     },
     /// The membership or version change was refused.
     Member(MemberRefusal),
-    /// The cluster was restored from a backup and grants nothing yet: clients may still hold locks
-    /// that the backup lacks.
+    /// Grants are paused after a restore from a backup, because clients may still hold locks that
+    /// were granted after the backup was taken.
     Restoring {
         /// The time until locks are granted again, in ms.
         left_ms: u64,
@@ -157,7 +158,7 @@ pub enum Refusal {
     KeyExpired,
     /// The restrictions of the API key forbid the operation.
     Forbidden(Missing),
-    /// The lock was force-released, for this reason.
+    /// The caller's lock was force-released. Contains the reason that was given.
     ForceReleased(Reason),
     /// The grant to force-release no longer exists. The lock's current grant has this fencing
     /// token.
@@ -166,23 +167,21 @@ pub enum Refusal {
     WaiterNotFound,
     /// The request treats a lock as a semaphore, or a semaphore as a lock.
     KindMismatch,
-    /// The request's limit differs from the semaphore's, or its permits exceed the limit.
+    /// The request states a different semaphore limit than the current one, or needs more permits.
     LimitMismatch {
         /// The semaphore's limit.
         limit: u32,
-        /// The quota attempts charged, if the request was already waiting when the limit was
-        /// lowered.
+        /// The attempts charged to the quota, if the limit was lowered while the request waited.
         attempts: u32,
     },
-    /// The uuid already holds or waits for the lock with a different mode, session or key set.
+    /// The holder id already holds or waits for the lock with a different mode, session or key set.
     UuidInUse,
-    /// The uuid holds a shared lock and requests an exclusive one. Two such upgrades would
-    /// deadlock.
+    /// A shared holder requested an upgrade to exclusive mode. Upgrades are refused, because two
+    /// concurrent upgrades would deadlock.
     WouldDeadlock,
     /// The session does not exist, has expired or was closed.
     SessionNotFound {
-        /// The quota attempts charged, if the session expired or was closed while the request was
-        /// waiting.
+        /// The attempts charged to the quota, if the session ended while the request waited.
         attempts: u32,
     },
     /// The lock lasts as long as its session: it has no lease to extend.
@@ -203,7 +202,7 @@ pub enum Missing {
     Acquire,
     /// The permission to read locks.
     Read,
-    /// The lock is outside of the key's prefix.
+    /// The lock key does not start with the prefix to which the API key is restricted.
     Prefix,
     /// The permission to force-release grants, evict waiters and set limits.
     Force,
@@ -212,7 +211,7 @@ pub enum Missing {
 /// The reason why a membership or version change was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberRefusal {
-    /// No member has this id, or the member is not leaving the cluster.
+    /// No member has this id, or the member to remove was not marked as leaving.
     Unknown(NodeId),
     /// The change would leave the cluster without a voter.
     LastVoter,
@@ -222,7 +221,7 @@ pub enum MemberRefusal {
     HasWaits,
     /// A member's binary does not support the cluster version.
     TooOld {
-        /// The first such member.
+        /// The lowest node id whose binary does not support the requested cluster version.
         node: NodeId,
         /// The highest cluster version that the member supports.
         level: u8,
@@ -262,7 +261,7 @@ pub struct CurrentGrant {
     pub fencing_token: u64,
     /// The remaining lease, in cluster ms.
     pub expires_in_ms: u64,
-    /// The number of waiters.
+    /// The number of waiters with a connected client.
     pub waiting: u64,
 }
 
@@ -296,14 +295,14 @@ pub enum Limit {
     /// Too many clients use sequence numbers, in the cluster or in one identity:
     /// [`crate::limits::CLIENTS_MAX`] and [`crate::limits::CLIENTS_PER_IDENTITY_MAX`].
     Clients,
-    /// Too many client operations are stored for deduplication:
-    /// [`crate::limits::CLIENT_OPERATIONS_MAX`].
+    /// Too many operations are stored for deduplication: [`crate::limits::CLIENT_OPERATIONS_MAX`],
+    /// [`crate::limits::CLIENT_WAITS_MAX`] or [`crate::limits::CLIENT_OPERATIONS_IN_ALL_MAX`].
     ClientOperations,
     /// Owner labels and metadata use too much memory: [`crate::limits::DESCRIPTION_BYTES_MAX`] and
     /// [`crate::limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX`].
     Descriptions,
-    /// The cluster or the identity has too many sessions: [`crate::limits::SESSIONS_MAX`] and
-    /// [`crate::limits::SESSIONS_PER_IDENTITY_MAX`].
+    /// A session limit was reached: [`crate::limits::SESSIONS_MAX`],
+    /// [`crate::limits::SESSIONS_PER_IDENTITY_MAX`] or [`crate::limits::SESSION_TEXT_BYTES_MAX`].
     Sessions,
     /// The session holds or waits for too many locks: [`crate::limits::CLAIMS_PER_SESSION_MAX`].
     ClaimsPerSession,
@@ -315,7 +314,7 @@ pub enum Limit {
 /// An effect of a log entry on an earlier acquire request that is still waiting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// The wait of a request ended.
+    /// A queued acquire request was granted or refused.
     WaitEnded {
         /// The id of the acquire.
         operation: OpId,

@@ -8,7 +8,7 @@ use crate::collections::{HashKey, ShardKey};
 use crate::ids::ClientId;
 use crate::names::{IdempotencyKey, IdentityId};
 
-/// The data that makes a request take effect once, even if it is retried.
+/// The id and the fingerprint by which retries of a request are deduplicated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Idempotency {
     /// The client's id for an operation.
@@ -32,8 +32,8 @@ impl From<IdempotencyKey> for RequestName {
     }
 }
 
-/// The first 128 bits of the SHA-256 of an `Idempotency-Key`. From cluster version 2 the table
-/// stores it instead of the text, so that a record has a fixed size.
+/// The first 128 bits of the SHA-256 of an `Idempotency-Key`. From cluster version 2, the digest is
+/// stored instead of the key's text, so that records have a fixed size.
 ///
 /// The hash needs no secret. Records are scoped by identity, so a collision affects only the
 /// identity that caused it.
@@ -41,7 +41,7 @@ impl From<IdempotencyKey> for RequestName {
 pub struct KeyDigest(pub [u8; 16]);
 
 impl KeyDigest {
-    /// Returns the digest of a key.
+    /// Returns the first 128 bits of the SHA-256 of an idempotency key.
     pub fn of(key: &IdempotencyKey) -> Self {
         let mut digest = [0; 16];
         digest.copy_from_slice(&Sha256::digest(key.as_str())[..16]);
@@ -66,7 +66,7 @@ pub enum OperationKind {
     Extend,
     /// A request to release a lock (`POST /lock/release`).
     Release,
-    /// `POST /v1/sessions`. Since cluster version 2.
+    /// A request to open a session (`POST /v1/sessions`). Requires cluster version 2.
     OpenSession,
 }
 
@@ -130,7 +130,7 @@ impl ShardKey for DedupId {
             // Hashed again: a client can search for digests that begin alike.
             Self::Digest(id) => &id.digest.0,
         };
-        // Without the operation: at most four ids have the same hash for it.
+        // The operation kind is not hashed: it has only four values, so few ids collide.
         key.hash([self.identity().as_str().as_bytes(), name])
     }
 }

@@ -11,9 +11,9 @@ use crate::request::Idempotency;
 /// A request to open, keep alive or close a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionCommand {
-    /// The API key. It must belong to the session's identity.
+    /// The caller's API key, which must belong to the same tenant identity as the session.
     pub caller: KeyId,
-    /// The session.
+    /// The id of the session.
     pub id: SessionId,
     /// The requested change.
     pub step: SessionStep,
@@ -28,7 +28,7 @@ pub enum SessionStep {
         ttl_ms: u64,
         /// The default owner label and metadata of the session's locks and waits.
         description: Description,
-        /// Identifies retries of this request, which get the session of the first attempt.
+        /// Identifies retries of this request. A retry returns the session that was opened first.
         idempotency: Option<Idempotency>,
     },
     /// Resets the session's time to live.
@@ -69,9 +69,9 @@ impl Session {
         }
     }
 
-    /// Returns the session after a restore, or `None` if it had ended. It gets a full TTL, as it
-    /// may have been kept alive since the backup. It cannot be renewed: its client must learn that
-    /// locks acquired after the backup are lost.
+    /// Returns the session as restored from a backup, or `None` if it had ended. The session gets a
+    /// full TTL, as its client may have renewed it after the backup. Further keep-alives are
+    /// refused, so that the client learns that locks acquired after the backup are lost.
     pub(crate) fn restored(self, now_ms: u64) -> Option<Self> {
         let ends_ms = now_ms.saturating_add(self.ttl_ms);
         (self.over_ms() > now_ms).then_some(Self {

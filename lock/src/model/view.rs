@@ -5,7 +5,7 @@ use crate::description::Description;
 use crate::key_set::KeySet;
 use crate::names::Key;
 
-/// Maximum holders of one lock in a view.
+/// Maximum holders shown for one lock in a read or a listing.
 pub const GRANTS_SHOWN_MAX: usize = 100;
 
 /// Approximate size limit of a page, in bytes. The last item may exceed it.
@@ -25,12 +25,14 @@ pub struct PageSize {
     /// Maximum holders shown for each lock.
     pub(crate) grants: usize,
     pub(crate) bytes: usize,
-    /// True if a holder of several keys is shown with all of them.
+    /// True if each multi-key holder is listed with all its keys, which count towards the page
+    /// size.
     pub(crate) shows_keys: bool,
 }
 
 impl PageSize {
-    /// Returns the limits for a listing: 1 MiB, and [`GRANTS_SHOWN_MAX`] holders per lock.
+    /// Returns the page limits of a listing: `locks` locks, 1 MiB, [`GRANTS_SHOWN_MAX`] holders
+    /// each.
     pub fn listing(locks: usize) -> Self {
         Self {
             locks,
@@ -40,7 +42,7 @@ impl PageSize {
         }
     }
 
-    /// Returns the limits for the initial state of a watch: 4 MiB, and all holders.
+    /// Returns the page limits of a watch's initial state: `locks` locks, 4 MiB, and all holders.
     pub fn snapshot(locks: usize) -> Self {
         Self {
             locks,
@@ -51,7 +53,7 @@ impl PageSize {
     }
 }
 
-/// The status of a grant, for responses.
+/// The status of a grant: exclusive, shared with other holders, or expired and in its lock delay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GrantStatus {
     /// The grant is exclusive, or no longer exists.
@@ -60,7 +62,7 @@ pub enum GrantStatus {
     Delayed,
     /// The grant is of a shared lock or a semaphore.
     Sharing {
-        /// The number of waiters.
+        /// The number of waiters with a connected client.
         waiting: u64,
     },
 }
@@ -71,9 +73,9 @@ pub enum GrantStatus {
 pub struct LockView {
     /// The locked key.
     pub key: Key,
-    /// The live grants, oldest first: at least one. See [`PageSize`].
+    /// The unexpired grants, oldest first: at least one, and at most what [`PageSize`] allows.
     pub grants: Vec<GrantView>,
-    /// The number of holders; 0 during a lock delay.
+    /// The number of holders; 0 if the lease has expired and only its lock delay blocks the lock.
     pub holders: u64,
     /// The permits of a semaphore that are held; 0 for a lock.
     pub permits: u64,
@@ -89,7 +91,7 @@ pub struct LockView {
 pub struct GrantView {
     /// The fencing token of the grant.
     pub fencing_token: u64,
-    /// The remaining lease, in cluster ms from the newest applied entry.
+    /// The remaining lease in ms, as of the last applied log entry.
     pub expires_in_ms: u64,
     /// True if the request required strict FIFO order.
     pub fifo: bool,
@@ -97,7 +99,7 @@ pub struct GrantView {
     pub description: Description,
     /// The lock mode.
     pub mode: LockMode,
-    /// All keys of a multi-key claim; `None` for a single key.
+    /// All keys of a multi-key request; `None` for a single key.
     pub keys: Option<KeySet>,
 }
 
@@ -114,9 +116,10 @@ pub struct WaiterView {
     pub fifo: bool,
     /// The lock mode.
     pub mode: LockMode,
-    /// All keys of a multi-key claim; `None` for a single key.
+    /// All keys of a multi-key request; `None` for a single key.
     pub keys: Option<KeySet>,
-    /// True if a request is connected. A disconnected waiter is skipped, and soon removed.
+    /// True if the waiter's client is connected. A disconnected waiter is skipped, and soon
+    /// removed.
     pub connected: bool,
 }
 
@@ -125,7 +128,7 @@ pub struct WaiterView {
 pub struct WaitersPage {
     /// The items, up to the requested page size.
     pub waiters: Vec<WaiterView>,
-    /// The ticket after which the next page starts; `None` at the end.
+    /// The cursor for the next page: the last waiter's queue ticket. `None` on the last page.
     pub next_after: Option<u64>,
 }
 
@@ -133,7 +136,7 @@ impl LockView {
     /// Returns the oldest grant.
     ///
     /// # Panics
-    /// If there is none. A lock without a live grant is free, and has no view.
+    /// If `grants` is empty, which is never the case for a view that the table returned.
     pub fn oldest(&self) -> &GrantView {
         self.grants.first().expect("a held lock has a grant")
     }
@@ -144,6 +147,6 @@ impl LockView {
 pub struct LocksPage {
     /// The items, up to the requested page size.
     pub locks: Vec<LockView>,
-    /// The key after which the next page starts; `None` at the end.
+    /// The cursor for the next page: the last lock's key. `None` on the last page.
     pub next_after: Option<Key>,
 }

@@ -20,8 +20,8 @@ use index::Index;
 
 /// The store of all licences and API keys.
 ///
-/// Every command looks up its caller here, and every acquire is charged. A command therefore reads
-/// the index, and not the record of the API key.
+/// Every command authenticates here, so authentication reads a compact index instead of the API
+/// key's record.
 #[derive(Debug)]
 pub(crate) struct Accounts {
     licences: CowMap<LicenceId, Licence>,
@@ -143,7 +143,7 @@ impl Accounts {
         Some(&licence.identity)
     }
 
-    /// Checks that the quota covers the first try of an acquire, unless it was charged before.
+    /// Checks that the quota covers an acquire's first try. Passes if that was already charged.
     pub(crate) fn check_quota(&self, bill: Bill, wall_ms: u64) -> Result<(), Refusal> {
         if bill.paid > 0 {
             return Ok(());
@@ -186,7 +186,7 @@ impl Accounts {
         })
     }
 
-    /// Checks that operations with this API key are accepted.
+    /// Checks that an API key exists and has not expired, and that its licence is active.
     pub(crate) fn check_key(&self, id: KeyId, wall_ms: u64) -> Result<(), Refusal> {
         let known = self.index.keys.get(&id).ok_or(Refusal::Unauthorized)?;
         let licence = self.licences.get(&known.licence);
@@ -207,8 +207,8 @@ impl Accounts {
         Some(FoundLicence { id, status })
     }
 
-    /// Returns `true` if a configured key of this identity would be refused: it was deleted, or the
-    /// built-in licence was revoked.
+    /// Returns `true` if an API key from the node configuration would be refused, because the key
+    /// was deleted or the tenant's built-in licence is revoked or expired.
     pub(crate) fn is_refused(&self, hash: &KeyHash, identity: &IdentityId, wall_ms: u64) -> bool {
         if self.index.deleted.contains(hash) {
             return true;

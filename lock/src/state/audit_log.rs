@@ -8,7 +8,7 @@ use crate::ids::AuditId;
 use crate::limits::AUDIT_EVENTS_MAX;
 use crate::names::AuditText;
 
-/// The newest [`AUDIT_EVENTS_MAX`] events, without gaps in their numbers.
+/// The most recent [`AUDIT_EVENTS_MAX`] audit events, numbered consecutively.
 #[derive(Debug)]
 pub(crate) struct AuditLog {
     events: CowMap<AuditId, AuditEvent>,
@@ -63,8 +63,8 @@ impl AuditLog {
         }
     }
 
-    /// Returns the oldest event's id, and up to `limit` events after `after` (the newest if
-    /// `None`).
+    /// Returns the id of the oldest stored event, and up to `limit` events with ids above `after`.
+    /// If `after` is `None`, returns the newest events.
     pub(crate) fn after(
         &self,
         after: Option<u64>,

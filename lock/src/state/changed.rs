@@ -11,7 +11,7 @@ enum InCopy {
     No,
 }
 
-/// The keys of records that were added, changed or dropped, in order.
+/// The sorted keys of the records that were added, changed or deleted since the last checkpoint.
 #[derive(Debug, Clone)]
 pub(crate) struct Changed<K>(BTreeMap<K, InCopy>);
 
@@ -22,14 +22,13 @@ impl<K> Default for Changed<K> {
 }
 
 impl<K: Ord> Changed<K> {
-    /// Marks a record as changed.
     pub(crate) fn insert(&mut self, key: K) {
         self.0.entry(key).or_insert(InCopy::Maybe);
     }
 
     /// Marks a record as newly created.
     pub(crate) fn added(&mut self, key: K) {
-        // If it was dropped since the last update, the copy still has it.
+        // If it was deleted since the last checkpoint, that checkpoint still contains it.
         self.0.entry(key).or_insert(InCopy::No);
     }
 

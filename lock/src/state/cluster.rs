@@ -17,7 +17,7 @@ pub(crate) struct Settings {
     pub(crate) level: u8,
     /// The id of the next joining node; 0 before the bootstrap. Ids are never reused.
     pub(crate) next_node: NodeId,
-    /// `None` before the bootstrap.
+    /// The prefix of displayed lock names; `None` before the cluster is bootstrapped.
     pub(crate) global_prefix: Option<String>,
 }
 
@@ -115,7 +115,7 @@ impl Cluster {
         member.ok_or(Refusal::Member(MemberRefusal::Unknown(node)))
     }
 
-    /// Records a member's report. Its disk id is fixed on first contact.
+    /// Stores a member's addresses and version. The first report fixes its data directory id.
     pub(crate) fn record(&mut self, report: MemberReport) -> Result<(), Refusal> {
         let MemberReport { node, disk, info } = report;
         let known = match self.members.get(&node) {
@@ -174,7 +174,7 @@ impl Cluster {
         Some(node)
     }
 
-    /// Adds a node, and returns its id. The same disk always gets the same id.
+    /// Adds a member and returns its node id. A repeat with the same data directory gets that id.
     pub(crate) fn add(&mut self, add: AddMember) -> Result<NodeId, Refusal> {
         let mut members = self.members.values();
         if let Some(known) = members.find(|member| member.disk == Some(add.disk)) {
@@ -188,7 +188,8 @@ impl Cluster {
         if self.members.len() >= MEMBERS_MAX {
             return Err(Refusal::LimitReached(Limit::Members));
         }
-        // Two nodes cannot listen at one address. The leader lets the old one go once it is silent.
+        // Two nodes cannot share an address. The leader removes the old node once it is
+        // unreachable.
         let mut at_address = members().filter(|member| member.info.peer == add.info.peer);
         let replaces = at_address.next_back().map(|member| member.node);
         let reserved = self.take_reserved(add.token);
@@ -269,7 +270,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks the bound on members, and that no id is given out twice.
+    /// Checks the member limit, and that no node id can be issued twice.
     pub(crate) fn check(&self) -> Result<(), String> {
         ensure!(self.members.len() <= MEMBERS_MAX, "too many members");
         let next = self.settings.next_node;

@@ -30,7 +30,7 @@ impl Requests {
         }
     }
 
-    /// Looks up a request. `level` is the cluster version.
+    /// Looks up a request's deduplication record. `level` is the cluster version.
     pub(crate) fn look_up(
         &mut self,
         identity: &IdentityId,
@@ -80,7 +80,7 @@ impl Requests {
         self.keep(slot, answer, now_ms);
     }
 
-    /// Stores a response for retries, unless it is a refusal that a retry might overcome.
+    /// Stores a response so that retries get it too. Transient refusals are not stored.
     pub(crate) fn keep(&mut self, slot: RequestSlot, answer: Answer, now_ms: u64) {
         if answer.is_final() {
             self.insert(slot, RequestState::Done(answer), now_ms);
@@ -132,8 +132,8 @@ impl Requests {
     }
 
     /// Resets the deduplication records of a grant that was released before its client received it,
-    /// so that retries acquire the lock again. The first record keeps the quota already charged as
-    /// a credit. Records of other grants are unchanged.
+    /// so that a retry acquires the lock again. The first record in `ids` remembers the quota
+    /// already charged, so that the retry is not charged twice. The others are deleted.
     pub(crate) fn free<'a>(
         &mut self,
         resource: &Resource,
@@ -172,7 +172,7 @@ impl Requests {
         self.clients.check_next(now_ms)
     }
 
-    /// Every acquire that waits, with its resource and its holder.
+    /// Returns the deduplication id, lock and holder id of each recorded acquire that still waits.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (RequestId, &Resource, &Holder)> {
         let keys = self.keys.records().iter().filter_map(|(id, record)| {
             let (resource, holder) = record.request.open()?;
@@ -199,7 +199,7 @@ impl Requests {
     }
 }
 
-/// The location of an acquire's record.
+/// The key of an acquire's deduplication record: an idempotency key, or a client sequence number.
 enum At {
     Key(DedupId),
     Client(ClientKey, u64),

@@ -1,4 +1,4 @@
-//! Every resource that is held or waited for, and their deadlines.
+//! The store of all locks that are held or waited for, with their deadlines.
 
 use std::sync::Arc;
 
@@ -141,8 +141,8 @@ impl Locks {
         token
     }
 
-    /// Adds the grant for a waiter's claim on all its keys. Returns `true` if the next waiter can
-    /// be granted as well.
+    /// Grants a waiter all the keys that it requested. Returns `true` if the next waiter can be
+    /// granted as well.
     pub(crate) fn grant(
         &mut self,
         resource: &Resource,
@@ -184,13 +184,13 @@ impl Locks {
         }
     }
 
-    /// Makes the exclusive holder of a lock a shared one.
+    /// Downgrades a lock's exclusive holder to shared mode.
     pub(crate) fn downgrade(&mut self, resource: &Resource, now_ms: u64) {
         let next_ticket = self.next_ticket;
         self.change(resource, |lock| lock.grants.downgrade(now_ms, next_ticket));
     }
 
-    /// Removes the lock delay of the grant with this token. Returns `true` if there was one.
+    /// Ends the delay that blocks a lock after this token's lease expired. Returns `false` if none.
     pub(crate) fn end_delay(&mut self, resource: &Resource, fencing_token: u64) -> bool {
         let has_ended = self.change(resource, |lock| lock.grants.end_delay(fencing_token));
         if has_ended {
@@ -200,9 +200,9 @@ impl Locks {
         has_ended
     }
 
-    /// Removes a grant from all its `keys`, of which `resource` is the first. Returns its holder
-    /// and mode, or `None` if no grant has this token. For `expired_ms`, see
-    /// [`grants::Grants::remove`].
+    /// Removes a grant from `resource` and, for a multi-key grant, from the other `keys`. Returns
+    /// its holder and mode, or `None` if no grant has this token. `expired_ms` is the current
+    /// cluster time if the lease expired, and `None` for a release.
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,
@@ -253,7 +253,7 @@ impl Locks {
         });
     }
 
-    /// Changes the grant of a holder on every key that it has.
+    /// Applies `change` to a holder's grant, on every key of a multi-key grant.
     fn change_grant(&mut self, resource: &Resource, holder: &Holder, change: impl Fn(&mut Grant)) {
         let keys = self.keys_of_holder(resource, holder);
         for resource in resource.each(keys.as_ref()) {
@@ -261,12 +261,12 @@ impl Locks {
         }
     }
 
-    /// Disables release on disconnect, because several requests have received this grant.
+    /// Keeps a grant even if its first request disconnects, because another request received it.
     pub(crate) fn keep_on_disconnect(&mut self, resource: &Resource, holder: &Holder) {
         self.change_grant(resource, holder, |grant| grant.release_on_disconnect = None);
     }
 
-    /// Adds a waiter at the end of the queue of each of its keys, and assigns its ticket.
+    /// Appends a waiter to the queue of each of its keys, and assigns its queue sequence number.
     pub(crate) fn join(&mut self, resource: &Resource, mut waiter: Waiter) {
         waiter.ticket = self.next_ticket;
         self.next_ticket += 1;
@@ -389,12 +389,12 @@ impl Locks {
         (*of == session).then_some((resource, *token))
     }
 
-    /// Returns the first timed-out wait, or expired lease of a lock that has connected waiters.
+    /// Returns the first timed-out waiter, or else the first expired lease that blocks a waiter.
     pub(crate) fn due_contended(&self, now_ms: u64) -> Option<Due> {
         self.index.due_contended(now_ms)
     }
 
-    /// Returns the first expired disconnected waiter, or expired lease that nobody waits for.
+    /// Returns the first waiter disconnected for too long, or else an uncontended expired lease.
     pub(crate) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
         self.index.due_uncontended(now_ms)
     }

@@ -21,24 +21,24 @@ use crate::session::Session;
 /// A grant or a wait that belongs to a session.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SessionClaim {
-    /// The grant with this fencing token.
+    /// A lock that the session holds, with the grant's fencing token.
     Grant(Resource, u64),
-    /// The wait with this ticket.
+    /// A lock that the session waits for, with the waiter's queue sequence number.
     Wait(Resource, u64),
 }
 
-/// All sessions. An expired or closed session is kept until its claims are removed, which can take
-/// several log entries.
+/// All sessions. An expired or closed session is kept until its grants and queue entries are
+/// removed, which can take several log entries.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     records: CowMap<SessionId, Session>,
     pub(crate) changed: Changed<SessionId>,
-    /// Derived: the sessions, by the time from which they count as expired or closed.
+    /// An index of sessions by the cluster time at which they expire or were closed.
     ends: BTreeSet<(u64, SessionId)>,
     shares: Shares,
-    /// Derived: the total bytes of all session descriptions.
+    /// The total bytes of the owner labels and metadata of all sessions.
     text_bytes: usize,
-    /// Derived: the claims of each session that has any.
+    /// An index of the locks that each session holds or waits for.
     claims: BTreeMap<SessionId, BTreeSet<SessionClaim>>,
 }
 
@@ -142,7 +142,7 @@ impl Sessions {
         Some(session)
     }
 
-    /// Returns the earliest [`Self::over_ms`] of any session.
+    /// Returns the earliest cluster time at which any session expires or was closed, in ms.
     pub(crate) fn first_over_ms(&self) -> Option<u64> {
         Some(self.ends.first()?.0)
     }
@@ -158,7 +158,7 @@ impl Sessions {
         over.map(|(_, id)| *id)
     }
 
-    /// The fencing token of a grant on this resource whose session has ended.
+    /// Returns the fencing token of a grant of this lock whose session has expired or was closed.
     pub(crate) fn over_grant(
         &self,
         resource: &Resource,
@@ -180,13 +180,13 @@ impl Sessions {
             })
     }
 
-    /// Returns the earliest expired or closed session, and its next claim to remove.
+    /// Returns the first expired or closed session, and one of its remaining grants or waits.
     pub(crate) fn next_over(&self, now_ms: u64) -> Option<(SessionId, Option<SessionClaim>)> {
         let id = self.first_over(now_ms)?;
         Some((id, self.claims.get(&id).and_then(BTreeSet::first).cloned()))
     }
 
-    /// Returns `true` if a session can have one more claim.
+    /// Returns `true` if a session may hold or wait for one more lock.
     pub(crate) fn has_room(&self, id: SessionId) -> bool {
         let claims = self.claims.get(&id);
         claims.is_none_or(|claims| claims.len() < CLAIMS_PER_SESSION_MAX)

@@ -1,4 +1,4 @@
-//! Per-identity usage of a limited resource.
+//! Per-tenant usage of a cluster-wide capacity limit.
 
 use std::collections::BTreeMap;
 

@@ -6,8 +6,8 @@ use super::LockTable;
 use crate::changes::Changes;
 
 impl LockTable {
-    /// Takes the keys of the records that changed since the last call, or since the table was
-    /// created or restored. Runs in constant time.
+    /// Returns and clears the keys of the records that changed since the last call, or since the
+    /// table was created or restored. Runs in constant time.
     pub fn take_changes(&mut self) -> Changes {
         let state = &mut self.state;
         Changes {

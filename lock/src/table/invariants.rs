@@ -12,7 +12,7 @@ impl LockTable {
     /// Reads the whole table and checks every invariant of [`LockTable`].
     ///
     /// # Panics
-    /// If one is broken. That is a bug, and continuing would hide it.
+    /// If an invariant is broken, which indicates a bug.
     pub fn check_invariants(&self) {
         if let Err(why) = self.check_index().and_then(|()| self.check_records()) {
             panic!("broken invariant: {why}");

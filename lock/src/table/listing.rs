@@ -72,9 +72,8 @@ impl Frozen {
         self.descriptions.get(&id).cloned()
     }
 
-    /// Returns a page (at least 1 item) of an identity's held locks whose keys start with `prefix`
-    /// and sort after `after`. Takes milliseconds in a large table, so only a frozen view offers
-    /// it.
+    /// Returns a page of a tenant's held locks whose keys start with `prefix` and sort after
+    /// `after`. A `size` of 0 locks counts as 1. Can take milliseconds in a large table.
     pub fn locks(
         &self,
         identity: &IdentityId,

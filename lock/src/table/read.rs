@@ -21,22 +21,22 @@ use crate::view::{
 pub enum AttachmentState {
     /// The request is waiting. An event will follow.
     Waiting,
-    /// The request was detached from its wait because its node was considered dead.
-    /// [`crate::command::Action::Reattach`] restores it.
+    /// The request was marked as disconnected because its node was considered dead.
+    /// [`crate::command::Action::Reattach`] reconnects it to its queue entry.
     Detached,
-    /// The request's uuid holds the lock. Contains the response that a retry would get now.
+    /// The request's holder id holds the lock. Contains the response that a retry would get now.
     Holds(Granted),
     /// The request neither waits nor holds the lock: it was never applied, or has finished.
     Gone,
 }
 
 impl LockTable {
-    /// Cluster time, in ms.
+    /// Returns the cluster time (the replicated clock by which leases expire), in ms.
     pub fn now_ms(&self) -> u64 {
         self.state.now_ms
     }
 
-    /// Returns the newest wall clock of any entry, in ms since 1970; 0 before the first.
+    /// Returns the latest wall-clock time in any applied entry, in ms since 1970; 0 if none.
     pub fn wall_ms(&self) -> u64 {
         self.state.wall_ms
     }
@@ -51,7 +51,7 @@ impl LockTable {
         Some(first_ms.saturating_add(1))
     }
 
-    /// Returns the number of leases.
+    /// Returns the number of stored leases, including expired leases that are not yet removed.
     pub fn live_leases(&self) -> usize {
         self.state.locks.leases()
     }
@@ -101,34 +101,34 @@ impl LockTable {
         self.state.audit_log.after(after, limit)
     }
 
-    /// Checks that operations with this API key are accepted.
+    /// Checks that an API key may currently be used.
     ///
     /// # Errors
-    /// The refusal that they would get.
+    /// [`Refusal::Unauthorized`], [`Refusal::LicenceInactive`] or [`Refusal::KeyExpired`].
     pub fn check_key(&self, id: KeyId) -> Result<(), Refusal> {
         self.state.accounts.check_key(id, self.wall_ms())
     }
 
-    /// Returns the licence with this licence key.
+    /// Looks up a licence by the hash of its secret (the licence key); `None` if it is unknown.
     pub fn licence_key(&self, hash: &KeyHash) -> Option<FoundLicence> {
         self.state.accounts.find_licence(hash, self.wall_ms())
     }
 
-    /// Returns `true` if [`crate::command::Action::AddApiKey`] would be refused: the key was
-    /// deleted, or the built-in licence of the identity was revoked.
+    /// Returns `true` if [`crate::command::Action::AddApiKey`] would be refused, because the key
+    /// was deleted or the tenant's built-in licence is revoked or expired.
     pub fn is_refused(&self, hash: &KeyHash, identity: &IdentityId) -> bool {
         let accounts = &self.state.accounts;
         accounts.is_refused(hash, identity, self.wall_ms())
     }
 
-    /// Returns a licence as it is at `wall_ms`, or at the newest entry's wall clock if that is
-    /// later.
+    /// Returns a licence with its status and usage as of `wall_ms` (ms since 1970), or as of the
+    /// last applied entry if that is later. `None` if the id is unknown.
     pub fn licence(&self, id: LicenceId, wall_ms: u64) -> Option<LicenceView> {
         self.state.accounts.view(id, wall_ms.max(self.wall_ms()))
     }
 
-    /// Returns at most `limit` licences after `after`, in creation order. `wall_ms` is used as in
-    /// [`LockTable::licence`].
+    /// Returns up to `limit` licences with ids above `after`, in creation order, with their status
+    /// and usage as of `wall_ms` (ms since 1970).
     pub fn licences(
         &self,
         after: Option<LicenceId>,
@@ -184,15 +184,15 @@ impl LockTable {
         descriptions.get(resource, &grant.holder).cloned()
     }
 
-    /// Returns the lowest valid fencing token for a grant: the first token of an unbroken series of
-    /// shared holders. `None` if the grant no longer exists.
+    /// Returns the first fencing token issued since the lock was last free: a protected resource
+    /// should reject lower tokens. `None` if the grant with `fencing_token` no longer exists.
     pub fn fence_from(&self, resource: &Resource, fencing_token: u64) -> Option<u64> {
         let lock = self.state.locks.get(resource)?;
         lock.grants.with_token(fencing_token)?;
         lock.grants.fence_from()
     }
 
-    /// Returns the status of a grant, for responses.
+    /// Returns a grant's status: exclusive, shared, or expired and in its lock delay.
     pub fn grant_status(&self, resource: &Resource, fencing_token: u64) -> GrantStatus {
         match self.state.locks.get(resource) {
             Some(lock)
@@ -212,13 +212,13 @@ impl LockTable {
         }
     }
 
-    /// Returns the pinned limit of a semaphore, which overrides the limits in requests.
+    /// Returns a semaphore's administratively set limit, which overrides the limits in acquires.
     pub fn pinned_limit(&self, resource: &Resource) -> Option<u32> {
         self.state.pinned_limit(resource)
     }
 
-    /// Returns at most `limit` waiters for a lock (at least 1) with tickets above `after`, in the
-    /// order of the queue.
+    /// Returns a page of a lock's waiters with queue tickets above `after`, in queue order: up to
+    /// `limit` waiters (0 counts as 1) and about 1 MiB.
     pub fn waiters(&self, resource: &Resource, after: u64, limit: usize) -> WaitersPage {
         let now_ms = self.now_ms();
         let lock = self.state.locks.get(resource);
@@ -261,12 +261,12 @@ impl LockTable {
         self.state.cluster.members().get(&node)
     }
 
-    /// Returns the members, by id.
+    /// Returns the cluster members, ordered by node id.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.state.cluster.members().values()
     }
 
-    /// Returns the prefix shown before each resource, once the cluster is bootstrapped.
+    /// Returns the prefix of displayed lock names; `None` before the cluster is bootstrapped.
     pub fn global_prefix(&self) -> Option<&str> {
         self.state.cluster.settings().global_prefix.as_deref()
     }
@@ -281,13 +281,12 @@ impl LockTable {
         self.state.cluster.is_removed(node)
     }
 
-    /// Returns the number of membership changes since the table was created, for cache
-    /// invalidation.
+    /// Returns a counter that increases with each membership change, for cache invalidation.
     pub fn member_changes(&self) -> u64 {
         self.state.cluster.changes()
     }
 
-    /// Returns `true` if this node has requests that are waiting or may reattach.
+    /// Returns `true` if `node` has queued acquire requests that are connected or may reconnect.
     pub fn has_requests_of(&self, node: NodeId) -> bool {
         self.state.attachments.has_requests_of(node)
     }
@@ -297,19 +296,19 @@ impl LockTable {
         self.state.node_records.records().len()
     }
 
-    /// Returns the newest incarnation seen in a node's applied operations.
+    /// Returns the highest start count in a node's applied operations; `None` if there are none.
     pub fn newest_incarnation(&self, node: NodeId) -> Option<u64> {
         let record = self.state.node_records.get(node)?;
         Some(record.incarnation())
     }
 
-    /// Returns each node with waiting requests, and the newest incarnation among those requests.
-    /// The leader proposes [`crate::command::Action::DetachNode`] for those that are unreachable.
+    /// Returns each node that has waiting requests, with its latest start count among them. The
+    /// leader proposes [`crate::command::Action::DetachNode`] for each unreachable node.
     pub fn attached_nodes(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.state.attachments.nodes()
     }
 
-    /// Returns the state of one acquire.
+    /// Returns whether an acquire request is waiting, disconnected, granted or finished.
     pub fn attachment(
         &self,
         operation: OpId,
@@ -347,7 +346,7 @@ impl LockTable {
         }
     }
 
-    /// Returns the ticket of a waiting holder: unique, and rising in the order of the queue.
+    /// Returns a waiter's queue sequence number (ticket); `None` if `holder` is not in the queue.
     pub fn ticket(&self, resource: &Resource, holder: &Holder) -> Option<u64> {
         let lock = self.state.locks.get(resource)?;
         lock.queue.of(holder).map(|waiter| waiter.ticket)

@@ -8,13 +8,13 @@ use crate::state::accounts::revocations::Revocations;
 use crate::state::dedup::clients::LogGap;
 use crate::state::sessions::end_ms;
 
-/// The parameters of a restore. The caller chooses them, as they depend on clocks and randomness.
+/// The parameters of a restore from a backup. The caller supplies them, as the table has no clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Restoration {
     /// The lowest fencing token to grant. It must exceed every token of the old cluster, including
     /// tokens granted after the backup.
     pub token_floor: u64,
-    /// The time in which nothing new is granted, in ms, up to [`crate::limits::LEASE_MS_MAX`].
+    /// The pause in new grants after the restore, in ms: up to [`crate::limits::LEASE_MS_MAX`].
     pub hold_off_ms: u64,
 }
 
@@ -24,7 +24,7 @@ impl Frozen {
         self.meta.cluster.next_node.max(1)
     }
 
-    /// Returns the longest remaining lease seen in the last 24 to 48 h, in ms; 0 if there was none.
+    /// Returns the longest lease granted or extended in the last 24 to 48 h, in ms; 0 if none.
     pub fn longest_lease_ms(&self) -> u64 {
         self.meta.hold_off.longest_ms(self.meta.now_ms)
     }
@@ -39,12 +39,12 @@ impl Frozen {
         self.meta.cluster.level
     }
 
-    /// Returns the newest wall clock of any entry, in ms since 1970.
+    /// Returns the latest wall-clock time in any applied log entry, in ms since 1970.
     pub fn wall_ms(&self) -> u64 {
         self.meta.wall_ms
     }
 
-    /// Returns the number of locks that are held. Reads all of them.
+    /// Returns the number of held locks. Scans the whole table.
     pub fn held_locks(&self) -> usize {
         let now_ms = self.meta.now_ms;
         let locks = self.locks.iter();
@@ -60,7 +60,7 @@ impl Frozen {
         self.members.len()
     }
 
-    /// The records of the restored cluster, in no order.
+    /// Converts a backup into the initial records of a new cluster, in unspecified order.
     ///
     /// - The node [`Frozen::restored_node`] is its only member.
     /// - Every lease and every session starts again with its full length: its client may have

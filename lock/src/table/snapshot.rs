@@ -41,7 +41,7 @@ pub enum RestoreError {
     /// A record's type or node id does not match its key.
     #[error("a record does not fit its key: {0:?}")]
     Misnamed(Box<RecordKey>),
-    /// Two records with one key.
+    /// Two records have the same key.
     #[error("duplicate record: {0:?}")]
     Repeated(Box<RecordKey>),
     /// An invariant of the table does not hold.
@@ -77,8 +77,8 @@ impl Frozen {
         self.clone().into_records()
     }
 
-    /// Consumes the view and returns every record, in a fixed order. Drops each shard once read, so
-    /// that the live table can avoid copying it.
+    /// Consumes the view and returns every record, in a fixed order. Frees each shard once read, so
+    /// that later writes to the live table need not copy that shard.
     pub fn into_records(self) -> impl Iterator<Item = (RecordKey, Record)> + use<> {
         use {Record as R, RecordKey as K};
         let members = Arc::unwrap_or_clone(self.members);
@@ -170,7 +170,7 @@ impl Frozen {
             + self.pinned_limits.len()
     }
 
-    /// Cluster time of the view, in ms.
+    /// Returns the cluster time at which the view was taken, in ms.
     pub fn now_ms(&self) -> u64 {
         self.meta.now_ms
     }
@@ -185,7 +185,7 @@ fn wrap<K, V>(
 }
 
 impl LockTable {
-    /// Freezes the table as it is, in constant time.
+    /// Returns an immutable copy-on-write view of the table, in constant time.
     pub fn freeze(&self) -> Frozen {
         let state = &self.state;
         let (next_licence, next_key) = state.accounts.next();
@@ -343,7 +343,7 @@ impl Frozen {
         Ok(())
     }
 
-    /// Returns whether the record is a duplicate.
+    /// Adds an idempotency record. Returns `true` if the id was already present.
     fn add_kept(&mut self, id: DedupId, mut record: IdempotencyRecord) -> bool {
         crate::mutant!(IdempotencyForgottenBySnapshot: if !record.request.is_open() { return false });
         record.request.share_identity(id.identity());

@@ -21,8 +21,8 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Applies overdue expiries to a lock and the holder's wait before a command reads them, and
-    /// grants the lock if it becomes free.
+    /// Removes a lock's expired grants and the holder's expired queue entry, so that a command sees
+    /// current state. If the lock becomes free, grants it to the next waiter.
     pub(crate) fn expire_due(&mut self, caller: KeyId, key: &Key, holder: &Holder) {
         if !self.state.is_behind() {
             return;
@@ -51,7 +51,7 @@ impl Transition<'_> {
         self.expire_due_grants(resource);
     }
 
-    /// Applies overdue expiries to the queue entry of one request, and to the grants of its lock.
+    /// Removes a request's queue entry if it has expired, and the expired grants of its lock.
     pub(crate) fn expire_due_request(&mut self, resource: &Resource, operation: OpId) {
         if !self.state.is_behind() {
             return;
@@ -65,8 +65,8 @@ impl Transition<'_> {
         self.expire_due_grants(resource);
     }
 
-    /// Removes a lock's expired grants, and grants the lock if it is free. Removal ignores the
-    /// budget, so that expired grants never cause a refusal.
+    /// Removes a lock's expired grants, and passes a free lock to the next waiter. The removal
+    /// ignores the log entry's work budget, so that an expired grant never causes a refusal.
     pub(crate) fn expire_due_grants(&mut self, resource: &Resource) {
         while let Some(token) = self.first_over(resource) {
             self.end_over(resource, token);
@@ -88,9 +88,9 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes a grant whose lease or session has expired, reporting whichever happened first.
+    /// Removes a grant whose lease or session has ended. A closed session counts as a release.
     fn end_over(&mut self, resource: &Resource, fencing_token: u64) {
-        // As in most clusters.
+        // The common case: no sessions.
         if self.state.sessions.is_empty() {
             return self.end_grant(resource, fencing_token, LockChange::Expired);
         }
@@ -104,7 +104,7 @@ impl Transition<'_> {
         let ended = match session {
             Some(session) if session.closed_ms.is_some() => LockChange::Released,
             Some(session) => {
-                // A delay after the lease counts from here.
+                // Any lock delay starts at the session's expiry.
                 let end_ms = session.ends_ms;
                 let locks = &mut self.state.locks;
                 locks.end_by(resource, fencing_token, end_ms);
@@ -115,7 +115,7 @@ impl Transition<'_> {
         self.end_grant(resource, fencing_token, ended);
     }
 
-    /// Removes expired leases, waits and records, as long as the budget lasts.
+    /// Removes expired leases, waiters and records until the log entry's work budget is used up.
     pub(crate) fn expire_all_due(&mut self) {
         // Otherwise each command of a batch would grant that many from the backlog.
         self.free_readers = 0;
@@ -176,7 +176,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Refuses the API keys of licences that have expired.
+    /// Cancels the waiting requests of expired API keys, and of all API keys of expired licences.
     pub(crate) fn revoke_expired(&mut self) {
         let wall_ms = self.state.wall_ms;
         while let Some(keys) = self.state.accounts.next_expired(wall_ms) {
@@ -189,7 +189,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Refuses an API key from now on, and thereby ends all its waits, in constant time.
+    /// Marks all waiting requests of an API key as cancelled. They are removed from queues later.
     pub(crate) fn revoke(&mut self, key: KeyId, reason: RevokeReason) {
         if self.state.attachments.first_of_key(key).is_some() {
             let at_ms = self.now_ms();
@@ -198,14 +198,14 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes every wait of an API key that was refused, regardless of the budget.
+    /// Removes all waiting requests of an invalidated API key, ignoring the entry's work budget.
     pub(crate) fn end_all_waits_of_key(&mut self, key: KeyId) {
         while self.state.revocations.get(key).is_some() {
             self.end_wait_of_key(key);
         }
     }
 
-    /// Removes one wait of an invalidated API key. Drops the revocation after the last wait.
+    /// Removes one waiting request of an invalidated API key, or forgets the key if it has none.
     fn end_wait_of_key(&mut self, key: KeyId) {
         let wait = self.state.attachments.first_of_key(key).cloned();
         if let Some((resource, ticket)) = wait {

@@ -17,14 +17,14 @@ use crate::state::locks::waiter::{Waiter, WaitingRequest};
 use crate::state::sessions::SessionClaim;
 
 pub(crate) struct NewGrant {
-    /// The response to the current entry's own request, if that request received the grant.
+    /// The response for the acquire in the log entry being applied, if that acquire got the grant.
     pub(crate) answer: Option<Granted>,
     /// True if the next waiter can be granted as well.
     admits_next: bool,
 }
 
 impl Transition<'_> {
-    /// Removes a grant, and passes the lock to the next waiter. `ended` gives the event to emit.
+    /// Removes a grant, and passes the lock to the next waiter. `ended` builds the event to emit.
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,
@@ -59,8 +59,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Grants each key to its next waiter, even if the log entry's work budget is used up.
-    /// Otherwise a request that times out before the next entry would be refused a free lock.
+    /// Passes each key of a removed multi-key grant to its next waiter, ignoring the work budget.
+    /// Otherwise a request that times out before the next log entry would be refused a free lock.
     fn grant_each(&mut self, lead: &Resource, keys: &KeySet) {
         let locks = &self.state.locks;
         let next = lead.each(Some(keys)).filter_map(|resource| {
@@ -97,8 +97,8 @@ impl Transition<'_> {
         (expires_at_ms, left_ms)
     }
 
-    /// Grants a resource to its waiters, as long as it admits them and the budget lasts; the next
-    /// entry continues. Returns the answer to `answering`; every other request gets an event.
+    /// Grants a lock to successive compatible waiters until the log entry's work budget is used up.
+    /// Returns the response for the request `answering`; other requests are notified by events.
     pub(crate) fn grant_next(
         &mut self,
         resource: &Resource,

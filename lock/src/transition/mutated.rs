@@ -6,21 +6,21 @@ use crate::names::{Holder, Resource};
 use crate::outcome::{Granted, Outcome};
 use crate::state::locks::grant::Grant;
 
-/// Shortens a grant's lease, but not so much that it expires immediately.
+/// Seeded bug: shortens a grant's lease by 10 %.
 pub(super) fn shortened(mut grant: Grant, lease_ms: u64) -> Grant {
     grant.expires_at_ms -= lease_ms / 10;
     grant
 }
 
 impl Transition<'_> {
-    /// The first ticket of the queue, whether or not its clients are connected.
+    /// Seeded bug: selects the first waiter in the queue, even if its client has disconnected.
     pub(super) fn first_ticket(&self, resource: &Resource, ticket: u64) -> u64 {
         let lock = self.state.locks.get(resource);
         let first = lock.and_then(|lock| lock.queue.iter().next());
         first.map_or(ticket, |waiter| waiter.ticket)
     }
 
-    /// The last ticket of the queue with a connected client.
+    /// Seeded bug: selects the last connected waiter in the queue instead of the first.
     pub(super) fn last_ticket(&self, resource: &Resource, ticket: u64) -> u64 {
         let lock = self.state.locks.get(resource);
         let waiters = lock.into_iter().flat_map(|lock| lock.queue.iter());
@@ -28,7 +28,7 @@ impl Transition<'_> {
         attached.last().map_or(ticket, |waiter| waiter.ticket)
     }
 
-    /// Answers the next waiter with the grant that is about to be made to another.
+    /// Seeded bug: tells the second waiter that it holds the lock that the first is about to get.
     pub(super) fn wake_second(&mut self, resource: &Resource) {
         let lock = self.state.locks.get(resource);
         let second = lock.and_then(|lock| lock.queue.at(lock.queue.first_attached()?));
@@ -47,7 +47,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Ends the grant of a resource, also one of another holder.
+    /// Seeded bug: releases a lock's oldest grant without checking its holder.
     pub(crate) fn end_any_grant(&mut self, resource: &Resource) -> bool {
         self.end_first_grant(resource, |_| true)
     }

@@ -1,4 +1,4 @@
-//! Lazy removal of waits that have expired or lost some of their requests.
+//! Lazy removal of queue entries that have expired, and of disconnected or revoked requests.
 //!
 //! Commands and reads see the change at once, but the removal happens only when a command depends
 //! on it, or in small batches. The outcome is the same as with immediate removal.
@@ -14,8 +14,8 @@ use crate::state::accounts::revocations::Revocation;
 use crate::state::locks::waiter::{Waiter, WaitingRequest};
 
 impl State {
-    /// Returns `true` if a queued request is still connected: its node was not considered dead
-    /// since, and its API key is accepted.
+    /// Returns `true` if a queued request is still connected: its node has not failed or restarted
+    /// since the request was queued, and its API key is valid.
     fn is_connected(&self, request: &WaitingRequest) -> bool {
         let record = self.node_records.get(request.operation.node);
         record.is_some_and(|record| record.generation() == request.generation)
@@ -24,7 +24,7 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Returns `true` if a wait has no overdue expiry or detachment, and so can be granted as is.
+    /// Returns `true` if a waiter has no pending timeout, session expiry, disconnect or revocation.
     pub(super) fn is_current(&self, resource: &Resource, ticket: u64) -> bool {
         let state = &*self.state;
         let Some(waiter) = state.locks.waiter(resource, ticket) else {
@@ -40,7 +40,7 @@ impl Transition<'_> {
             && (state.revocations.is_empty() || !waiter.requests().any(is_revoked))
     }
 
-    /// Applies the overdue expiries and detachments of a wait, which may remove it.
+    /// Processes a waiter's pending timeouts, disconnects and revocations, which may remove it.
     pub(crate) fn expire_due_wait(&mut self, resource: &Resource, ticket: u64) {
         let lead = self.state.locks.lead_of_wait(resource, ticket);
         let resource = lead.as_ref().unwrap_or(resource);
@@ -60,8 +60,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes a waiter that timed out or stayed disconnected for too long, unless one of its API
-    /// keys became invalid earlier. Returns `true` if it was removed.
+    /// Removes a waiter that timed out, lost its session or stayed disconnected for too long,
+    /// unless one of its API keys became invalid first. Returns `true` if the waiter is gone.
     fn end_if_due(&mut self, resource: &Resource, ticket: u64) -> bool {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return true;
@@ -91,7 +91,7 @@ impl Transition<'_> {
         true
     }
 
-    /// Detaches the requests whose nodes were considered dead, or were restarted.
+    /// Marks a waiter's requests as disconnected if their nodes have failed or restarted.
     fn detach_stale(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return;
@@ -122,7 +122,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Refuses a disconnected request that was evicted from its queue entry. The entry remains.
+    /// Sends a refusal to a disconnected request that was evicted from a full queue entry.
     fn refuse_displaced(&mut self, resource: &Resource, ticket: u64, operation: OpId) {
         let waiter = self.state.locks.waiter(resource, ticket);
         let attempts = waiter.map_or(1, |waiter| waiter.attempts(self.now_ms()));
@@ -131,7 +131,7 @@ impl Transition<'_> {
         self.end_wait(resource, operation, Outcome::Refused(refusal));
     }
 
-    /// Ends the requests of a wait whose API keys are refused. The wait ends with its last request.
+    /// Refuses a waiter's requests whose API keys are invalid. Removes the waiter if none remain.
     fn revoke_requests(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return;

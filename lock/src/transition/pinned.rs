@@ -1,4 +1,4 @@
-//! Pinned semaphore limits, which override the limits in requests.
+//! Semaphore limits set by an administrative request, which override the limits in acquires.
 
 use super::Transition;
 use crate::claim::LockMode;
@@ -6,7 +6,7 @@ use crate::names::Resource;
 use crate::state::State;
 
 impl State {
-    /// Returns the pinned limit of a semaphore; `None` if there is none or it has expired.
+    /// Returns a semaphore's administratively set limit; `None` if there is none or it has expired.
     pub(crate) fn pinned_limit(&self, resource: &Resource) -> Option<u32> {
         let pinned = self.pinned_limits.get(resource)?;
         let is_used = || self.locks.get(resource).is_some();
@@ -15,7 +15,7 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Returns the mode with the semaphore's pinned limit, and renews that limit's retention.
+    /// Applies the semaphore's limit override, if any, to `mode`, and renews the override.
     pub(crate) fn with_pinned_limit(&mut self, resource: &Resource, mode: LockMode) -> LockMode {
         let pinned = (mode.limit()).and_then(|_| self.state.pinned_limit(resource));
         let Some(limit) = pinned else {
@@ -26,8 +26,8 @@ impl Transition<'_> {
         mode.with_limit(limit)
     }
 
-    /// Removes the first expired pinned limit, or renews it if the semaphore is in use. Returns
-    /// `true` if there was one.
+    /// Removes the first expired semaphore limit override, or renews it if the semaphore is in use.
+    /// Returns `false` if no override has expired.
     pub(super) fn end_pinned_limit(&mut self) -> bool {
         let now_ms = self.now_ms();
         let state = &mut *self.state;
@@ -43,8 +43,8 @@ impl Transition<'_> {
         true
     }
 
-    /// Applies overdue expiries to waits for more than `limit` permits, regardless of the budget,
-    /// so that a later limit change cannot alter their outcome.
+    /// Removes the expired waiters that need more than `limit` permits, ignoring the work budget.
+    /// Called before a limit change, so that the change cannot alter their outcome.
     pub(crate) fn end_over_waits_above(&mut self, resource: &Resource, limit: u32) {
         let lock = self.state.locks.get(resource);
         let waiters = lock.into_iter().flat_map(|lock| lock.queue.iter());

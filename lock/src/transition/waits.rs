@@ -38,7 +38,7 @@ impl Transition<'_> {
         self.state.locks.join(resource, waiter);
     }
 
-    /// Removes a waiter from the queue. Its idempotency records are left to the caller.
+    /// Removes a waiter from the queue. The caller must update the waiter's deduplication records.
     pub(super) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<Waiter> {
         let waiter = self.state.locks.leave(resource, ticket)?;
         if let Some(session) = waiter.session() {
@@ -67,7 +67,7 @@ impl Transition<'_> {
         Some(waiter)
     }
 
-    /// Adds a connected request to a queue entry, which cancels the entry's removal for disconnect.
+    /// Adds a connected request to a queue entry, and cancels the entry's disconnect timeout.
     pub(crate) fn attach_request(
         &mut self,
         resource: &Resource,
@@ -88,8 +88,8 @@ impl Transition<'_> {
     /// Marks a waiting request as disconnected. If its queue entry has no connected request left,
     /// the entry expires at `expires_ms`.
     ///
-    /// With `may_return` the request can reattach, as its node may only be partitioned. Returns the
-    /// oldest disconnected request if the entry has too many and evicts it.
+    /// If `may_return` is set, the request can reconnect, as its node may only be partitioned. If
+    /// the entry then has too many disconnected requests, evicts and returns the oldest.
     pub(crate) fn detach(
         &mut self,
         operation: OpId,
@@ -138,8 +138,8 @@ impl Transition<'_> {
         self.resolve_all(resource, &waiter, &Answer::Refused(refusal));
     }
 
-    /// Removes a wait whose ticket has expired, because its clients disconnected or their node is
-    /// partitioned. Their idempotency keys become reusable.
+    /// Removes a waiter that has had no connected client for too long. The idempotency keys of its
+    /// requests become reusable.
     pub(super) fn expire_ticket(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.give_up(resource, ticket, WaitEnd::Refused(HeldReason::Detached))
         else {
@@ -176,7 +176,7 @@ impl Transition<'_> {
         self.forget_all(resource, &waiter);
     }
 
-    /// Charges a wait that ended without a grant, and refuses each of its requests.
+    /// Charges the quota for a wait that ended without a grant, and refuses each of its requests.
     fn refuse_requests(
         &mut self,
         resource: &Resource,
@@ -191,7 +191,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Stores the answer for every acquire of a wait.
+    /// Stores `answer` in the deduplication record of each request of a waiter.
     pub(super) fn resolve_all(&mut self, resource: &Resource, waiter: &Waiter, answer: &Answer) {
         let now_ms = self.now_ms();
         for name in &waiter.names {
@@ -208,7 +208,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Returns the refusal for a held lock. For several `keys` it describes the first held one.
+    /// Builds a `LockHeld` refusal. With several `keys`, it reports the first key that is held.
     pub(crate) fn lock_held(
         &self,
         resource: &Resource,
@@ -237,7 +237,7 @@ impl Transition<'_> {
         })
     }
 
-    /// Returns the token and the remaining time of the first of several holders to expire.
+    /// If a lock has several holders, returns the token and remaining ms of the first to expire.
     fn first_to_end(&self, lock: &Lock) -> Option<(u64, u64)> {
         if lock.grants.count() < 2 {
             return None;

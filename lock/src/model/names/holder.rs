@@ -27,10 +27,10 @@ enum Form {
 const UUID_CHARS: usize = 36;
 
 impl Holder {
-    /// Returns the name if the text is valid.
+    /// Validates `text` and returns it as a holder id.
     ///
     /// # Errors
-    /// [`NameError`] if the text is invalid.
+    /// [`NameError::Holder`] unless the text is 1 to 128 visible ASCII characters.
     pub fn new(text: &str) -> Result<Self, NameError> {
         if let Some(uuid) = parse(text.as_bytes()) {
             return Ok(Self(Form::Uuid(uuid)));
@@ -41,7 +41,7 @@ impl Holder {
         Err(NameError::Holder)
     }
 
-    /// Returns the holder id whose text is this uuid in lower case.
+    /// Returns the holder id for a binary UUID. Its text is the hyphenated lower-case form.
     pub fn uuid(bytes: [u8; 16]) -> Self {
         Self(Form::Uuid(bytes))
     }
@@ -54,7 +54,7 @@ impl Holder {
         }
     }
 
-    /// Returns the name as text.
+    /// Returns the holder id as text.
     pub fn text(&self) -> HolderText<'_> {
         match &self.0 {
             Form::Uuid(uuid) => HolderText(Shown::Uuid(format(uuid))),
@@ -148,7 +148,7 @@ const VALUES: [u8; 256] = {
     let mut values = [NONE; 256];
     let mut value = 0;
     while value < DIGITS.len() {
-        #[allow(clippy::cast_possible_truncation, reason = "below 16")]
+        #[allow(clippy::cast_possible_truncation, reason = "a hex digit is below 16")]
         {
             values[DIGITS[value] as usize] = value as u8;
         }
@@ -157,7 +157,7 @@ const VALUES: [u8; 256] = {
     values
 };
 
-/// Parses only the canonical form that [`format()`] writes: other spellings are different holders.
+/// Parses a hyphenated lower-case UUID. Other spellings give `None`: they are distinct holder ids.
 fn parse(text: &[u8]) -> Option<[u8; 16]> {
     let text: &[u8; UUID_CHARS] = text.try_into().ok()?;
     let mut uuid = [0; 16];

@@ -11,12 +11,12 @@ use crate::names::IdentityId;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
     pub(super) keys: BTreeMap<KeyId, KnownKey>,
-    /// Every licence that has a licence key.
+    /// Licence ids by the hash of their licence key. Built-in licences have no such key.
     pub(super) by_key: BTreeMap<KeyHash, LicenceId>,
-    /// The licences of configured API keys.
+    /// Each tenant's built-in licence, which owns the API keys from the node configuration.
     pub(super) built_in: BTreeMap<IdentityId, LicenceId>,
     pub(super) keys_of: BTreeMap<LicenceId, BTreeSet<KeyId>>,
-    /// Hashes of deleted keys, so that the configuration cannot re-add them.
+    /// Hashes of deleted API keys, so that the node configuration cannot add them again.
     pub(super) deleted: BTreeSet<KeyHash>,
     /// Active licences with an expiry date, ordered by expiry.
     pub(super) expiries: BTreeSet<(u64, LicenceId)>,
@@ -24,7 +24,7 @@ pub(super) struct Index {
     pub(super) key_expiries: BTreeSet<(u64, KeyId)>,
 }
 
-/// The data of an API key that each command needs.
+/// The cached fields of an API key that are needed to authenticate a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct KnownKey {
     pub(super) hash: KeyHash,

@@ -11,8 +11,8 @@ use crate::names::IdentityId;
 use crate::outcome::{Limit, Refusal};
 
 impl Accounts {
-    /// Adds a key of the operator's configuration. If there are too many, the oldest is dropped and
-    /// returned.
+    /// Adds an API key from the node configuration. If the licence has too many API keys, deletes
+    /// the oldest and returns its id.
     pub(crate) fn add_configured_key(
         &mut self,
         hash: KeyHash,
@@ -40,7 +40,7 @@ impl Accounts {
         }
     }
 
-    /// Creates a key under the licence with this licence key.
+    /// Creates an API key. `licence` is the hash of the owning licence's secret.
     pub(crate) fn create_key(
         &mut self,
         licence: &KeyHash,
@@ -101,8 +101,8 @@ impl Accounts {
         Ok(id)
     }
 
-    /// Deletes a key of the licence with this licence key. Returns it, or `None` if it was deleted
-    /// before.
+    /// Deletes an API key. `licence` is the hash of the owning licence's secret. Returns the API
+    /// key's id, or `None` if it was already deleted.
     pub(crate) fn delete_key(
         &mut self,
         licence: &KeyHash,

@@ -38,7 +38,8 @@ impl Accounts {
         self.add_licence(licence, wall_ms)
     }
 
-    /// Returns an identity's built-in licence for configured API keys, creating it if necessary.
+    /// Returns the licence that owns a tenant's API keys from the node configuration, or creates
+    /// it.
     pub(super) fn built_in(
         &mut self,
         identity: &IdentityId,
@@ -63,7 +64,7 @@ impl Accounts {
     }
 
     fn add_licence(&mut self, licence: Licence, wall_ms: u64) -> Result<LicenceId, Refusal> {
-        // Built-in licences are not counted: there is one for each configured identity at most.
+        // Built-in licences are exempt: there is at most one for each configured identity.
         if self.licences.len() >= LICENCES_MAX && licence.key.is_some() {
             return Err(Refusal::LimitReached(Limit::Licences));
         }
@@ -75,7 +76,7 @@ impl Accounts {
         Ok(id)
     }
 
-    /// Updates a licence that is not revoked. Returns its API keys if the update renews it.
+    /// Updates a licence, unless it is revoked. Returns its API keys if the update reactivated it.
     ///
     /// An expiry date in the past is handled later, by [`Accounts::next_expired`].
     pub(crate) fn update(
@@ -111,8 +112,8 @@ impl Accounts {
         })
     }
 
-    /// Revokes a licence. Returns its API keys, which are refused from now on; none if it was
-    /// revoked before.
+    /// Revokes a licence, and returns its API keys. Returns an empty set if the licence was already
+    /// revoked.
     pub(crate) fn revoke(
         &mut self,
         id: LicenceId,
@@ -131,7 +132,7 @@ impl Accounts {
         Ok(self.keys_of(id))
     }
 
-    /// The next API key that has expired. Each is returned once.
+    /// Pops the next expired API key from the expiry index.
     pub(crate) fn next_expired_key(&mut self, wall_ms: u64) -> Option<KeyId> {
         let (expires_ms, key) = *self.index.key_expiries.first()?;
         if expires_ms > wall_ms {
@@ -141,7 +142,7 @@ impl Accounts {
         Some(key)
     }
 
-    /// The API keys of the next licence that has expired. Each expiry is returned once.
+    /// Pops the next expired licence from the expiry index, and returns its API keys.
     pub(crate) fn next_expired(&mut self, wall_ms: u64) -> Option<BTreeSet<KeyId>> {
         let (expires_ms, licence) = *self.index.expiries.first()?;
         if expires_ms > wall_ms {
@@ -156,7 +157,7 @@ impl Accounts {
         keys.cloned().unwrap_or_default()
     }
 
-    /// The active licence with this licence key.
+    /// Looks up a licence by the hash of its secret. Fails if the licence is unknown or inactive.
     pub(super) fn active_by_key(&self, key: &KeyHash, wall_ms: u64) -> Result<LicenceId, Refusal> {
         let id = self.index.by_key.get(key);
         let id = *id.ok_or(Refusal::LicenceUnknown)?;

@@ -14,8 +14,8 @@ pub(crate) struct Revocation {
     pub(crate) reason: RevokeReason,
 }
 
-/// Invalidated API keys whose waits are cancelled but not yet removed. A key is dropped together
-/// with its last wait.
+/// API keys that were deleted, revoked or have expired, and whose waiting requests are not yet
+/// removed from the queues. An entry is deleted after its last waiting request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Revocations(BTreeMap<KeyId, Revocation>);
 

@@ -18,16 +18,16 @@ use crate::outcome::{Limit, Refusal};
 pub struct ClientRecord {
     /// A unique, increasing tie-breaker for clients with the same `check_ms`.
     pub(super) number: u64,
-    /// The time of the next expiry check. No outcome depends on it.
+    /// The cluster time at which this record is next checked for expiry, in ms.
     pub(super) check_ms: u64,
-    /// Cluster time of the last entry that applied, answered or ended an operation of this client.
+    /// The cluster time of this client's last activity, from which the record expires, in ms.
     last_ms: u64,
     settled: Settled,
-    /// The sequence number that closed the client, or the maximum while it is open. Later
-    /// operations are never applied.
+    /// The sequence number of the client's final operation, or the maximum if it has not sent one.
+    /// Operations with higher numbers are never applied.
     last_sequence: u64,
-    /// Operations in sequence order. An acknowledged one is kept only while it is in a wait queue.
-    /// In an `Arc`, so that snapshots need not copy a long list.
+    /// The stored operations, by sequence number. An operation is deleted once the client
+    /// acknowledges it, unless it still waits for a lock. The `Arc` makes snapshots cheap.
     operations: Arc<Vec<(u64, DedupRecord)>>,
 }
 
@@ -89,7 +89,7 @@ impl ClientRecord {
         });
     }
 
-    /// Finds an operation. `None` if it is new.
+    /// Returns the stored state of an operation; `None` if the operation is not a retry.
     pub(super) fn look_up(
         &mut self,
         operation: &ClientOperation,
@@ -99,7 +99,7 @@ impl ClientRecord {
     ) -> Result<Option<Found>, Refusal> {
         let sequence = operation.sequence;
         self.last_ms = now_ms;
-        // 1. Settled operations are never applied again, so their outcomes are deleted.
+        // 1. Acknowledged operations are never applied again, so their outcomes are deleted.
         crate::mutant!(MarkGoesBack: self.settled.clone_from(&operation.settled); self.drop_settled());
         if self.settled.merge(&operation.settled) {
             self.drop_settled();
@@ -140,7 +140,7 @@ impl ClientRecord {
         match at {
             Ok(at) => operations[at].1 = kept,
             Err(at) => {
-                // Most clients have one: capacity for four would cost more than the client.
+                // Most clients have one operation, and `Vec` would allocate room for four.
                 if operations.len() < 4 {
                     operations.reserve_exact(1);
                 }
@@ -163,7 +163,7 @@ impl ClientRecord {
         }
     }
 
-    /// Drops an operation, so that it can be applied again.
+    /// Deletes an operation's record, so that a retry is applied again.
     pub(super) fn remove(&mut self, sequence: u64, now_ms: u64) {
         if let Ok(at) = self.position(sequence) {
             Arc::make_mut(&mut self.operations).remove(at);
@@ -188,7 +188,7 @@ impl ClientRecord {
         }
     }
 
-    /// Checks every bound, and that no operation is kept that is not needed.
+    /// Checks the record's size limits and order, and that no acknowledged outcome is still stored.
     pub(super) fn check(&self) -> Result<(), String> {
         let operations = &self.operations;
         ensure!(

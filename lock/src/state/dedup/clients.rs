@@ -29,8 +29,8 @@ pub(crate) struct LogGap {
 }
 
 impl LogGap {
-    /// Returns the latest cluster time at which a request stamped `stamped_ms` can have arrived. A
-    /// node's cluster time stands still while the log is idle, so the stamp may be too early.
+    /// Returns the latest time at which a request with the timestamp `stamped_ms` can have arrived.
+    /// A node's cluster time advances only with log entries, so the timestamp lags in an idle log.
     fn arrival_ms(self, stamped_ms: u64) -> u64 {
         if stamped_ms == self.from_ms {
             self.until_ms.max(stamped_ms)
@@ -112,7 +112,7 @@ impl Clients {
         self.log_gap
     }
 
-    /// Records a gap in the log, given the times of two consecutive entries.
+    /// Records an idle period if two consecutive log entries are more than [`LOG_GAP_MS`] apart.
     pub(crate) fn advance(&mut self, from_ms: u64, until_ms: u64) {
         if until_ms > from_ms.saturating_add(LOG_GAP_MS) {
             self.log_gap = LogGap { from_ms, until_ms };
@@ -214,7 +214,7 @@ impl Clients {
         self.change(client, |record| record.resolve(sequence, answer, now_ms));
     }
 
-    /// Drops an operation, so that it can be applied again.
+    /// Deletes an operation's record, so that a retry is applied again.
     pub(super) fn remove_operation(&mut self, client: &ClientKey, sequence: u64, now_ms: u64) {
         self.change(client, |record| record.remove(sequence, now_ms));
     }
@@ -236,8 +236,8 @@ impl Clients {
         self.change(client, |record| record.give_credit(sequence, attempts));
     }
 
-    /// Runs the next due expiry check, and removes the client if it has expired. Returns the budget
-    /// cost (1, plus 1 per operation), or `None` if no check is due.
+    /// Checks the next client that is due, and deletes its record if it has expired. Returns the
+    /// units of work used (1, plus 1 per stored operation), or `None` if no client is due.
     pub(super) fn check_next(&mut self, now_ms: u64) -> Option<usize> {
         let ((at_ms, _), client) = self.index.checks.first()?;
         if at_ms >= now_ms {
@@ -249,7 +249,7 @@ impl Clients {
         if record.is_forgotten(now_ms) {
             self.remove(&client);
         } else {
-            // It was heard of since, or waits.
+            // The client has been active since, or is waiting for a lock.
             let check_ms = record.next_check_ms(now_ms);
             self.change(&client, |record| record.check_ms = check_ms);
         }

@@ -15,13 +15,13 @@ use crate::request::{DedupId, DigestId, IdempotencyId, KeyDigest};
 use crate::state::changed::Changed;
 use crate::state::shares::Shares;
 
-/// One operation with an idempotency key.
+/// The stored state of a request with an `Idempotency-Key`, from which retries are answered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyRecord {
     pub(crate) request: DedupRecord,
     /// A unique, increasing tie-breaker for records with the same expiry.
     sequence: u64,
-    /// The expiry of the record; `None` while the acquire waits.
+    /// The cluster time at which the record expires, in ms; `None` while the acquire waits.
     until_ms: Option<u64>,
 }
 
@@ -84,7 +84,7 @@ impl IdempotencyRecords {
         self.next_sequence
     }
 
-    /// Returns the record id for a key. `level` is the cluster version.
+    /// Returns an idempotency key's record id: its text, or its digest if `level` is 2 or higher.
     pub(super) fn id_of(&self, id: IdempotencyId, level: u8) -> DedupId {
         // Expired records count too: a disconnect can renew one, which would leave two records for
         // a key.

@@ -12,27 +12,28 @@ use crate::limits::{DETACHED_MS, MEMBERS_MAX, NODE_STEP_MAX, OPEN_OPERATIONS_MAX
 use crate::outcome::{Decision, Limit, Outcome, Refusal};
 use crate::state::changed::Changed;
 
-/// Decisions per chunk, the unit of copy-on-write.
+/// The number of stored outcomes per chunk. A chunk is the unit of copy-on-write.
 const CHUNK: u64 = 256;
 
-/// The stored decisions of the unacknowledged operations of a node's newest incarnation.
+/// One node's deduplication record: the outcomes of the operations that the node has proposed since
+/// its last restart, and has not yet acknowledged.
 #[derive(Debug, Clone, Eq, Serialize, Deserialize)]
 #[serde(from = "NodeRecordFormat", into = "NodeRecordFormat")]
 pub struct NodeRecord {
     incarnation: u64,
-    /// The node has answered all operations below this sequence number (at least 1). Their
-    /// decisions are deleted, and late duplicates are ignored.
+    /// The node has acknowledged all operations below this sequence number (at least 1). Their
+    /// outcomes are deleted, and late duplicates are ignored.
     answered_below: u64,
     /// A counter, incremented each time the node is considered dead or restarts. Waiting requests
     /// stamped with a lower value count as disconnected.
     generation: u64,
     /// Cluster time at which the node was last considered dead or found to have restarted.
     detached_ms: u64,
-    /// Sorted decisions, in chunks of [`CHUNK`] sequence numbers. The first chunk may be empty.
+    /// The stored outcomes, in chunks of [`CHUNK`] sequence numbers. The first chunk may be empty.
     chunks: BTreeMap<u64, Arc<VecDeque<(u64, Decision)>>>,
 }
 
-/// Compares the decisions, not their chunks.
+/// Compares the stored outcomes, ignoring how they are divided into chunks.
 impl PartialEq for NodeRecord {
     fn eq(&self, other: &Self) -> bool {
         let head = |of: &Self| {
@@ -120,7 +121,7 @@ impl NodeRecord {
         chunks.flat_map(|chunk| chunk.iter().map(|(sequence, d)| (*sequence, d)))
     }
 
-    /// Returns `true` if the record is small enough to check after every entry.
+    /// Returns `true` if the record is small enough to check its invariants after every log entry.
     #[cfg(debug_assertions)]
     pub(crate) fn is_small(&self) -> bool {
         self.chunks.len() <= 2
@@ -141,7 +142,8 @@ impl NodeRecord {
         }
     }
 
-    /// Raises `answered_below`, and drops the decisions below it.
+    /// Records that the node has acknowledged all operations below `below`, and drops their
+    /// outcomes.
     fn answered(&mut self, below: u64) {
         self.answered_below = below;
         let first_kept = below / CHUNK;
@@ -183,7 +185,7 @@ impl NodeRecords {
         self.node_records.get(&node).map(AsRef::as_ref)
     }
 
-    /// Returns the counter value to stamp on a node's new waiting requests: see `NodeRecord`.
+    /// Returns a node's count of failures and restarts, which each new waiting request stores.
     pub(crate) fn generation(&self, node: NodeId) -> u64 {
         self.get(node).map_or(0, NodeRecord::generation)
     }
@@ -197,9 +199,9 @@ impl NodeRecords {
         })
     }
 
-    /// Returns `None` if the operation should be applied, and otherwise the decision for its node.
-    /// If the node has restarted, calls `detach_below` to mark its earlier waiting requests as
-    /// disconnected.
+    /// Deduplicates an operation. Returns `None` if it should be applied, and otherwise the stored
+    /// outcome or a rejection. If the node has restarted, calls `detach_below` to mark the node's
+    /// earlier waiting requests as disconnected.
     pub(crate) fn admit(
         &mut self,
         log_index: u64,
@@ -260,7 +262,7 @@ impl NodeRecords {
             && operation.answered_below.saturating_sub(answered) <= NODE_STEP_MAX
     }
 
-    /// Starts the record of a new incarnation. The previous one's clients have been disconnected.
+    /// Starts a fresh record for a new or restarted node, and disconnects its earlier requests.
     fn begin(
         &mut self,
         node: NodeId,
@@ -308,7 +310,7 @@ impl NodeRecords {
         self.generation(node)
     }
 
-    /// Forgets a node that was removed. Its late operations are refused without a record.
+    /// Deletes the deduplication record of a node that was removed from the cluster.
     pub(crate) fn remove(&mut self, node: NodeId) {
         if Arc::make_mut(&mut self.node_records)
             .remove(&node)
@@ -325,8 +327,7 @@ impl NodeRecords {
         }
     }
 
-    /// Checks that each record stores outcomes only for operations not yet acknowledged by its
-    /// node.
+    /// Checks that each node's record stores only outcomes that the node has not acknowledged.
     pub(crate) fn check(&self) -> Result<(), String> {
         ensure!(self.node_records.len() <= MEMBERS_MAX, "too many nodes");
         for (node, record) in self.node_records.iter() {

@@ -21,8 +21,8 @@ pub(super) enum RequestState {
         holder: Holder,
     },
     Done(Answer),
-    /// The acquire was granted, and its client disconnected before it was answered. A retry
-    /// acquires the lock again, and is not charged twice.
+    /// The lock was granted, but released because the client disconnected before the response. A
+    /// retry acquires the lock again, and is not charged twice.
     Paid {
         attempts: u32,
     },
@@ -48,8 +48,7 @@ pub(crate) enum Answer {
 }
 
 impl Answer {
-    /// Returns `true` if retries get this response; `false` for a refusal that a retry might
-    /// overcome.
+    /// Returns `false` for a transient refusal, which is not stored because a retry may succeed.
     pub(super) fn is_final(&self) -> bool {
         !matches!(
             self,
@@ -86,11 +85,11 @@ pub(crate) enum Lookup {
 pub(super) enum Found {
     Open(Resource, Holder),
     Answered(Answer),
-    /// The acquire must run again. Contains the quota attempts that were already charged for it.
+    /// The acquire must run again. Contains the attempts already charged to the quota for it.
     Paid(u32),
 }
 
-/// The slot for a record that is written once the operation is decided.
+/// The key and fingerprint under which a new request's result will be stored for deduplication.
 pub(crate) struct RequestSlot {
     pub(super) at: SlotAt,
     pub(super) fingerprint: [u8; 16],

@@ -11,11 +11,11 @@ use crate::ids::{KeyId, NodeId, OpId};
 use crate::names::Resource;
 use crate::state::dedup::node_records::NodeRecord;
 
-/// A waiter: its resource and its ticket.
+/// Identifies a queue entry: the lock, and the entry's queue sequence number (ticket).
 pub(crate) type Wait = (Resource, u64);
 
-/// The waiting requests that a node added since it was last considered dead (one generation), by
-/// the node's start count and the request's sequence number.
+/// The queue entries of the requests that one node added between two of its failures or restarts,
+/// keyed by the node's start count and the request's sequence number.
 type Generation = BTreeMap<(u64, u64), Wait>;
 
 /// An index from HTTP requests to their queue entries. A request is attached to its entry while its
@@ -27,8 +27,8 @@ type Generation = BTreeMap<(u64, u64), Wait>;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attachments {
     attached: BTreeMap<(NodeId, u64), Generation>,
-    /// Groups of requests that count as disconnected, but whose queue entries are not updated yet.
-    /// Each group is a node id and that node's count of failures and restarts.
+    /// The `(node id, failure count)` groups whose requests count as disconnected, but whose queue
+    /// entries have not been updated yet.
     stale: BTreeSet<(NodeId, u64)>,
     /// Requests whose node was considered dead, and that may still return to their queue entries.
     detached: BTreeMap<OpId, Wait>,
@@ -73,7 +73,7 @@ impl Attachments {
         generation.insert((operation.incarnation, operation.sequence), wait);
     }
 
-    /// Marks a request as disconnected, but allows it to return. Returns its queue entry.
+    /// Marks a request as disconnected, but allows it to reconnect. Returns its queue entry.
     pub(crate) fn detach(&mut self, operation: OpId) -> Option<Wait> {
         let wait = self.remove_attached(operation)?;
         self.detached.insert(operation, wait.clone());
@@ -157,7 +157,7 @@ impl Attachments {
         self.generations(node).next().is_some() || detached.next().is_some()
     }
 
-    /// Returns each node with connected waiting requests, and the highest node start count in them.
+    /// Returns each node that has connected waiting requests, with its latest known start count.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = (NodeId, u64)> {
         let attached = self.attached.iter();
         let live = attached.filter(|(key, _)| !self.stale.contains(key));

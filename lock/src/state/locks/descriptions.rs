@@ -9,12 +9,12 @@ use crate::outcome::Limit;
 use crate::state::changed::Changed;
 use crate::state::shares::Shares;
 
-/// Descriptions are separate records, so that locks without one use no extra memory, and a long
-/// queue stays a small record.
+/// The owner labels and metadata of all holders and waiters. Stored apart from the locks, so that
+/// unlabelled locks use no extra memory and the record of a long queue stays small.
 #[derive(Debug)]
 pub(crate) struct Descriptions {
     records: CowMap<ClaimId, Description>,
-    /// Total description bytes per identity. Derived from the records.
+    /// The total bytes of owner labels and metadata per tenant. Derived from the records.
     bytes: Shares,
     pub(crate) changed: Changed<ClaimId>,
 }
@@ -36,7 +36,7 @@ impl Descriptions {
         &self.records
     }
 
-    /// Returns the limit that storing `key_count` copies of a description would exceed, if any.
+    /// Returns the size limit that `key_count` copies of this label and metadata would exceed.
     pub(crate) fn limit(
         &self,
         resource: &Resource,
@@ -68,7 +68,6 @@ impl Descriptions {
         self.records.get(&ClaimId::new(resource, holder))
     }
 
-    /// Removes the description of a former holder or waiter.
     pub(crate) fn remove(&mut self, resource: &Resource, holder: &Holder) {
         if self.records.len() == 0 {
             return;

@@ -15,7 +15,7 @@ use crate::outcome::Refusal;
 use crate::state::changed::Changed;
 use crate::state::shares::Shares;
 
-/// One lock that was released by force.
+/// The record of a forced release, kept so that the former holder can be told the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForcedRelease {
     /// The fencing token of the grant that ended.
@@ -27,7 +27,7 @@ pub struct ForcedRelease {
     pub(crate) until_ms: u64,
 }
 
-/// One record for each uuid that lost a lock. At a limit, the first to expire is evicted.
+/// The recent forced releases, by lock and holder id. When full, evicts the first record to expire.
 #[derive(Debug, Default)]
 pub(crate) struct ForcedReleases {
     records: Arc<BTreeMap<ClaimId, ForcedRelease>>,
@@ -91,7 +91,7 @@ impl ForcedReleases {
             .take_while(|(id, _)| id.resource == *resource)
     }
 
-    /// The refusal that explains to a uuid why it does not hold the lock.
+    /// Returns the refusal to send to `holder` if its lock was recently force-released.
     pub(crate) fn refusal(
         &self,
         resource: &Resource,
@@ -117,7 +117,7 @@ impl ForcedReleases {
             .find(|release| release.fencing_token == fencing_token && release.until_ms >= now_ms)
     }
 
-    /// Deletes a uuid's forced-release record when it acquires the lock again.
+    /// Deletes a holder's forced-release record, for when the holder acquires the lock again.
     pub(crate) fn forget(&mut self, resource: &Resource, holder: &Holder) {
         self.remove(&ClaimId::new(resource, holder));
     }

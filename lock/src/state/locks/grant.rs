@@ -8,8 +8,8 @@ use crate::ids::{NodeId, OpId};
 use crate::names::Holder;
 use crate::request::RequestId;
 
-/// The only request that was answered with a grant. If its client disconnects before it reads the
-/// answer, the lock is released.
+/// Identifies the acquire request that received a grant, if only one did. The lock is released if
+/// that request's client disconnects before reading the response.
 ///
 /// Kept small, as there is one for each lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,8 +17,8 @@ pub(crate) struct SoleRequest {
     node: NodeId,
     incarnation: u64,
     sequence: NonZeroU64,
-    /// The deduplication keys of all requests that waited for this grant, this request's first. If
-    /// a disconnect releases the lock, retries with these keys acquire it again.
+    /// The deduplication keys of all requests that waited for this grant, starting with this
+    /// request's. If a disconnect releases the lock, retries with these keys acquire it again.
     pub(crate) names: WaitNames,
 }
 
@@ -41,7 +41,7 @@ impl SoleRequest {
     }
 }
 
-/// The deduplication ids of a wait's requests. The usual single id needs no allocation.
+/// The deduplication ids of the requests in one queue entry. A single id needs no allocation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "Vec<RequestId>")]
 pub(crate) enum WaitNames {
@@ -98,7 +98,7 @@ pub(crate) struct Grant {
     pub(crate) fifo: bool,
     /// The acquisition attempts charged to the licence's quota for the acquire.
     pub(crate) attempts: u16,
-    /// The remaining lease at the grant or the last extension, in ms.
+    /// The lease duration as of the grant or the last extension, in ms. A restore restarts from it.
     pub(crate) length_ms: u32,
 }
 

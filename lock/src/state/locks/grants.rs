@@ -15,11 +15,12 @@ use crate::names::Holder;
 pub(crate) enum Grants {
     #[default]
     None,
-    /// The common case: one holder without options. Takes no more memory than an `Option`.
+    /// The common case: one exclusive holder with a plain lease. Takes no more memory than
+    /// `Option`.
     One(Grant),
-    /// Holders with options.
+    /// One or more holders that used acquire options, such as shared mode, permits or a session.
     Many(Arc<Holders>),
-    /// A lock delay until this cluster time, after the expiry of the grant with this token.
+    /// The lease expired and new grants are blocked. Contains the delay's end and the old token.
     Delayed(u64, u64),
 }
 
@@ -28,7 +29,7 @@ impl Grants {
         matches!(self, Self::None)
     }
 
-    /// Returns `true` if a claim in this mode is compatible with the current holders.
+    /// Returns `true` if a request in this mode is compatible with the current holders.
     pub(crate) fn admits(&self, mode: LockMode) -> bool {
         match self {
             Self::None => true,
@@ -45,13 +46,13 @@ impl Grants {
         }
     }
 
-    /// Returns `false` if no claim can be granted in addition to the current ones.
+    /// Returns `false` if the lock certainly cannot have an additional holder.
     #[inline]
     pub(super) fn may_be_shared(&self) -> bool {
         self.holders().is_some()
     }
 
-    /// Returns the last ms of the lock delay and the token of the expired grant, during a delay.
+    /// If a lock delay is running, returns its end (cluster time in ms) and the expired token.
     pub(crate) fn delay(&self) -> Option<(u64, u64)> {
         match self {
             Self::Delayed(until_ms, token) => Some((*until_ms, *token)),
@@ -85,12 +86,12 @@ impl Grants {
         }
     }
 
-    /// Returns the grant with this token, if it has options.
+    /// Returns the grant with this fencing token; `None` for a plain exclusive lease.
     pub(super) fn holding(&self, fencing_token: u64) -> Option<&Holding> {
         self.holders()?.with_token(fencing_token)
     }
 
-    /// Returns the oldest grant, if it has options.
+    /// Returns the oldest grant; `None` for a plain exclusive lease.
     pub(super) fn first(&self) -> Option<&Holding> {
         self.holders()?.iter().next()
     }
@@ -107,7 +108,7 @@ impl Grants {
         held.map_or(&NO_OPTIONS, |held| &held.options)
     }
 
-    /// Returns the mode of the oldest holder. All holders have the same kind of mode.
+    /// Returns the lock mode of the oldest holder; `None` if the lock is free.
     pub(crate) fn mode(&self) -> Option<LockMode> {
         match self {
             Self::None => None,
@@ -129,8 +130,8 @@ impl Grants {
         }
     }
 
-    /// Returns the fencing token and the expiry of the oldest live grant. A lock in its lock delay
-    /// appears held. `end_ms` returns the expiry of a grant.
+    /// Returns the fencing token and expiry of the oldest unexpired grant, or of a running lock
+    /// delay. The callback `end_ms` computes a grant's expiry.
     pub(crate) fn shown(&self, now_ms: u64, end_ms: impl Fn(&Grant) -> u64) -> Option<(u64, u64)> {
         if let Self::Delayed(until_ms, token) = self {
             return (*until_ms >= now_ms).then_some((*token, *until_ms));
@@ -141,13 +142,12 @@ impl Grants {
         ends.find(|(_, end_ms)| *end_ms >= now_ms)
     }
 
-    /// Returns `true` if a shared request with this ticket may overtake an earlier exclusive
-    /// request.
+    /// Returns `true` if the shared request at this queue position may overtake exclusive requests.
     pub(super) fn is_in_phase(&self, ticket: u64) -> bool {
         (self.holders()).is_some_and(|holders| holders.is_in_phase(ticket))
     }
 
-    /// The grant that is released if the client of this acquire disconnects.
+    /// Returns the grant to release if the client of this acquire request disconnects.
     pub(crate) fn released_by(&self, operation: OpId) -> Option<(&Grant, &SoleRequest)> {
         let mut sole = self
             .iter()
@@ -170,8 +170,8 @@ impl Grants {
         }
     }
 
-    /// Returns the live grants after a restore, with their leases restarted at full length.
-    /// `is_live` tests whether a session survives the restore.
+    /// Returns the unexpired grants after a restore from a backup, with their leases restarted at
+    /// full length. `is_live` tests whether a session survives the restore.
     pub(super) fn restored(self, now_ms: u64, is_live: impl Fn(SessionId) -> bool) -> Self {
         let renewed = |grant: Grant| Grant {
             expires_at_ms: now_ms.saturating_add(grant.length_ms.into()),
@@ -207,7 +207,7 @@ impl Grants {
         }
     }
 
-    /// Returns the count towards the lock limits. A lock in its lock delay counts as 1.
+    /// Returns the number of grants, for capacity limits. A running lock delay counts as 1.
     pub(crate) fn count(&self) -> usize {
         match self {
             Self::None => 0,
@@ -216,7 +216,7 @@ impl Grants {
         }
     }
 
-    /// The session and the token of the oldest holder.
+    /// Returns the oldest holder's session and fencing token; `None` if it has no session.
     #[inline]
     pub(super) fn oldest_session(&self) -> Option<(SessionId, u64)> {
         let oldest = self.first()?;
@@ -234,7 +234,7 @@ impl Grants {
         }
     }
 
-    /// Adds the grant for a waiter's claim. `next_ticket` is the ticket of the next new waiter.
+    /// Adds a waiter's grant. `next_ticket` is the queue sequence number of the next new waiter.
     ///
     /// # Panics
     /// If the grant conflicts with a current one: an exclusive lock must never have two holders.
@@ -267,7 +267,6 @@ impl Grants {
         Self::Many(Arc::new(Holders::new([held], next_ticket, fence_from)))
     }
 
-    /// Downgrades an exclusive holder to a shared one.
     pub(super) fn downgrade(&mut self, now_ms: u64, next_ticket: u64) {
         let mut held = match (&*self, self.first()) {
             (Self::One(grant), _) => Holding {
@@ -325,7 +324,7 @@ impl Grants {
         }
     }
 
-    /// Removes the lock delay of the grant with this token. Returns `true` if there was one.
+    /// Ends the delay that blocks a lock after this token's lease expired. Returns `false` if none.
     pub(super) fn end_delay(&mut self, fencing_token: u64) -> bool {
         let is_it = matches!(self, Self::Delayed(_, token) if *token == fencing_token);
         if is_it {

@@ -6,15 +6,15 @@ use crate::outcome::Refusal;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The period after a restore in which no locks are granted. It lets leases expire that were
-/// granted after the backup, and that clients may still hold.
+/// The pause in grants after a restore from a backup. Clients may still hold leases that were
+/// granted after the backup, and the pause lets those leases expire.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HoldOff {
-    /// Nothing new is granted while cluster time is below this.
+    /// The cluster time at which grants resume after a restore, in ms.
     until_ms: u64,
-    /// The day of cluster time in which the last lease was granted or extended.
+    /// The day (cluster time divided by 24 h) on which a lease was last granted or extended.
     day: u64,
-    /// The longest remaining lease seen on `day` and on the previous day, in ms.
+    /// The longest lease granted or extended on `day` and on the day before, in ms.
     longest_ms: [u64; 2],
 }
 
@@ -48,7 +48,7 @@ impl HoldOff {
         }
     }
 
-    /// Returns the longest remaining lease seen in the last 24 to 48 h, in ms; 0 if there was none.
+    /// Returns the longest lease granted or extended in the last 24 to 48 h, in ms; 0 if none.
     pub(crate) fn longest_ms(&self, now_ms: u64) -> u64 {
         let [today, yesterday] = self.as_of(now_ms / DAY_MS);
         today.max(yesterday)

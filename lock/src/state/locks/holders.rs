@@ -33,18 +33,18 @@ impl Holding {
     }
 }
 
-/// All holders of one resource. Never empty inside a [`crate::state::locks::grants::Grants`].
+/// The holders of one lock or semaphore. Never empty while stored in a lock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Holders {
     by_token: BTreeMap<u64, Holding>,
-    /// Shared requests with a lower ticket were queued before the first of these grants, and may
-    /// overtake exclusive requests.
+    /// Shared requests with a lower queue sequence number may overtake exclusive requests, because
+    /// they were already waiting when the lock was granted to its first current holder.
     pub(crate) phase_below: u64,
     /// The fencing token of the first grant since the resource was free.
     pub(crate) fence_from: u64,
-    /// Derived: the token of each holder.
+    /// An index from holder id to fencing token.
     tokens: BTreeMap<Holder, u64>,
-    /// Derived: the ends of the leases, with their tokens.
+    /// An index of lease expiries, with their fencing tokens.
     ends: BTreeSet<(u64, u64)>,
     permits: u64,
 }
@@ -66,7 +66,7 @@ impl Holders {
         holders
     }
 
-    /// Returns `true` if a claim in this mode is compatible with the current holders.
+    /// Returns `true` if a request in this mode is compatible with the current holders.
     pub(super) fn admits(&self, mode: LockMode) -> bool {
         let fits = match (self.mode(), mode) {
             (LockMode::Shared, LockMode::Shared) => true,
@@ -79,14 +79,13 @@ impl Holders {
         fits && self.by_token.len() < HOLDERS_PER_RESOURCE_MAX
     }
 
-    /// Returns the mode of the oldest holder. All holders have the same kind of mode.
+    /// Returns the lock mode of the oldest holder.
     pub(super) fn mode(&self) -> LockMode {
         let first = self.by_token.first_key_value();
         first.map_or(LockMode::Exclusive, |(_, held)| held.options.mode)
     }
 
-    /// Returns `true` if a shared request with this ticket may overtake an earlier exclusive
-    /// request.
+    /// Returns `true` if the shared request at this queue position may overtake exclusive requests.
     pub(super) fn is_in_phase(&self, ticket: u64) -> bool {
         ticket < self.phase_below && self.admits(LockMode::Shared)
     }

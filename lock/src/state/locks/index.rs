@@ -11,22 +11,23 @@ use crate::names::{IdentityId, Resource};
 /// Indexes over all locks. A deadline is inclusive: it passes when cluster time exceeds it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
-    /// The earliest lease of each lock with a connected waiter, by expiry and fencing token.
+    /// For each lock with a connected waiter, the first lease to expire, by expiry and token.
     contended: ChunkedMap<Resource>,
-    /// The earliest lease of each lock without a connected waiter.
+    /// For each lock without a connected waiter, the first lease to expire.
     uncontended: ChunkedMap<Resource>,
     /// Waiters, ordered by timeout and then by queue ticket.
     waits: ChunkedMap<Resource>,
     /// Disconnected waiters, ordered by the time at which they lose their queue position.
     tickets: ChunkedMap<Resource>,
-    /// Locks that can be granted now, by the ticket of their first connected waiter.
+    /// Locks that can be granted now, by the queue sequence number of the waiter to grant.
     pub(super) grantable: BTreeMap<u64, Resource>,
-    /// For each multi-key waiter's ticket, the free locks on which it is first in the queue.
+    /// For each multi-key waiter, the locks that are free and have this waiter first in their
+    /// queue.
     ready: BTreeMap<u64, BTreeSet<Resource>>,
     /// The number of multi-key grants and waits.
     pub(super) multi_key: usize,
-    /// Resources that a connected waiter waits for, by the session and the fencing token of their
-    /// oldest holder.
+    /// Locks that a session holds and other clients wait for, keyed by the oldest holder's session
+    /// and fencing token.
     pub(super) with_session: BTreeMap<(SessionId, u64), Resource>,
     /// Counts per identity. Identities with no locks or waiters are omitted.
     pub(super) counts: BTreeMap<IdentityId, Counts>,
@@ -37,8 +38,8 @@ pub(super) struct Index {
 pub(super) struct Counts {
     pub(super) leases: usize,
     pub(super) waiters: usize,
-    /// The number of shared, semaphore and multi-key waiters. Granting these can add leases,
-    /// whereas other grants only replace one.
+    /// The number of shared, semaphore and multi-key waiters. Granting to these can increase the
+    /// number of leases, whereas a single-key exclusive waiter only replaces the previous holder.
     pub(super) sharing: usize,
 }
 
@@ -46,7 +47,7 @@ pub(super) struct Counts {
 pub(super) struct Indexed {
     /// Expiry and fencing token of the first lease to expire, and whether it is contended.
     lease: Option<((u64, u64), bool)>,
-    /// The ticket to grant to, and the number of keys that it waits for.
+    /// The queue sequence number of the waiter to grant next, and the number of keys it waits for.
     grantable: Option<(u64, u32)>,
 }
 
@@ -76,7 +77,7 @@ pub(super) type WaiterDeadlines = (u64, Option<u64>);
 /// A lease or a wait whose deadline has passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// The lease with this fencing token.
+    /// The lease with this fencing token has expired.
     Lease(Resource, u64),
     /// The waiter with this queue ticket, which timed out or was disconnected for too long.
     Wait(Resource, u64),
@@ -156,7 +157,7 @@ impl Index {
         }
     }
 
-    /// Updates `with_session`. Separate from [`Indexed`] to keep the path without sessions fast.
+    /// Updates the index of contended locks by session. A separate step, as most locks have none.
     pub(super) fn move_session(
         &mut self,
         resource: &Resource,
@@ -239,13 +240,13 @@ impl Index {
         }
     }
 
-    /// Returns the first timed-out wait, or expired lease of a lock that has connected waiters.
+    /// Returns the first timed-out waiter, or else the first expired lease that blocks a waiter.
     pub(super) fn due_contended(&self, now_ms: u64) -> Option<Due> {
         first_due(&self.waits, now_ms, Due::Wait)
             .or_else(|| first_due(&self.contended, now_ms, Due::Lease))
     }
 
-    /// Returns the first expired disconnected waiter, or expired lease that nobody waits for.
+    /// Returns the first waiter disconnected for too long, or else an uncontended expired lease.
     pub(super) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
         first_due(&self.tickets, now_ms, Due::Wait)
             .or_else(|| first_due(&self.uncontended, now_ms, Due::Lease))

@@ -12,7 +12,7 @@ use crate::outcome::Refusal;
 use crate::request::RequestId;
 use crate::session::Session;
 
-/// The grants and the wait queue of one resource. The table drops a lock that has neither.
+/// The holders and the wait queue of one lock. The table deletes a lock that has neither.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Lock {
     pub(crate) grants: Grants,
@@ -24,7 +24,7 @@ impl Lock {
         self.grants.is_empty() && self.queue.is_empty()
     }
 
-    /// The lock after a restore, without its waits; `None` if its leases have ended.
+    /// Returns the lock as restored from a backup, with no waiters; `None` if it is no longer held.
     pub(crate) fn restored(
         self,
         now_ms: u64,
@@ -40,14 +40,15 @@ impl Lock {
         (!lock.is_empty()).then_some(lock)
     }
 
-    /// The ticket of the next waiter to grant, if it is compatible with the current holders.
-    /// Waiters without a connected client keep their tickets, and are passed over.
+    /// Returns the queue sequence number (ticket) of the waiter that can be granted now, if any.
+    /// Disconnected waiters are skipped, but keep their queue positions.
     pub(crate) fn grantable(&self) -> Option<u64> {
         self.grantable_of(self.queue.first_attached()?)
     }
 
-    /// Like [`Lock::grantable`], given the `first` connected waiter. If that waiter gets a shared
-    /// lock, so does every shared request that is waiting at that moment.
+    /// Returns the ticket of the waiter that can be granted now, given the `first` connected
+    /// waiter. Shared requests that were queued when a shared lock was granted may overtake
+    /// `first`.
     #[inline]
     pub(super) fn grantable_of(&self, first: u64) -> Option<u64> {
         if self.grants.is_empty() {
@@ -86,7 +87,7 @@ impl Lock {
         self.grants.mode().or_else(first)
     }
 
-    /// Checks that a request does not mix lock and semaphore use with the holders and waiters.
+    /// Checks that a request matches the key's current use: a lock, or a semaphore of equal limit.
     pub(crate) fn check_kind(&self, mode: LockMode) -> Result<(), Refusal> {
         crate::mutant!(LimitNotChecked: if mode.limit().is_some() { return Ok(()) });
         match (self.mode().map(LockMode::limit), mode.limit()) {
@@ -97,14 +98,13 @@ impl Lock {
         }
     }
 
-    /// The cluster time past which a lease cannot be extended; `None` if there is no such bound
-    /// now.
+    /// Returns the cluster time beyond which a lease cannot be extended, if it has such a limit.
     pub(crate) fn latest_end_ms(&self, grant: &Grant) -> Option<u64> {
         let held = self.grants.holding(grant.fencing_token)?;
         held.latest_end_ms(self.queue.first_attached().is_some())
     }
 
-    /// Returns `true` if a grant or a waiter refers to a key digest, which needs cluster version 2.
+    /// Returns `true` if the lock stores an idempotency key digest, which needs cluster version 2.
     pub(crate) fn lists_digest(&self) -> bool {
         let grants = self.grants.iter();
         let sole = grants.filter_map(|grant| grant.release_on_disconnect.as_ref());
@@ -114,7 +114,7 @@ impl Lock {
         names.any(|name| matches!(name, RequestId::Digest(_)))
     }
 
-    /// Returns the options of every holder and waiter that has some.
+    /// Returns the stored acquire options of all holders and waiters.
     pub(crate) fn options_mut(&mut self) -> impl Iterator<Item = &mut ClaimOptions> {
         self.grants.options_mut().chain(self.queue.options_mut())
     }

@@ -1,7 +1,7 @@
-//! Multi-key claims.
+//! Multi-key locks: several keys that are acquired atomically.
 //!
-//! Each key has a copy of the grant or waiter, with the same fencing token or ticket. Deadlines,
-//! attachments and sessions refer to the first key. Without such claims there is no overhead.
+//! Each key stores a copy of the grant or waiter, with the same fencing token or queue ticket. The
+//! indexes of deadlines, requests and sessions refer only to the first key.
 
 use super::Locks;
 use super::waiter::Waiter;
@@ -9,7 +9,7 @@ use crate::key_set::KeySet;
 use crate::names::{Holder, Resource};
 
 impl Locks {
-    /// The keys of a holder's grant, if there are several.
+    /// Returns all keys of a holder's multi-key grant; `None` for a single key.
     pub(super) fn keys_of_holder(&self, resource: &Resource, holder: &Holder) -> Option<KeySet> {
         if self.index.multi_key == 0 {
             return None;
@@ -18,7 +18,7 @@ impl Locks {
         grants.of(holder).and_then(|_| grants.keys()).cloned()
     }
 
-    /// The keys of a grant, if there are several.
+    /// Returns all keys of the multi-key grant with this fencing token; `None` for a single key.
     pub(crate) fn keys_of_grant(&self, resource: &Resource, fencing_token: u64) -> Option<KeySet> {
         if self.index.multi_key == 0 {
             return None;
@@ -37,7 +37,6 @@ impl Locks {
         Some(resource.with_key(keys.first()))
     }
 
-    /// The number of keys that a waiter waits for.
     pub(crate) fn key_count_of_wait(&self, resource: &Resource, ticket: u64) -> u32 {
         if self.index.multi_key == 0 {
             return 1;
@@ -45,12 +44,12 @@ impl Locks {
         self.waiter(resource, ticket).map_or(1, Waiter::key_count)
     }
 
-    /// Returns `true` if a waiter that can be granted one of its keys can be granted all of them.
+    /// Returns `true` if all of a waiter's keys are available. Assumes that at least one is.
     pub(crate) fn is_ready(&self, ticket: u64) -> bool {
         self.index.multi_key == 0 || self.index.grantable.contains_key(&ticket)
     }
 
-    /// Returns `true` if a waiter can be granted as soon as a client is connected.
+    /// Returns `true` if a waiter could get its lock now, provided that its client is connected.
     pub(crate) fn is_open_for(&self, resource: &Resource, waiter: &Waiter) -> bool {
         let ticket = waiter.ticket;
         let Some(keys) = waiter.keys() else {
@@ -84,8 +83,7 @@ impl Locks {
     }
 
     /// Returns `true` if each multi-key grant or waiter of this lock is stored identically under
-    /// all its keys. Compares only with the first key: 64 keys need 127 comparisons instead of
-    /// 4,096.
+    /// all its keys. Each copy is compared only with the first key's copy, to avoid quadratic cost.
     pub(super) fn check_copies(&self, resource: &Resource) -> bool {
         let Some(lock) = self.get(resource) else {
             return false;

@@ -1,4 +1,4 @@
-//! Pinned semaphore limits, which override the limits in requests.
+//! Semaphore limits set by an administrative request, which override the limits in acquires.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::outcome::Limit;
 use crate::state::changed::Changed;
 use crate::state::shares::Shares;
 
-/// The limit of one semaphore.
+/// A semaphore's total permits as set by an administrative request. Overrides acquire requests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinnedLimit {
     pub(crate) limit: u32,
@@ -20,7 +20,7 @@ pub struct PinnedLimit {
     pub(crate) until_ms: u64,
 }
 
-/// The semaphore limits that override those in acquire requests, also for unused semaphores.
+/// The store of administratively set semaphore limits, which override the limits in acquires.
 #[derive(Debug)]
 pub(crate) struct PinnedLimits {
     records: CowMap<Resource, PinnedLimit>,
@@ -69,7 +69,7 @@ impl PinnedLimits {
         (is_full && self.get(resource).is_none()).then_some(Limit::PinnedLimits)
     }
 
-    /// Sets the limit of a semaphore, or notes that it was used.
+    /// Stores a semaphore's limit override, and restarts the override's retention period.
     pub(crate) fn put(&mut self, resource: &Resource, limit: u32, now_ms: u64) {
         let until_ms = now_ms.saturating_add(PINNED_LIMIT_MS);
         let pinned = PinnedLimit { limit, until_ms };
@@ -90,7 +90,7 @@ impl PinnedLimits {
         }
     }
 
-    /// Returns the first pinned limit whose retention has elapsed, with its semaphore.
+    /// Returns the first semaphore whose limit override has passed its retention, with that limit.
     pub(crate) fn first_due(&self, now_ms: u64) -> Option<(&Resource, u32)> {
         let (until_ms, resource) = self.ends.first()?;
         let limit = self.records.get(resource)?.limit;

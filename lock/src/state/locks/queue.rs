@@ -8,26 +8,25 @@ use super::waiter::Waiter;
 use crate::claim::{ClaimOptions, LockMode};
 use crate::names::Holder;
 
-/// The wait queue. Cheap to clone, as a shard is copied with all its queues, and a queue may be
-/// long.
+/// The wait queue of one lock. Cheap to clone, because copy-on-write clones every queue in a shard.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Queue(Option<Arc<Waiters>>);
 
-/// Never empty inside a [`Queue`].
+/// The entries of a non-empty wait queue, with their indexes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Waiters {
     by_ticket: BTreeMap<u64, Arc<Waiter>>,
-    /// Derived: the ticket of each holder.
+    /// An index from holder id to queue sequence number (ticket).
     tickets: BTreeMap<Holder, u64>,
-    /// Derived: the tickets of waiters with a connected client. Only these can be granted.
+    /// The queue sequence numbers of waiters with a connected client. Only these can be granted.
     attached: BTreeSet<u64>,
-    /// Derived: the tickets of connected waiters for a shared lock.
+    /// The queue sequence numbers of connected waiters for a shared lock.
     shared: BTreeSet<u64>,
-    /// Derived: the number of connected waiters that require strict FIFO order.
+    /// The number of connected waiters that require strict FIFO order.
     strict: usize,
-    /// Derived: the tickets of the connected waiters that wait for several keys.
+    /// The queue sequence numbers of connected multi-key waiters.
     multi_key: BTreeSet<u64>,
-    /// Derived: the number of waiters with options.
+    /// The number of waiters that request more than a plain exclusive lease on one key.
     with_options: usize,
 }
 
@@ -131,7 +130,7 @@ impl Queue {
         self.0.as_ref()?.by_ticket.get(&ticket).map(AsRef::as_ref)
     }
 
-    /// The ticket of the first waiter with a connected client.
+    /// Returns the queue sequence number (ticket) of the first waiter with a connected client.
     pub(crate) fn first_attached(&self) -> Option<u64> {
         self.0.as_ref()?.attached.first().copied()
     }
@@ -147,9 +146,8 @@ impl Queue {
         }
     }
 
-    /// Returns the ticket of the first shared waiter that may overtake others. Overtaking is
-    /// disabled if any waiter requires strict FIFO order, and multi-key waiters are never
-    /// overtaken.
+    /// Returns the ticket of the first shared waiter, if it may overtake earlier waiters. It may
+    /// not if any waiter requires strict FIFO order, or if a multi-key waiter is ahead of it.
     pub(super) fn first_shared(&self) -> Option<u64> {
         let queue = self.0.as_ref()?;
         let first = queue.shared.first()?;
@@ -189,8 +187,8 @@ impl Queue {
         Some(changed)
     }
 
-    /// Changes the semaphore limit of all waiters, and times out those that need more permits than
-    /// the limit. Returns their tickets, with the old and the new wait deadlines.
+    /// Sets a new semaphore limit, and times out the waiters that need more permits than that.
+    /// Returns each such waiter's ticket, old deadline and new deadline.
     pub(super) fn set_limit(&mut self, limit: u32, now_ms: u64) -> Vec<(u64, u64, u64)> {
         let queue = self.0.as_mut().map(Arc::make_mut).into_iter();
         let mut ended = Vec::new();

@@ -11,40 +11,39 @@ use crate::metering::{Bill, retries};
 use crate::names::{Holder, Resource, text_digest};
 use crate::request::RequestId;
 
-/// One HTTP request that waits.
+/// An acquire request that is waiting in a lock's queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WaitingRequest {
     pub(crate) operation: OpId,
     pub(crate) caller: KeyId,
-    /// Cluster time of the entry that first applied `operation`.
+    /// The cluster time at which this request began to wait, in ms.
     pub(crate) since_ms: u64,
-    /// The node's count of failures and restarts when this request was added. The request is
-    /// considered disconnected once the count is higher: see
-    /// [`crate::state::dedup::node_records::NodeRecord`].
+    /// The node's count of failures and restarts when this request was added. The request counts as
+    /// disconnected once the node's count is higher.
     pub(crate) generation: u64,
     /// The deduplication id, if the client sent one.
     pub(crate) name: Option<RequestId>,
 }
 
-/// A uuid's entry in a wait queue, with all of its waiting requests.
+/// One holder id's entry in a wait queue, with all requests that wait under that id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Waiter {
     pub(crate) holder: Holder,
-    /// The licence that is charged: one attempt when the wait begins, the rest when it ends.
+    /// The licence whose quota pays for the wait: the first try on joining, the rest on leaving.
     pub(crate) licence: LicenceId,
-    /// The position in the queue: unique in the cluster, and rising. Assigned on enqueue.
+    /// The queue sequence number: unique in the cluster, and increasing in order of arrival.
     pub(crate) ticket: u64,
-    /// The cluster time of joining the queue, from which attempts are billed.
+    /// The cluster time at which the waiter joined the queue, in ms. Billing counts from here.
     pub(crate) joined_ms: u64,
     /// The time from `joined_ms` to the newest request's timeout, in ms.
     pub(crate) window_ms: u64,
-    /// The retries of the newest request.
+    /// The retry count in the newest request, by which time spent waiting is billed.
     pub(crate) retry_attempts: u32,
-    /// Retries charged to the quota for the time before the newest request joined this queue entry.
+    /// The retries to bill for the time before the newest request joined this queue entry.
     pub(crate) polled: u32,
-    /// Quota attempts that the acquire paid before joining the queue, which are not charged again.
+    /// The retry attempts paid for before the waiter joined the queue, which are not charged again.
     pub(crate) credit: u32,
-    /// The lease of the newest request.
+    /// The lease that the newest request asked for, in ms.
     pub(crate) lease_ms: u64,
     pub(crate) fifo: bool,
     /// The connected requests, oldest first.
@@ -56,8 +55,7 @@ pub(crate) struct Waiter {
     pub(crate) ticket_expires_ms: Option<u64>,
     /// The deduplication keys of this entry's requests, including disconnected ones.
     pub(crate) names: Vec<RequestId>,
-    /// `None` if the claim has no options. `format/` stores the options apart from the other
-    /// fields.
+    /// The acquire options; `None` for a plain exclusive lease. Serialised separately by `format/`.
     #[serde(skip)]
     pub(crate) options: Option<Box<ClaimOptions>>,
 }
@@ -76,7 +74,7 @@ impl Waiter {
         self.options.as_ref()?.session
     }
 
-    /// Returns the claim's key set, or `None` for a single key.
+    /// Returns all keys of a multi-key waiter; `None` for a single key.
     pub(crate) fn keys(&self) -> Option<&KeySet> {
         self.options.as_ref()?.keys.as_ref()
     }
@@ -94,12 +92,13 @@ impl Waiter {
         }
     }
 
-    /// Returns `true` if `resource` is the waiter's first key. Its other keys' queues hold copies.
+    /// Returns `true` if `resource` is the waiter's only key, or the first of its keys.
     pub(crate) fn leads(&self, resource: &Resource) -> bool {
         self.keys().is_none_or(|keys| keys.is_led_by(resource))
     }
 
-    /// Returns `true` if granting to this waiter can add a lease. Other grants replace a lease.
+    /// Returns `true` for a shared, semaphore or multi-key waiter, which can add to the lease
+    /// count.
     pub(crate) fn adds_lease(&self) -> bool {
         self.mode() != LockMode::Exclusive || self.keys().is_some()
     }
@@ -129,17 +128,17 @@ impl Waiter {
         (self.ends_ms(), self.ticket_expires_ms)
     }
 
-    /// Every request that may still have a client to answer.
+    /// Returns the connected requests, then the disconnected requests that may still reconnect.
     pub(crate) fn requests(&self) -> impl Iterator<Item = &WaitingRequest> {
         self.attached.iter().chain(&self.detached)
     }
 
-    /// Returns the quota attempts to charge up to `now_ms`, as if the client had been polling.
+    /// Returns the attempts to charge to the quota for waiting until `now_ms`.
     pub(crate) fn attempts(&self, now_ms: u64) -> u32 {
         self.bill().attempts(self.polls(now_ms))
     }
 
-    /// Returns the number of retries that a polling client would have made by `now_ms`.
+    /// Returns the retries to bill by `now_ms`, as if they were spread evenly over the wait.
     pub(crate) fn polls(&self, now_ms: u64) -> u32 {
         let waited_ms = now_ms.saturating_sub(self.joined_ms);
         retries(waited_ms, self.retry_attempts, self.window_ms).max(self.polled)
@@ -149,7 +148,7 @@ impl Waiter {
     pub(super) fn end_now(&mut self, now_ms: u64) {
         self.polled = self.polls(now_ms);
         self.retry_attempts = self.polled;
-        // Nothing has ended in the ms of its end.
+        // Deadlines are inclusive, so the deadline must be before `now_ms`.
         let end_ms = now_ms.saturating_sub(1);
         self.joined_ms = self.joined_ms.min(end_ms);
         self.window_ms = end_ms - self.joined_ms;
