@@ -8,7 +8,7 @@ use crate::summary::LockSummary;
 pub const SAMPLES_MIN: u64 = 200;
 /// Minimum number of samples for estimating the 99.9th percentile.
 const SAMPLES_FOR_P999: u64 = 2_000;
-/// Queue length at which one key probably protects several independent resources.
+/// Queue length from which a lock is considered too coarse, so that finer-grained keys are advised.
 const QUEUE_OF_MANY: u32 = 8;
 
 /// A recommended change to how clients use a lock.
@@ -28,7 +28,7 @@ pub enum Advice {
 /// The property that a piece of advice improves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
-    /// Lower quota usage. This depends on retry settings, so no [`Advice`] has this goal.
+    /// Lower quota usage. Only retry settings affect quota usage, so no [`Advice`] has this goal.
     Cost,
     /// Shorter waits, or fewer timeouts.
     Latency,
@@ -40,7 +40,7 @@ impl Goal {
     /// Every goal.
     pub const ALL: [Self; 3] = [Self::Cost, Self::Latency, Self::Safety];
 
-    /// Returns the name used in the API.
+    /// Returns the goal's name in the HTTP API.
     pub fn name(self) -> &'static str {
         match self {
             Self::Cost => "cost",
@@ -60,7 +60,7 @@ impl Advice {
     }
 }
 
-/// Returns `true` if enough grants were recorded to estimate the 99.9th percentile.
+/// Returns `true` if the lock has the 2,000 recorded grants needed to estimate a 99.9th percentile.
 pub fn is_confident(lock: &LockSummary) -> bool {
     u64::from(lock.counts.grants) >= SAMPLES_FOR_P999
 }
@@ -83,8 +83,9 @@ pub fn advise(lock: &LockSummary) -> Vec<Advice> {
     advice.into_iter().flatten().collect()
 }
 
-/// Returns a safe lease length in ms: the largest of the hold time with a margin (for clients that
-/// never extend), three extension intervals, and two leader failovers. `None` with too few samples.
+/// Returns a safe lease length in ms, at most [`LEASE_MS_MAX`]. It covers the hold time plus a
+/// margin, 3 intervals between lease extensions, and 2 leader failovers. Returns `None` with fewer
+/// than [`SAMPLES_MIN`] samples.
 pub fn sufficient_lease_ms(lock: &LockSummary) -> Option<u64> {
     let (holds, gaps) = (&lock.holds, &lock.gaps);
     let longest_ms = u64::from(lock.counts.longest_hold_ms);

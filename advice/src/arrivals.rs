@@ -8,7 +8,7 @@ pub(super) const ARRIVALS_MAX: usize = 4_096;
 /// Number of low bits of `Record::outcome` that store the duration in ms (up to 37 h).
 const LASTED_BITS: u32 = 27;
 const LASTED_MAX: u32 = (1 << LASTED_BITS) - 1;
-/// An acquire within this time after a refusal counts as a retry.
+/// An acquire counts as a retry if the same client was refused at most this many ms earlier.
 const PAUSE_MS_MAX: u64 = 60_000;
 /// Maximum number of refused clients that are tracked for retries.
 const REFUSED_MAX: usize = 512;
@@ -18,7 +18,7 @@ const REFUSED_MAX: usize = 512;
 pub struct Arrival {
     /// Arrival time, in ms after the first recorded acquire.
     pub at_ms: u64,
-    /// The final outcome.
+    /// The final outcome of the acquire.
     pub end: ArrivalEnd,
     /// Hold time in ms, or the wait time if the lock was never granted.
     pub lasted_ms: u64,
@@ -38,20 +38,19 @@ pub enum ArrivalEnd {
     Holds = 0,
     /// The client released the lock and had never extended the lease.
     Released = 1,
-    /// The client released the lock after extending the lease, or someone else released it.
+    /// The client released the lock after extending the lease, or the lock was force-released.
     ReleasedOtherwise = 2,
     /// The lease expired: the client may have worked for longer.
     Expired = 3,
     /// The wait timed out.
     Refused = 4,
-    /// The client disconnected, or someone else cancelled the wait.
+    /// The client disconnected, or another request cancelled the wait.
     GaveUp = 5,
     /// The lease expired, and the client came back later to release the lock.
     ReleasedLate = 6,
 }
 
 impl ArrivalEnd {
-    /// Every variant with its name, ordered by discriminant.
     const ALL: [(Self, &str); 7] = [
         (Self::Holds, "holds"),
         (Self::Released, "released"),
@@ -62,19 +61,19 @@ impl ArrivalEnd {
         (Self::ReleasedLate, "released_late"),
     ];
 
-    /// Returns the name used in the API.
+    /// Returns the outcome's name in the HTTP API.
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].1
     }
 
-    /// Parses a name that [`Self::name`] returns.
+    /// Parses a name that [`Self::name`] returns. Returns `None` for any other string.
     pub fn from_name(name: &str) -> Option<Self> {
         let mut all = Self::ALL.iter();
         all.find(|(_, known)| *known == name).map(|(end, _)| *end)
     }
 }
 
-/// An [`Arrival`] in 12 bytes.
+/// An [`Arrival`] packed into 12 bytes.
 #[derive(Debug, Clone, Copy)]
 struct Record {
     at_ms: u32,
@@ -95,7 +94,7 @@ struct Refused {
 
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
-    /// Base of the records' 32-bit time offsets, which span 49 days.
+    /// Cluster time in ms from which the records' 32-bit time offsets (up to 49 days) are measured.
     from_ms: u64,
     records: VecDeque<Record>,
     refused: VecDeque<Refused>,
@@ -103,8 +102,8 @@ pub(super) struct Arrivals {
 }
 
 impl Arrivals {
-    /// Records a decided acquire, or merges it into the refused acquire that it retries. Returns
-    /// its sequence number.
+    /// Records an acquire and its outcome, and returns the record's sequence number. A retry
+    /// updates the record of the original, refused acquire.
     pub(super) fn add(&mut self, asked: AcquireParams, end: ArrivalEnd, lasted_ms: u64) -> u32 {
         let number = self
             .repeat(asked)

@@ -2,8 +2,8 @@
 
 /// Expected failover time on a local network, in ms.
 const EXPECTED_MS: u64 = 1_000;
-/// Longest leaderless period that counts as a failover, in ms. Longer ones are outages, or this
-/// node was disconnected, and must not influence the recommended lease.
+/// Longest leaderless period that counts as a failover, in ms. A longer period is an outage or a
+/// partition of this node, and must not influence the recommended lease.
 const FAILOVER_MS_MAX: u64 = 30_000;
 const DAY_MS: u64 = 86_400_000;
 
@@ -12,7 +12,7 @@ const DAY_MS: u64 = 86_400_000;
 pub(super) struct Failovers {
     /// Expected duration of a leader failover with the configured Raft timeouts, in ms.
     pub(super) expected_ms: u64,
-    /// Day number and longest failover, for even and odd days.
+    /// Day number and longest failover in ms, for the latest even day and the latest odd day.
     longest: [(u64, u64); 2],
 }
 

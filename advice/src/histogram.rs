@@ -1,6 +1,6 @@
 //! A latency histogram that takes at most 800 bytes.
 
-/// Each power of two has 8 buckets, so the relative error is at most 12.5 %.
+/// Number of histogram buckets per power of two. Limits the relative error to 12.5 %.
 const STEPS: u64 = 8;
 const STEPS_LOG2: u32 = STEPS.trailing_zeros();
 /// Enough buckets for durations up to 2^27 ms (37 h).
@@ -48,9 +48,9 @@ impl Histogram {
         self.counts().sum()
     }
 
-    /// Returns the `per_mille` quantile, rounded up to its bucket. `cut` contains right-censored
-    /// samples, whose true duration is longer than recorded. `None` if there are no samples, or too
-    /// many are censored.
+    /// Estimates the `per_mille` quantile in ms, rounded up to its bucket. `cut` contains the
+    /// censored samples: lower bounds, such as waits that timed out. Returns `None` if there are no
+    /// samples, or too many are censored.
     ///
     /// Kaplan and Meier, "Nonparametric estimation from incomplete observations", 1958.
     pub(super) fn quantile(&self, cut: &Self, per_mille: u64) -> Option<u64> {

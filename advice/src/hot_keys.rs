@@ -45,7 +45,7 @@ impl HotKeys {
         counter.count - counter.error
     }
 
-    /// Halves all counts, so that new locks can catch up.
+    /// Halves all use counts, so that recent use outweighs old use.
     pub(super) fn age(&mut self) {
         for counter in self.0.iter_mut().flatten() {
             counter.count /= 2;

@@ -15,7 +15,7 @@ use crate::period::{PERIOD_MS, Period};
 const OPEN_MAX: usize = 32;
 /// Maximum number of tracked expired grants, whose clients may still be working.
 const EXPIRED_MAX: usize = 8;
-/// A client that has not returned after this many lease lengths has probably failed.
+/// Number of lease lengths after which a silent holder is assumed to have crashed.
 const LATE_LEASES: u64 = 10;
 
 #[derive(Debug)]
@@ -25,14 +25,13 @@ struct Open {
     /// Time of the grant or of its last extension.
     renewed_ms: u64,
     is_extended: bool,
-    /// Sequence number in the recorded arrivals.
+    /// Sequence number of this grant's acquire in the lock's [`Arrivals`], if it was recorded.
     arrival: Option<u32>,
 }
 
 #[derive(Debug)]
 pub(super) struct LockRecord {
     pub(super) resource: Resource,
-    /// Parameters of the most recent acquire.
     pub(super) asked: AcquireParams,
     period: u64,
     current: Period,
@@ -70,7 +69,7 @@ impl LockRecord {
         counts.waited + counts.refused + counts.refused_at_once
     }
 
-    /// Returns the sum of the current and the previous period.
+    /// Returns the combined statistics of the current and the previous 15-minute period.
     pub(super) fn recent(&mut self, now_ms: u64) -> Period {
         self.turn(now_ms);
         self.count_busy(now_ms);
@@ -216,8 +215,8 @@ impl LockRecord {
         }
     }
 
-    /// Records an extend or a release that arrived after its lease expired. Attributes it to the
-    /// oldest recently expired grant: a wrong match does not change the total hold time.
+    /// Records an extend or release request that arrived after its lease expired. The request is
+    /// attributed to the oldest recently expired grant; a wrong match leaves total hold time equal.
     fn came_too_late(&mut self, now_ms: u64) {
         let lease_ms = u64::from(self.asked.lease_ms);
         while let Some(open) = self.expired.pop_front() {

@@ -16,21 +16,21 @@ use crate::summary::LockSummary;
 
 /// Maximum number of locks with statistics. The most frequently used locks are kept.
 pub const RECORDS_MAX: usize = 1_024;
-/// Maximum number of locks whose recent acquires are kept for replay. The most contended are
-/// chosen.
+/// Maximum number of locks whose recent acquires are kept for replay. Contended locks have
+/// priority.
 pub const ARRIVALS_OF_MAX: usize = 64;
-/// Number of uses between two searches for a record to evict.
+/// Minimum number of acquires between two searches for a lock whose statistics can be evicted.
 const SEARCH_EVERY: u32 = 64;
 
 #[derive(Debug, Clone, Copy)]
 struct Usage {
     lock: u64,
     identity: u64,
-    /// Use count, halved at the start of each period.
+    /// Number of acquires of the lock, halved every 15 minutes.
     uses: u32,
 }
 
-/// An identity hasher, for keys that are hashes already.
+/// A pass-through hasher, for map keys that are already hashes.
 #[derive(Default)]
 struct HashedAlready(u64);
 
@@ -59,7 +59,6 @@ pub struct LockStatistics {
     /// Index into `records`, by hash of the lock's name.
     slots: HashMap<u64, usize, BuildHasherDefault<HashedAlready>>,
     records: Vec<LockRecord>,
-    /// Usage of each record, indexed like `records`.
     uses: Vec<Usage>,
     /// The number of lock records of each identity, by the identity's hash.
     shares: BTreeMap<u64, usize>,
@@ -69,7 +68,7 @@ pub struct LockStatistics {
 }
 
 impl LockStatistics {
-    /// Creates empty statistics that start at cluster time `since_ms`.
+    /// Creates empty statistics that start at cluster time `since_ms`, in ms.
     pub fn new(since_ms: u64) -> Self {
         // Random, so that no client can make two names collide.
         let [a, b, c, d] = [0, 1, 2, 3].map(|part| RandomState::new().hash_one(part));
@@ -94,7 +93,7 @@ impl LockStatistics {
         now_ms.saturating_sub(self.since_ms.max(last_ms))
     }
 
-    /// Counts a lock event.
+    /// Adds a lock event to its lock's statistics. Events of rarely used locks may be ignored.
     pub fn note(&mut self, event: &LockEvent) {
         let hash = self.hasher.hash_one(&event.resource);
         let known = self.slots.get(&hash).copied();
@@ -168,8 +167,8 @@ impl LockStatistics {
         Some(slot)
     }
 
-    /// Returns the index of the record to evict for `new`. The identity with the most records loses
-    /// one, so a busy tenant cannot erase the statistics of the others.
+    /// Returns the index of the lock record to evict to make room for `new`. Prefers the tenant
+    /// with the most records, so that a busy tenant cannot erase other tenants' statistics.
     fn victim(&self, new: Usage) -> Option<usize> {
         let own = self.shares.get(&new.identity).copied().unwrap_or(0);
         let (largest, most) = self.shares.iter().max_by_key(|(_, share)| **share)?;
@@ -187,8 +186,8 @@ impl LockStatistics {
             .map(|(slot, _)| slot)
     }
 
-    /// Starts recording a lock's arrivals if there is capacity, or if a less contended lock can be
-    /// evicted.
+    /// Starts recording a lock's acquires for replay, if fewer than [`ARRIVALS_OF_MAX`] locks are
+    /// recorded or a less contended lock can be evicted.
     fn keep_arrivals(&mut self, slot: usize, now_ms: u64) {
         if self.records[slot].arrivals.is_some() {
             return;
@@ -214,7 +213,7 @@ impl LockStatistics {
         self.records[slot].arrivals = Some(Box::default());
     }
 
-    /// Returns the number of records. [`Self::summary`] reads them by index.
+    /// Returns the number of locks with statistics, at most [`RECORDS_MAX`].
     pub fn len(&self) -> usize {
         self.records.len()
     }
@@ -224,8 +223,8 @@ impl LockStatistics {
         self.records.is_empty()
     }
 
-    /// Returns the summary of the record at index `slot`, if its lock belongs to `identity` and
-    /// its key starts with `prefix`.
+    /// Returns the statistics of the lock at index `slot`, below [`Self::len`]. Returns `None`
+    /// unless the lock belongs to `identity` and its key starts with `prefix`.
     pub fn summary(
         &mut self,
         slot: usize,
@@ -241,7 +240,7 @@ impl LockStatistics {
             .then(|| LockSummary::new(record, now_ms, reach_ms, self.failovers.longest_ms(now_ms)))
     }
 
-    /// Returns the lease that [`advise`] recommends for a lock, in ms.
+    /// Returns the lease in ms that [`advise`] recommends for a lock; `None` if it advises none.
     pub fn better_lease_ms(&mut self, resource: &Resource, now_ms: u64) -> Option<u64> {
         let reach_ms = self.reach_ms(now_ms);
         let slot = *self.slots.get(&self.hasher.hash_one(resource))?;
@@ -257,8 +256,7 @@ impl LockStatistics {
         })
     }
 
-    /// Returns up to 4,096 recent acquires of a lock in arrival order. Empty if they are not
-    /// recorded.
+    /// Returns up to 4,096 recent acquires of a lock, oldest first; empty if none are recorded.
     pub fn arrivals(&self, resource: &Resource) -> Vec<Arrival> {
         let slot = self.slots.get(&self.hasher.hash_one(resource));
         let record = slot.map(|slot| &self.records[*slot]);

@@ -11,7 +11,7 @@ pub(super) struct Period {
     pub(super) holds: Histogram,
     /// Times from the first request to the grant; 0 for an immediate grant.
     pub(super) waits: Histogram,
-    /// Waits that finished without a grant.
+    /// Durations of the waits that ended without a grant, in ms.
     pub(super) cut_waits: Histogram,
     /// Intervals between a holder's consecutive requests: grant, extensions and release.
     pub(super) gaps: Histogram,
@@ -22,13 +22,13 @@ pub(super) struct Period {
 pub struct Counts {
     /// Number of grants.
     pub grants: u32,
-    /// Grants that had to wait.
+    /// Number of grants whose acquire had to wait in the queue.
     pub waited: u32,
     /// Acquires whose wait timed out.
     pub refused: u32,
     /// Non-waiting acquires that were refused.
     pub refused_at_once: u32,
-    /// Waits that were cancelled by a client disconnect or by someone else.
+    /// Waits that were cancelled by a client disconnect or by another request.
     pub gave_up: u32,
     /// Grants whose lease has expired.
     pub expired: u32,

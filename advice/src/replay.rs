@@ -16,8 +16,8 @@ use crate::arrivals::{Arrival, ArrivalEnd};
 
 /// Minimum number of acquires for a meaningful replay.
 pub const ARRIVALS_MIN: usize = 1_000;
-/// Index step for picking a recorded hold time for a client that never got the lock. A large prime,
-/// so that consecutive clients get unrelated samples.
+/// Step for sampling recorded acquires to fill in unobserved values, such as a refused client's
+/// hold time. A large prime, so that consecutive clients get unrelated samples.
 const STRIDE: usize = 7_919;
 /// Number of command outcomes that the simulated lock table retains. Large enough that debug builds
 /// skip the slow invariant check that they run on small tables.
@@ -32,8 +32,7 @@ pub struct Job {
     pub at_ms: u64,
     /// Time for which the client needs the lock, in ms.
     pub work_ms: u64,
-    /// Time after which the client disconnects, in ms, regardless of its maximum wait for the lock.
-    /// 0 if it does not wait.
+    /// Time in ms after which a waiting client disconnects; 0 if the client never waits.
     pub patience_ms: u64,
     /// True if the client keeps extending its lease while it works.
     pub extends: bool,
@@ -46,9 +45,9 @@ pub struct Job {
 /// Results of a replay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Replay {
-    /// Jobs that got the lock.
+    /// Number of simulated clients that were granted the lock.
     pub granted: u64,
-    /// Refusals, including those that were retried.
+    /// Number of refused acquires, including refusals that the client retried.
     pub refused: u64,
     /// Total attempts (tries and retries) charged to the quota.
     pub attempts: u64,
@@ -75,10 +74,10 @@ impl Replay {
 
 /// Converts recorded acquires to simulated requests, estimating values that were not observed.
 ///
-/// A client with an unknown hold time gets an unrelated client's hold time. (Using the previous
-/// holder's would bias the result: a long hold often causes the refusal.) A client that was never
-/// refused copies the retry behaviour of a refused one. A client that succeeded by retrying may
-/// retry up to twice as often as any client was seen to.
+/// An unknown hold time is sampled from an unrelated client, because the previous holder's time is
+/// biased: a long hold often causes the refusal. A client that was never refused copies the retry
+/// behaviour of a refused client. A client that succeeded by retrying may retry up to twice the
+/// highest observed retry count.
 pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
     let known_ms = |arrival: &Arrival| match arrival.end {
         ArrivalEnd::Released | ArrivalEnd::ReleasedOtherwise | ArrivalEnd::ReleasedLate => {
@@ -127,7 +126,7 @@ pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
     arrivals.iter().enumerate().map(job).collect()
 }
 
-/// Replays `jobs`, which must be sorted by time. `watch` receives each lock event.
+/// Simulates `jobs` (sorted by time) with the lease and wait of `asked`; reports events to `watch`.
 pub fn run(jobs: &[Job], asked: AcquireParams, watch: &mut dyn FnMut(&LockEvent)) -> Replay {
     let mut run = Run {
         table: LockTable::new(),
@@ -169,12 +168,11 @@ struct Run<'a> {
     log_index: u64,
     now_ms: u64,
     replay: Replay,
-    /// Due time, job index and action.
+    /// Pending simulated actions, earliest first: due time in ms, job index and action.
     timers: BinaryHeap<Reverse<(u64, usize, Step)>>,
     sequence: u64,
-    /// The job of each operation that waits.
+    /// The job index of each waiting acquire, by operation sequence number.
     waiting: HashMap<u64, usize>,
-    /// Number of retries so far, by job.
     repeated: Vec<u16>,
     asked: AcquireParams,
     jobs: &'a [Job],

@@ -19,10 +19,10 @@ pub use self::settings::{Cost, RetrySettings};
 
 /// Length of a counting period. Reports cover the current and the previous period.
 const PERIOD: Duration = Duration::from_hours(1);
-/// Maximum identities counted per period.
+/// Maximum number of tenant identities whose retry costs are counted in one hour.
 const IDENTITIES_MAX: usize = 1_024;
 
-/// A finished wait.
+/// An acquire that waited for a lock and was granted or timed out.
 pub struct Wait<'a> {
     /// Identity that owns the lock.
     pub identity: &'a IdentityId,
@@ -32,7 +32,7 @@ pub struct Wait<'a> {
     pub key_count: u32,
     /// Retry settings of the request.
     pub settings: RetrySettings,
-    /// Maximum wait that the settings allowed, in ms.
+    /// Maximum wait that the request's retry settings allowed, in ms.
     pub window_ms: u64,
     /// The wait time in ms; `None` if the wait timed out.
     pub waited_ms: Option<u64>,
@@ -49,12 +49,11 @@ pub struct RetryCosts(Mutex<Periods>);
 struct Periods {
     began: Instant,
     current: Costs,
-    /// Start and costs of the previous period.
     last: Option<(Instant, Costs)>,
 }
 
 impl RetryCosts {
-    /// Starts the first period at `now`.
+    /// Creates empty cost statistics whose first one-hour period starts at `now`.
     pub fn new(now: Instant) -> Self {
         Self(Mutex::new(Periods {
             began: now,
@@ -63,7 +62,7 @@ impl RetryCosts {
         }))
     }
 
-    /// Records a wait that finished at `now`.
+    /// Records a wait that finished at `now`. Counts at most 1,024 identities per hour.
     pub fn note(&self, wait: &Wait<'_>, now: Instant) {
         let (window_ms, attempts) = (wait.window_ms, wait.settings.attempts);
         let charged = |attempts| {
@@ -91,8 +90,8 @@ impl RetryCosts {
         known.add(wait.settings, cost);
     }
 
-    /// Returns the time span covered, and the costs of an identity's locks that start with
-    /// `prefix`.
+    /// Returns the time span covered (up to 2 hours) and the wait costs, by retry settings, of the
+    /// locks of `identity` whose keys start with `prefix`.
     pub fn of(
         &self,
         identity: &IdentityId,
@@ -123,7 +122,6 @@ impl RetryCosts {
 }
 
 impl Periods {
-    /// Starts a new period if the current one has elapsed.
     fn turn(&mut self, now: Instant) {
         let since = now.duration_since(self.began);
         if since < PERIOD {

@@ -30,13 +30,13 @@ impl SharedStatistics {
             u64::try_from(failover.as_millis()).unwrap_or(0);
     }
 
-    /// Records the duration of a failover. `now_ms` is cluster time.
+    /// Records the duration of a leader failover, unless it exceeds 30 s. `now_ms` is cluster time.
     pub fn note_failover(&self, lasted: Duration, now_ms: u64) {
         let lasted_ms = u64::try_from(lasted.as_millis()).unwrap_or(u64::MAX);
         self.statistics.lock().failovers.note(lasted_ms, now_ms);
     }
 
-    /// Counts the events of a batch of entries.
+    /// Adds lock events, each paired with its log index, to the statistics.
     // Not inlined, so that a profile shows what the statistics cost: docs/optimization.md.
     #[inline(never)]
     pub fn count(&self, events: &[(u64, LockEvent)]) {
@@ -60,8 +60,8 @@ impl SharedStatistics {
         (statistics.reach_ms(now_ms), statistics.len())
     }
 
-    /// See [`LockStatistics::summary`]. Reads one record per call, so that log application is not
-    /// blocked for long.
+    /// Returns the statistics of the lock at index `slot`, if it belongs to `identity` and its key
+    /// starts with `prefix`. Reads one lock per call, so that applying the log is not delayed.
     pub fn summary(
         &self,
         slot: usize,
@@ -73,12 +73,12 @@ impl SharedStatistics {
         statistics.summary(slot, identity, prefix, now_ms)
     }
 
-    /// Returns the recommended lease for a lock, in ms.
+    /// Returns the recommended lease for a lock, in ms; `None` if no change is advised.
     pub fn better_lease_ms(&self, resource: &Resource, now_ms: u64) -> Option<u64> {
         self.statistics.lock().better_lease_ms(resource, now_ms)
     }
 
-    /// Returns a lock's recent acquires in arrival order. Empty if they are not recorded.
+    /// Returns up to 4,096 recent acquires of a lock, oldest first; empty if none are recorded.
     pub fn arrivals(&self, resource: &Resource) -> Vec<Arrival> {
         self.statistics.lock().arrivals(resource)
     }

@@ -12,16 +12,16 @@ use crate::period::Counts;
 pub struct Times {
     /// Number of samples.
     pub count: u64,
-    /// The median.
+    /// The median, in ms.
     pub p50_ms: Option<u64>,
-    /// The 99th percentile.
+    /// The 99th percentile, in ms.
     pub p99_ms: Option<u64>,
-    /// The 99.9th percentile.
+    /// The 99.9th percentile, in ms.
     pub p999_ms: Option<u64>,
 }
 
 impl Times {
-    /// `cut` contains the right-censored samples.
+    /// Estimates percentiles from exact samples (`all`) and lower bounds (`cut`), such as timeouts.
     fn new(all: &Histogram, cut: &Histogram) -> Self {
         let quantile = |per_mille| all.quantile(cut, per_mille);
         Self {
@@ -75,7 +75,7 @@ impl LockSummary {
         }
     }
 
-    /// Returns the share of time that the lock was held, in percent.
+    /// Returns the percentage of time that the lock was held, from 0 to 100.
     pub fn busy_percent(&self) -> u64 {
         (u64::from(self.counts.busy_ms) * 100 / self.reach_ms.max(1)).min(100)
     }

@@ -55,8 +55,8 @@ impl Signal {
 
 /// Runs blocking work off the async runtime.
 pub trait BlockingExecutor: Send + Sync + 'static {
-    /// Calls `step` once after each notification, until it returns [`ControlFlow::Break`]. A step
-    /// does all the work that is pending.
+    /// Calls `step` after each notification of `signal`, until it returns [`ControlFlow::Break`].
+    /// Notifications coalesce, so each call must do all pending work.
     fn run_on_signal(
         &self,
         name: &'static str,
@@ -64,18 +64,17 @@ pub trait BlockingExecutor: Send + Sync + 'static {
         step: Box<dyn FnMut() -> ControlFlow<()> + Send>,
     );
 
-    /// Runs one job. `name` is the name of its thread, if it gets one.
+    /// Runs `job` in the background. `name` names the job's thread, if the executor uses threads.
     fn spawn(&self, name: &'static str, job: Box<dyn FnOnce() + Send>);
 
-    /// Runs a job for a destructor, which may run on any thread and cannot wait. The default runs
-    /// the job in place, which is right only if the disk is simulated.
+    /// Runs blocking clean-up work on behalf of a `Drop` implementation, which must not block. The
+    /// default runs the job inline, which is correct only with a simulated disk.
     fn clean_up(&self, job: Box<dyn FnOnce() + Send>) {
         job();
     }
 
-    /// Returns a throttle for a long background job to call between units of work. It sleeps to
-    /// leave CPU and disk to foreground work: on an idle machine the job takes `slowdown` times as
-    /// long.
+    /// Returns a function that a background job calls between units of work. The function sleeps,
+    /// so that the job uses about 1/`slowdown` of a CPU core. The default never sleeps.
     fn throttle(&self, _slowdown: u32) -> Box<dyn FnMut() + Send> {
         Box::new(|| {})
     }

@@ -40,37 +40,37 @@ fn config<const BYTES_MAX: usize>() -> bincode::config::Configuration<
     bincode::config::standard().with_limit::<BYTES_MAX>()
 }
 
-/// Appends the encoding of `value`, which must be valid in every cluster version, to `out`.
+/// Appends the encoding of `value` to `out`, tagged as readable by every cluster version.
 ///
 /// # Panics
-/// If the value cannot be encoded. All our types can, and are bounded far below the limit.
+/// If bincode cannot encode the value, which never happens for Evermind's stored types.
 pub fn encode_into<T: Serialize>(value: &T, out: &mut Vec<u8>) {
     encode_at(LEVEL_MIN, value, out);
 }
 
-/// Appends the encoding of `value`, which requires cluster version `level` or later, to `out`.
+/// Appends the encoding of `value` to `out`, tagged as requiring cluster version `level` or later.
 pub fn encode_at<T: Serialize>(level: u8, value: &T, out: &mut Vec<u8>) {
     out.push(level);
     bincode::serde::encode_into_std_write(value, out, config::<VALUE_BYTES_MAX>())
         .expect("stored types always encode with bincode");
 }
 
-/// Returns the encoding of `value`.
+/// Returns the encoding of `value`, tagged as readable by every cluster version.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     encode_into(value, &mut out);
     out
 }
 
-/// Decodes a value that takes up all of `bytes`.
+/// Decodes one value. Fails if `bytes` is malformed, needs a newer binary, or has trailing bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     // The decoder's limit also counts the in-memory size of list elements.
     decode_within::<T, { 2 * VALUE_BYTES_MAX }>(bytes)
 }
 
-/// Like [`decode`], but the value may take at most `BYTES_MAX` bytes of memory. The decoder
-/// allocates by the length prefix before it reads the contents, so untrusted input needs a low
-/// limit.
+/// Decodes one value, using at most `BYTES_MAX` bytes of memory. Use a low limit for untrusted
+/// input. Fails if `bytes` is malformed, exceeds the limit, needs a newer binary, or has trailing
+/// bytes.
 pub fn decode_within<T: DeserializeOwned, const BYTES_MAX: usize>(
     bytes: &[u8],
 ) -> Result<T, CodecError> {

@@ -25,7 +25,7 @@ pub use restored::{IN_PLACE_DIR, NO_DATA};
 const LOG_DIR: &str = "log";
 const SNAPSHOT_DIR: &str = "snapshot";
 const TABLE_DIR: &str = "table";
-/// The subdirectories that must exist. The table is not among them, because it can be rebuilt.
+/// The subdirectories that must exist. Excludes the checkpoint's, because it can be rebuilt.
 const REQUIRED_DIRS: [&str; 2] = [LOG_DIR, SNAPSHOT_DIR];
 
 /// The random id of a cluster, generated at bootstrap.
@@ -37,7 +37,7 @@ pub enum Enrolment {
     /// The node has no data, and may join or bootstrap a cluster.
     #[default]
     None,
-    /// The bootstrapping node has proposed this cluster, and may still abort.
+    /// This node or a peer has proposed to bootstrap this cluster id, and may still abort.
     Proposed(ClusterId),
     /// This node is bootstrapping the cluster, and resumes the bootstrap after a restart.
     Bootstrapping(ClusterId),
@@ -76,9 +76,10 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Opens the directory, or creates it on the first start, and durably increments the
-    /// incarnation. `node` is the configured node id, if any. `new_disk` is a random id for a new
-    /// directory, and `start` a random id for this start. Blocks.
+    /// Opens or creates the data directory, and durably increments its start count. `node` is the
+    /// configured node id, if any. `new_disk` is a random id for a new directory, and `start` a
+    /// random id for this start. Blocks. Fails on an I/O error, or if the directory belongs to
+    /// another node, is damaged or incomplete, needs a newer binary, or is being restored.
     pub fn open(
         disk: &dyn Disk,
         path: &Path,
@@ -132,7 +133,8 @@ impl DataDir {
         })
     }
 
-    /// Reads a directory's cluster id without opening it; `None` if it has no cluster. Blocks.
+    /// Reads a data directory's cluster id without changing anything; `None` if it has no cluster.
+    /// Blocks. Fails if the `node` file is unreadable or an in-place restore was interrupted.
     pub fn cluster_of(disk: &dyn Disk, path: &Path) -> Result<Option<ClusterId>, DataDirError> {
         let node_file = NodeFile::read(disk, path)?;
         if node_file.is_none() {
@@ -142,7 +144,7 @@ impl DataDir {
     }
 
     /// Durably records that the log was created, so that a missing log is later reported as data
-    /// loss. Idempotent. Blocks.
+    /// loss. Idempotent. Blocks. Fails on an I/O error.
     pub fn mark_initialized(&mut self, disk: &dyn Disk) -> Result<(), DataDirError> {
         self.update(
             disk,
@@ -153,7 +155,7 @@ impl DataDir {
         )
     }
 
-    /// Durably records the directory's cluster and node id. Blocks.
+    /// Durably records the directory's cluster and node id. Blocks. Fails on an I/O error.
     ///
     /// # Panics
     /// If the call would change the cluster or the node id once the cluster is confirmed.
@@ -167,7 +169,7 @@ impl DataDir {
         let settled = before.enrolment.settled();
         assert!(
             settled.is_none() || (settled, before.node) == (enrolment.settled(), node),
-            "a node never leaves its cluster"
+            "a node never leaves its cluster or changes its node id"
         );
         self.update(
             disk,
@@ -198,7 +200,7 @@ impl DataDir {
         self.node_file.incarnation
     }
 
-    /// Returns the cluster that the directory belongs to.
+    /// Returns the directory's cluster membership state.
     pub fn enrolment(&self) -> Enrolment {
         self.node_file.enrolment
     }
@@ -214,7 +216,7 @@ impl DataDir {
     }
 
     /// Returns the directory's id and start count, which peers use to detect a wiped or stale
-    /// directory. `last` is the newest entry in the log or a snapshot when it was opened.
+    /// directory. `last` is the newest entry in the log or a snapshot at startup.
     pub fn history(&self, last: Option<LogIdRecord>) -> DiskHistory {
         DiskHistory {
             disk: self.node_file.disk,
@@ -235,7 +237,6 @@ impl DataDir {
         Self::log_dir(&self.path)
     }
 
-    /// Returns the log directory inside the data directory `path`.
     pub(crate) fn log_dir(path: &Path) -> PathBuf {
         path.join(LOG_DIR)
     }
@@ -250,7 +251,6 @@ impl DataDir {
         Self::snapshot_dir(&self.path)
     }
 
-    /// Returns the snapshot directory inside the data directory `path`.
     pub(crate) fn snapshot_dir(path: &Path) -> PathBuf {
         path.join(SNAPSHOT_DIR)
     }

@@ -30,7 +30,7 @@ pub trait Disk: Send + Sync + 'static {
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Syncs a directory: makes all creates, renames and deletes in it durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Returns the id of the file system that contains the path. By default there is only one.
+    /// Returns the device id of the file system that contains `path`. The default returns 0.
     fn device(&self, _path: &Path) -> io::Result<u64> {
         Ok(0)
     }
@@ -46,9 +46,9 @@ pub trait DiskFile: Send + Sync + 'static {
     }
     /// Truncates the file, or extends it with zeros, to `len` bytes.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Reads at an offset. May return fewer bytes than requested, and 0 at the end.
+    /// Reads at a byte offset. Returns the number of bytes read: possibly short, 0 at end of file.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Writes at an offset. May write fewer bytes than requested.
+    /// Writes at a byte offset. Returns the number of bytes written, which may be fewer than given.
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize>;
     /// Calls fdatasync: makes all written data durable. After an error the state of unsynced writes
     /// is unknown, and the call must not be repeated: the kernel may report success for data that
@@ -56,7 +56,7 @@ pub trait DiskFile: Send + Sync + 'static {
     fn sync_data(&self) -> io::Result<()>;
 }
 
-/// Fills `buf`, or fails with `UnexpectedEof`.
+/// Fills `buf` from byte `offset`. Fails on an I/O error, or with `UnexpectedEof` at end of file.
 pub fn read_exact_at(file: &dyn DiskFile, mut buf: &mut [u8], mut offset: u64) -> io::Result<()> {
     while !buf.is_empty() {
         match file.read_at(buf, offset) {
@@ -72,7 +72,7 @@ pub fn read_exact_at(file: &dyn DiskFile, mut buf: &mut [u8], mut offset: u64) -
     Ok(())
 }
 
-/// Writes all of `buf`, continuing after short writes.
+/// Writes all of `buf` at byte `offset`, continuing after short writes. Fails on an I/O error.
 pub fn write_all_at(file: &dyn DiskFile, mut buf: &[u8], mut offset: u64) -> io::Result<()> {
     while !buf.is_empty() {
         match file.write_at(buf, offset) {

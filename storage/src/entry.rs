@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::codec::{self, CodecError};
 use crate::types::{Entry, LogId, Proposal, StoredMembership, Vote};
 
-/// Rejects `u64::MAX`: the log computes the next index by adding one.
+/// Deserializes a log index. Rejects `u64::MAX`, because the next index would overflow.
 fn index<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     match u64::deserialize(deserializer)? {
         u64::MAX => Err(D::Error::custom("log index out of range")),
@@ -51,7 +51,7 @@ pub struct VoteRecord {
     pub term: u64,
     /// The candidate voted for.
     pub node: u64,
-    /// True if a majority elected that candidate.
+    /// True if a majority elected the candidate that this vote is for.
     pub committed: bool,
 }
 
@@ -94,18 +94,18 @@ impl From<&Membership<u64, EmptyNode>> for MembershipRecord {
 }
 
 impl From<MembershipRecord> for Membership<u64, EmptyNode> {
-    /// Voters missing from `nodes` are added.
+    /// Converts to openraft's type, adding any voter that is missing from `nodes`.
     fn from(record: MembershipRecord) -> Self {
         Membership::new_with_defaults(record.configs, record.nodes)
     }
 }
 
-/// A membership and its log entry.
+/// A cluster membership and the log entry that established it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct StoredMembershipRecord {
-    /// The entry that established the membership; `None` before the first.
+    /// The log entry that established the membership; `None` if there has been no such entry.
     pub log_id: Option<LogIdRecord>,
-    /// The members as of that entry.
+    /// The voters and learners as of the entry `log_id`.
     pub membership: MembershipRecord,
 }
 
@@ -217,7 +217,7 @@ pub fn encode(entry: &Entry, out: &mut Vec<u8>) {
     );
 }
 
-/// Decodes an entry that takes up all of `bytes`.
+/// Decodes a log entry. Fails if `bytes` is malformed, needs a newer binary, or has trailing bytes.
 pub fn decode(bytes: &[u8]) -> Result<Entry, CodecError> {
     Ok(codec::decode::<EntryRecord>(bytes)?.into())
 }

@@ -25,7 +25,7 @@ pub const BOUNDS_US: [u64; 18] = [
     600_000_000,
 ];
 
-/// The last bucket counts the durations above the highest bound.
+/// Number of buckets: one per bound, plus one for durations above the highest bound.
 const BUCKETS: usize = BOUNDS_US.len() + 1;
 
 /// A latency histogram with the fixed buckets of [`BOUNDS_US`].

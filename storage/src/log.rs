@@ -57,13 +57,13 @@ pub use store::{LogRecovery, LogStore};
 /// Size limits of a log. Nodes use the [`Default`]; tests use smaller limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Bytes of each new segment: a multiple of 512, from 1024 to
+    /// Size of each new segment file in bytes: a multiple of 512, from 1024 to
     /// [`LogOptions::SEGMENT_BYTES_MAX`].
     pub segment_bytes: u64,
-    /// Maximum bytes of one frame: at least 512. A frame is also limited to fit a segment.
+    /// Maximum bytes of one frame (a batch of log records): at least 512, capped to fit a segment.
     pub frame_bytes_max: usize,
-    /// Maximum encoded bytes of the entries that stay decoded in memory. Entries that are not yet
-    /// on disk count, but are always kept.
+    /// Size limit of the in-memory entry cache, in encoded bytes. Entries that are not yet on disk
+    /// count towards the limit, but are never evicted.
     pub cache_bytes_max: usize,
 }
 
@@ -81,7 +81,7 @@ impl Default for LogOptions {
 impl LogOptions {
     /// Maximum bytes of a segment. Opening reads one whole segment into memory.
     pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
-    /// Encoded bytes in the write queue above which an append waits.
+    /// Size limit of the write queue, in encoded bytes. An append waits while the queue is full.
     pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 
     fn check(&self) {

@@ -66,7 +66,7 @@ pub struct OldState {
     pub table: Frozen,
 }
 
-/// The parameters of a restored cluster. Its random ids must never have been used before.
+/// The parameters of a restored cluster. Its random ids must be freshly generated.
 #[derive(Debug, Clone, Copy)]
 pub struct NewCluster {
     /// The random id of the new cluster.
@@ -138,8 +138,8 @@ pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError>
     })
 }
 
-/// Copies the checkpoint and returns the copy's path. The path does not exist if copying fails or
-/// the checkpoint crashed the node; the state is then rebuilt from the snapshot and the log.
+/// Copies the checkpoint into `scratch` and returns the copy's path. Leaves no copy if copying
+/// fails or the node crashed while opening the checkpoint; the state is then rebuilt without it.
 fn copy_checkpoint(table: &Path, scratch: &Path) -> PathBuf {
     fn copy(from: &Path, to: &Path) -> io::Result<()> {
         fs::create_dir(to)?;
@@ -184,8 +184,8 @@ fn records(
 /// Returns the id of the node.
 ///
 /// # Errors
-/// If the directory is not empty, or the file system refuses a write. Then the directory is
-/// unfinished, and both a node and another restore refuse it.
+/// If the directory is not empty, or on an I/O error. An I/O error can leave the directory marked
+/// as unfinished; it must then be emptied before a node or another restore can use it.
 pub async fn write(
     path: &Path,
     old: OldState,

@@ -17,7 +17,7 @@ pub struct Proposal {
     pub command: Arc<Command>,
 }
 
-/// Decodes without the intermediate box of serde's own implementation.
+/// Deserializes an `Arc<Command>` without the extra `Box` that serde's implementation allocates.
 fn shared<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Arc<Command>, D::Error> {
     Command::deserialize(from).map(Arc::new)
 }
@@ -72,7 +72,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
 pub type LogId = openraft::alias::LogIdOf<TypeConfig>;
 /// An entry of the log.
 pub type Entry = openraft::alias::EntryOf<TypeConfig>;
-/// A vote, or the leader that it elected.
+/// A Raft vote: the term, the candidate, and whether a majority has elected the candidate.
 pub type Vote = openraft::alias::VoteOf<TypeConfig>;
 /// The cluster's members and the entry that established them.
 pub type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;

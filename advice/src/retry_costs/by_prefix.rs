@@ -2,12 +2,13 @@
 
 use super::settings::{Cost, RetrySettings};
 
-/// Maximum rows per identity. Above this, the two most similar rows are merged.
+/// Maximum cost rows per identity. Above this, the two rows with the most similar keys are merged.
 const ROWS_MAX: usize = 32;
-/// Maximum distinct retry settings counted. Below `ROWS_MAX`, so two rows can always be merged.
+/// Maximum distinct retry settings per identity. Less than `ROWS_MAX`, so that a full table always
+/// has two rows with equal settings to merge.
 const SETTINGS_MAX: usize = 16;
 
-/// Waits with equal settings, for locks with a common key prefix.
+/// The total cost of the waits that share retry settings and a key prefix.
 struct Row {
     settings: RetrySettings,
     /// Length in bytes of the row's common key prefix, which is a prefix of `cost.key`.

@@ -45,7 +45,7 @@ pub struct Cost {
     pub attempts: u64,
     /// Attempts that would have been billed with [`RetrySettings::advised`].
     pub advised_attempts: u64,
-    /// Key of one of the locks, as an example.
+    /// An example key from the locks that these requests waited for.
     pub key: Key,
 }
 

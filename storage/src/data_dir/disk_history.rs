@@ -26,13 +26,13 @@ const FILE: SmallFile = SmallFile {
 pub struct DiskHistory {
     /// The random id of the directory.
     pub disk: u128,
-    /// The number of times the directory has been started, including this time.
+    /// The number of times a node has started on this directory, including the latest startup.
     pub incarnation: u64,
-    /// The random id of this start.
+    /// The random id generated at the node's latest startup.
     pub start: u128,
-    /// The random id of the previous start; 0 on the first start.
+    /// The random id generated at the node's previous startup; 0 on the first startup.
     pub previous_start: u128,
-    /// The newest entry that was in the log or a snapshot at this start.
+    /// The newest entry that was in the log or a snapshot at the node's latest startup.
     pub last: Option<LogIdRecord>,
 }
 
@@ -60,18 +60,19 @@ struct Known {
 pub struct PeerHistories(BTreeMap<NodeId, Known>);
 
 impl PeerHistories {
-    /// Loads the peers' disk histories from the data directory `dir`. Blocks.
+    /// Loads the peers' disk histories from the data directory `dir`; empty if none were saved.
+    /// Blocks. Fails if the file is unreadable, is damaged or needs a newer binary.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, DataDirError> {
         Ok(FILE.read(disk, dir)?.unwrap_or_default())
     }
 
-    /// Durably saves the peers' disk histories in the data directory `dir`. Blocks.
+    /// Durably saves the histories in the data directory `dir`. Blocks. Fails on an I/O error.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {
         FILE.write(disk, dir, self)
     }
 
-    /// Checks a peer's reported history against the record, and stores it. Returns `true` if the
-    /// record changed.
+    /// Checks the disk history that a peer reports against the stored history, and updates the
+    /// stored history. Returns `true` if it changed.
     ///
     /// # Errors
     /// If the peer's data directory was replaced or rolled back.
@@ -103,8 +104,8 @@ impl PeerHistories {
         Ok(true)
     }
 
-    /// Returns the random id of a peer's last recorded start, if `now` reports a restart on the
-    /// same data directory.
+    /// Returns the random id of a peer's last recorded startup, if the history `now` shows that the
+    /// peer has since restarted on the same data directory.
     pub fn earlier_start(&self, node: NodeId, now: &DiskHistory) -> Option<u128> {
         let known = self.0.get(&node)?;
         (known.disk == now.disk && known.start != now.start).then_some(known.start)
@@ -127,7 +128,7 @@ impl PeerHistories {
         self.0.len()
     }
 
-    /// Deletes the history of a removed node. Returns `true` if there was one.
+    /// Deletes the disk history of a removed node. Returns `true` if a history was stored.
     pub fn forget(&mut self, node: NodeId) -> bool {
         self.0.remove(&node).is_some()
     }

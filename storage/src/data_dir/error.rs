@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use evermind_lock::command::NodeId;
 use evermind_lock::level::LEVEL_MAX;
 
-/// The hint for a data directory that has lost data.
+/// The advice shown to the operator when a data directory has lost data.
 pub const REPLACE_OR_RESTORE: &str = "replace the node: create a token with `evermind cluster token`, then start the node with an \
     empty --data-dir, --join and --join-token-file; or restore the data directory exactly as it \
     was at its last shutdown, never from an older copy";
@@ -30,7 +30,7 @@ pub enum DataDirError {
         /// The id of the node that tried to open the data directory.
         wanted: NodeId,
     },
-    /// The node file cannot be read.
+    /// The data directory's `node` or `peers` file is corrupt.
     #[error("{path} is damaged: {why}")]
     Damaged {
         /// The file.
@@ -66,7 +66,7 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// A restore needs an empty directory.
+    /// The target directory of a restore is not empty.
     #[error("{path} is not empty")]
     NotEmpty {
         /// The directory.

@@ -10,7 +10,7 @@ use super::error::DataDirError;
 use super::{REQUIRED_DIRS, TABLE_DIR};
 use crate::disk::{Disk as _, RealDisk};
 
-/// Locked while a process uses the directory. Empty.
+/// Name of the empty file that a process locks while it uses the data directory.
 const LOCK_FILE: &str = "lock";
 
 /// An advisory lock on a data directory. Released on drop, or when the process exits.
@@ -47,11 +47,11 @@ impl DirLock {
         }
     }
 
-    /// Takes a shared lock, which keeps nodes out without writing to the directory. Returns `None`
-    /// if there is no lock file, in which case no process uses the directory.
+    /// Takes a shared lock on a data directory without writing to it, so that no node can start
+    /// there. Returns `None` if there is no lock file, and hence no process uses the directory.
     ///
     /// # Errors
-    /// If a node holds the lock.
+    /// If a running node holds the lock, or on an I/O error.
     pub fn take_for_reading(dir: &Path) -> Result<Option<Self>, DataDirError> {
         let path = dir.join(LOCK_FILE);
         let file = match File::open(&path) {
@@ -67,7 +67,7 @@ impl DirLock {
     }
 }
 
-/// Checks the subdirectories at startup: the node may first write to some of them hours later.
+/// Checks at startup that the subdirectories are writable, rather than failing hours later.
 fn check_writable(dir: &Path) -> Result<(), DataDirError> {
     let access = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
     for name in REQUIRED_DIRS.into_iter().chain([TABLE_DIR]) {

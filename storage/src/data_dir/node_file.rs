@@ -23,9 +23,9 @@ pub(super) struct NodeFile {
     /// The random id of the directory.
     pub(super) disk: u128,
     pub(super) incarnation: u64,
-    /// The random id of this start.
+    /// The random id generated at the node's latest startup.
     pub(super) start: u128,
-    /// The random id of the previous start; 0 on the first start.
+    /// The random id generated at the node's previous startup; 0 on the first startup.
     pub(super) previous_start: u128,
     /// True once the log has been created.
     pub(super) initialized: bool,
@@ -36,7 +36,6 @@ impl NodeFile {
         FILE.read(disk, dir)
     }
 
-    /// Replaces the file atomically and durably.
     pub(super) fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {
         FILE.write(disk, dir, self)
     }

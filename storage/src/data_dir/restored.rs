@@ -9,7 +9,7 @@ use super::node_file::NodeFile;
 use super::{ClusterId, DataDir, Enrolment, create, io_error};
 use crate::disk::Disk;
 
-/// Exists until the restore is complete.
+/// Name of the marker file that exists while a restore is in progress.
 const MARKER: &str = "restore-unfinished";
 /// Entries that an empty data directory may contain: the lock file, and `lost+found` from `mkfs`.
 pub const NO_DATA: [&str; 2] = ["lock", "lost+found"];
@@ -31,11 +31,11 @@ pub(super) fn is_unfinished(disk: &dyn Disk, path: &Path) -> Result<bool, DataDi
 }
 
 impl DataDir {
-    /// Creates the subdirectories for a restore. Until [`DataDir::finish_restore`], no node starts
-    /// in the directory. Blocks.
+    /// Prepares a data directory for a restore. No node can start in the directory until
+    /// [`DataDir::finish_restore`] is called. Blocks.
     ///
     /// # Errors
-    /// If the directory is not empty.
+    /// If the directory is not empty, or on an I/O error.
     pub fn begin_restore(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
         disk.create_dir_all(path).map_err(io_error(path))?;
         let names = disk.list(path).map_err(io_error(path))?;
@@ -51,8 +51,8 @@ impl DataDir {
         create(disk, path)
     }
 
-    /// Commits a restore by writing the node file. No node can start in the directory before this
-    /// call, and the directory is complete after it. Blocks.
+    /// Commits a restore by writing the `node` file, after which a node can start in the directory.
+    /// Blocks. Fails on an I/O error.
     pub fn finish_restore(
         disk: &dyn Disk,
         path: &Path,

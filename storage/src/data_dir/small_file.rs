@@ -10,13 +10,12 @@ use super::error::DataDirError;
 use crate::codec::{self, CodecError};
 use crate::disk::{Disk, read_exact_at, write_all_at};
 
-/// Maximum file size. The real files are far smaller.
+/// Maximum size of the `node` and `peers` files, in bytes. A larger file is reported as damaged.
 const BYTES_MAX: u64 = 64 << 10;
 
-/// The name and format of a small file.
 pub(super) struct SmallFile {
     pub(super) name: &'static str,
-    /// Distinguishes a damaged file from an unrelated one.
+    /// The magic number at the start of the file, which identifies the file's type.
     pub(super) magic: &'static [u8; 8],
 }
 

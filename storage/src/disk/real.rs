@@ -23,7 +23,7 @@ pub fn sync_times() -> &'static Histogram {
 pub struct RealDisk;
 
 impl RealDisk {
-    /// Opens a file read-only. Writes to it fail.
+    /// Opens a file read-only. Fails if the file is missing or unreadable.
     pub fn open_for_reading(path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         Ok(Arc::new(RealFile(File::open(path)?)))
     }

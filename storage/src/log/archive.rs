@@ -33,19 +33,19 @@ pub struct LogRange {
     /// The newest entry that compaction had already purged when the first of these segments was
     /// started.
     pub purged_before: Option<LogIdRecord>,
-    /// The last log entry at the time the first segment of this range was created. Entries up to it
-    /// are in earlier segments, which compaction normally deletes, so they were not read.
+    /// The last log entry written before the first segment that was read. This entry and all
+    /// earlier entries are in older segments.
     pub last_before: Option<LogIdRecord>,
     /// The newest entry that compaction had purged by the end of the last segment.
     pub purged: Option<LogIdRecord>,
     /// The newest entry in the segments, or else the newest purged entry.
     pub last: Option<LogIdRecord>,
-    /// The reason, if reading stopped early in the last segment at an incomplete or damaged frame.
+    /// The error, if reading stopped at an incomplete or damaged write in the last segment.
     pub stopped: Option<&'static str>,
 }
 
-/// Returns the paths of all segments in a directory, including renamed copies: every file whose
-/// name starts with a segment's name.
+/// Returns the paths of all log segment files in `dir`, including copies whose name has an extra
+/// suffix. Fails if the directory cannot be listed.
 pub fn segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, LogOpenError> {
     let names = disk.list(dir).map_err(DiskError::at("list", dir))?;
     let is_segment = |name: &String| number(name).is_some();
@@ -56,12 +56,12 @@ pub fn segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, LogOpenErro
         .collect())
 }
 
-/// Reads segments in numeric order and calls `observe` for each event. Of several copies of a
-/// segment, uses the copy with the most intact frames: opening a log rewrites its last segment.
+/// Reads log segment files in numeric order and calls `observe` for each event. If `paths` has
+/// several copies of a segment, reads the copy with the most intact data.
 ///
 /// # Errors
-/// If a segment is missing between two others, does not follow from the one before it, or cannot be
-/// read to its end although another one follows.
+/// On an I/O error, or if a segment is missing, does not continue the previous segment, or is
+/// damaged. A damaged tail of the last segment is reported in [`LogRange::stopped`] instead.
 pub fn read(
     disk: &dyn Disk,
     paths: &[PathBuf],
@@ -153,7 +153,7 @@ fn intact_end(bytes: &[u8]) -> usize {
     offset
 }
 
-/// Reads one segment. Returns where and why reading stopped early, if it did.
+/// Reads one segment. Returns the byte offset and the reason if an unreadable frame stopped it.
 fn read_one(
     path: &Path,
     bytes: &[u8],

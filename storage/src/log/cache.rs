@@ -17,13 +17,11 @@ impl Cache {
         self.entries.front().map(|(entry, _)| entry.log_id.index)
     }
 
-    /// Adds the next entry. `bytes` is its encoded length.
     pub(super) fn push(&mut self, entry: Entry, bytes: usize) {
         self.bytes += bytes;
         self.entries.push_back((entry, bytes));
     }
 
-    /// Removes the entries from `index` on.
     pub(super) fn cut(&mut self, index: u64) {
         while let Some((entry, bytes)) = self.entries.back()
             && entry.log_id.index >= index

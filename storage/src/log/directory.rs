@@ -37,7 +37,6 @@ pub(super) fn create(disk: &dyn Disk, dir: &Path) -> Result<(), LogOpenError> {
 }
 
 pub(super) struct Files {
-    /// The numbers of the segments, sorted.
     pub(super) segments: Vec<u64>,
     /// Temporary files left by a crash.
     leftovers: Vec<PathBuf>,

@@ -14,7 +14,7 @@ use crate::data_dir::REPLACE_OR_RESTORE;
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("cannot {action} {}: {error}", path.display())]
 pub struct DiskError {
-    /// The operation, as a verb.
+    /// The operation that failed, as a verb such as `open` or `sync`.
     pub action: &'static str,
     /// The file or directory on which the operation failed.
     pub path: PathBuf,
@@ -23,7 +23,7 @@ pub struct DiskError {
 }
 
 impl DiskError {
-    /// Returns a function for `map_err`.
+    /// Returns a `map_err` closure that adds the action and the path to an I/O error.
     pub(super) fn at(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |error| Self {
@@ -54,7 +54,7 @@ pub enum LogOpenError {
     /// A newer binary wrote an entry.
     #[error("{} was written by cluster version {level}, but this binary supports only versions up to {LEVEL_MAX}", path.display())]
     TooNew {
-        /// The file with the entry.
+        /// The segment file that contains the unsupported entry.
         path: PathBuf,
         /// The cluster version that the entry requires.
         level: u8,

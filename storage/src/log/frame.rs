@@ -25,12 +25,12 @@ const HEADER_BYTES: usize = 24;
 const FIRST_ROOM: usize = SECTOR_BYTES - HEADER_BYTES;
 const NEXT_ROOM: usize = SECTOR_BYTES - 1;
 
-/// Returns the byte that starts each sector of frame number `sequence`, except the first sector.
+/// Returns the marker byte that starts the second and later sectors of frame number `sequence`.
 pub(super) fn later_marker(sequence: u64) -> u8 {
     0xC0 | (sequence & 0x3F) as u8
 }
 
-/// Returns the bytes on disk for a payload of this length.
+/// Returns the size on disk, in bytes, of a frame with a payload of `payload_bytes`.
 pub(super) fn frame_bytes(payload_bytes: usize) -> usize {
     let later = payload_bytes.saturating_sub(FIRST_ROOM).div_ceil(NEXT_ROOM);
     (1 + later) * SECTOR_BYTES
@@ -71,7 +71,7 @@ pub(super) fn write(sequence: u64, payload: &[u8], out: &mut Vec<u8>) {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) payload_bytes: usize,
-    /// The position of the frame in the whole log. The first frame of a log has number 1.
+    /// The frame's sequence number, counted across all segments from 1.
     pub(super) sequence: u64,
     checksum: u32,
 }
@@ -91,7 +91,7 @@ fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("the slice has 4 bytes"))
 }
 
-/// Returns whether a sector was never written since it was zero-filled.
+/// Returns whether a sector is all zero, which means that no frame was written to it.
 pub(super) fn is_zero(sector: &[u8]) -> bool {
     static ZERO: [u8; SECTOR_BYTES] = [0; SECTOR_BYTES];
     sector == &ZERO[..sector.len()]

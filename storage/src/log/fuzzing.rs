@@ -3,7 +3,7 @@
 use super::frame;
 use super::record::{self, Record};
 
-/// Returns the number of readable records in a payload. Panics if one does not round-trip.
+/// Counts the decodable log records in `payload`. Panics if a record does not round-trip.
 pub fn records(payload: &[u8]) -> usize {
     let mut used = 0;
     let mut count = 0;
@@ -15,7 +15,7 @@ pub fn records(payload: &[u8]) -> usize {
         count += 1;
         let written = encode(&record);
         let mut again = record::records(&written);
-        let (same, length) = again.next().expect("one").expect("the record round-trips");
+        let (same, length) = again.next().expect("a record").expect("the record decodes");
         assert!(again.next().is_none());
         assert_eq!(length, written.len());
         assert_eq!(self::encode(&same), written, "{record:?}");

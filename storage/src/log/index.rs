@@ -5,14 +5,14 @@ use std::collections::VecDeque;
 /// The location of a frame that holds entries of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FrameRef {
-    /// The first entry of the frame that is still part of the log.
+    /// The index of the frame's first entry that has not been purged.
     pub(super) first: u64,
-    /// The last entry of the frame that is still part of the log.
+    /// The index of the frame's last entry that has not been truncated.
     pub(super) last: u64,
     pub(super) segment: u64,
     /// The position in the segment, in bytes.
     pub(super) offset: u64,
-    /// The length on disk.
+    /// The frame's size on disk, in bytes.
     pub(super) bytes: usize,
     /// The frame's sequence number, which reads verify.
     pub(super) sequence: u64,
@@ -20,12 +20,12 @@ pub(super) struct FrameRef {
     pub(super) position: u64,
 }
 
-/// The effect of a batch on the entries of the log.
+/// The range of log indexes that one write batch truncates, and the range that it appends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Effect {
-    /// If the batch truncates entries that earlier batches wrote, the first index that it removes.
+    /// The lowest log index that the batch truncates, if it truncates the log.
     pub(super) cut: Option<u64>,
-    /// The first and the last entry that the batch adds, after its own truncations and purges.
+    /// The first and last index that the batch appends, excluding entries that it also removes.
     pub(super) range: Option<(u64, u64)>,
 }
 
@@ -34,7 +34,6 @@ impl Effect {
         self.range = Some((self.range.map_or(index, |(first, _)| first), index));
     }
 
-    /// Truncates the log: removes the entries from `index` on.
     pub(super) fn cut(&mut self, index: u64) {
         self.cut = Some(self.cut.map_or(index, |cut| cut.min(index)));
         self.range = self
@@ -58,7 +57,7 @@ pub(super) struct FrameIndex {
 }
 
 impl FrameIndex {
-    /// Adds a frame that was written. Its entry range comes from `effect`.
+    /// Adds a written frame to the index, and applies the frame's truncation from `effect`.
     pub(super) fn add(&mut self, effect: &Effect, frame: FrameRef) {
         if let Some(cut) = effect.cut {
             // Frames that are cut in the middle keep their first entries.

@@ -40,7 +40,7 @@ pub(super) struct Batch {
     pub(super) effect: Effect,
 }
 
-/// The next segment, which is prepared in the background.
+/// The state of the next segment file, which is preallocated in the background.
 pub(super) enum Spare {
     None,
     Making,
@@ -80,7 +80,7 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    /// Returns the newest batch if a record of `bytes` fits into it, or else a new batch.
+    /// Returns the newest write batch if it has room for `bytes` more bytes, or else a new batch.
     fn batch(&mut self, bytes: usize) -> &mut Batch {
         let room = self.payload_bytes_max - record::SMALL_RECORD_BYTES_MAX;
         let full = |batch: &Batch| batch.payload.len() + bytes > room;
@@ -102,7 +102,7 @@ impl Memory {
         self.payload_bytes_max - record::SMALL_RECORD_BYTES_MAX
     }
 
-    /// Queues an entry and its encoded record. The caller has checked that its index is next.
+    /// Queues an entry and its encoding. The caller must check that the entry leaves no index gap.
     pub(super) fn append(&mut self, entry: Entry, bytes: &[u8]) {
         let id = LogIdRecord::from(entry.log_id);
         self.state.last = Some(id);
@@ -166,8 +166,8 @@ impl Memory {
         true
     }
 
-    /// Takes the next batch to write. Adds the newest commit point if that entry is in this batch
-    /// or already on disk: a commit point must never refer to an entry that is not on disk.
+    /// Dequeues the next batch to write, adding the latest commit index if the committed entry is
+    /// in this batch or already on disk. A stored commit index must never exceed the stored log.
     pub(super) fn take(&mut self) -> Option<Batch> {
         let mut batch = self.queue.pop_front()?;
         // The commit point was not known when the batch was created.
@@ -184,7 +184,7 @@ impl Memory {
         Some(batch)
     }
 
-    /// Records that a batch was written as `frame`. `payload_bytes` is its share of `queued_bytes`.
+    /// Records that a batch was written as `frame`, and frees its `payload_bytes` in the queue.
     pub(super) fn completed(&mut self, batch: &Batch, frame: FrameRef, payload_bytes: usize) {
         self.frames.add(&batch.effect, frame);
         self.synced = batch.after;
@@ -204,8 +204,8 @@ impl Memory {
         self.cache.shrink(self.cache_bytes_max, synced);
     }
 
-    /// Locates the entries of `[start, end)`, up to `bytes_max` bytes: first those to read from
-    /// disk, then those in the cache. Entries that the log does not have are left out.
+    /// Locates the entries of `[start, end)` on disk and in the cache, up to `bytes_max` bytes.
+    /// Ignores indexes outside the log.
     pub(super) fn find(&self, start: u64, end: u64, bytes_max: usize) -> EntryLocations {
         let start = start.max(self.state.first_index());
         let end = end.min(self.state.end_index());

@@ -22,7 +22,7 @@ use super::shared::SharedLog;
 use crate::disk;
 use crate::types::{Entry, TypeConfig, Vote};
 
-/// Maximum encoded bytes returned by one limited read, and by one step of a stream.
+/// Maximum encoded bytes of log entries in one size-limited read or one chunk of a stream.
 pub(super) const READ_BYTES_MAX: usize = 4 << 20;
 
 /// A read handle of the log. It stays usable after the [`super::LogStore`] is dropped.
@@ -57,7 +57,7 @@ impl LogReader {
         Ok(entries)
     }
 
-    /// Returns the vote on disk. `None` if there is none or a newer one is being written.
+    /// Returns the vote on disk; `None` if there is no vote or a newer vote is being written.
     fn synced_vote(&self) -> io::Result<Option<Vote>> {
         let memory = self.shared.live()?;
         let vote = memory
@@ -78,7 +78,7 @@ impl LogReader {
         Err(LeaderChanged::new(leader, vote).into())
     }
 
-    /// Returns a stream that reads entries in steps. `check` runs before and after each step.
+    /// Returns a stream that reads entries in chunks. `check` runs before and after each chunk.
     fn stream<E, F>(
         self,
         (start, end): (u64, u64),
@@ -190,7 +190,7 @@ fn damaged(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
 }
 
-/// Reads the entries of one frame that are still part of the log, as given by `at`.
+/// Reads the frame at `at`, and appends its entries to `entries` unless purged or truncated.
 fn read_frame(segment: &Segment, at: &FrameRef, entries: &mut Vec<Entry>) -> io::Result<()> {
     let mut bytes = vec![0; at.bytes];
     disk::read_exact_at(&*segment.file, &mut bytes, at.offset)?;

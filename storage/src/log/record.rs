@@ -14,11 +14,10 @@ const TRUNCATE: u8 = 3;
 const PURGE: u8 = 4;
 const COMMITTED: u8 = 5;
 const HEAD: u8 = 6;
-/// Bytes of the kind and the length.
+/// Size of a log record's prefix in bytes: 1 for the kind and 4 for the length.
 const PREFIX_BYTES: usize = 5;
 
-/// Maximum bytes of any record other than an entry or a segment's head: kind, length, version and a
-/// few integers.
+/// Maximum encoded size of a vote, truncate, purge or commit record, in bytes.
 pub(super) const SMALL_RECORD_BYTES_MAX: usize = 48;
 
 /// The state of the log apart from its entries.
@@ -34,8 +33,8 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Returns the index that the next entry must have. `None` if the log never had an entry: it
-    /// may then start anywhere.
+    /// Returns the index that the next entry must have. Returns `None` if the log never had an
+    /// entry, in which case any index is allowed.
     pub(super) fn next_index(&self) -> Option<u64> {
         self.last.map(|last| last.index + 1)
     }
@@ -80,7 +79,7 @@ pub(super) struct Head {
     pub(super) segment_bytes: u64,
     /// Total bytes of frames in all earlier segments.
     pub(super) position: u64,
-    /// The state at the start of this segment.
+    /// The log's vote, commit, purge and last-entry state at the start of this segment.
     pub(super) state: State,
 }
 

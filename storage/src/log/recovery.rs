@@ -31,10 +31,10 @@ pub(super) struct Recovered {
     pub(super) cache: Cache,
     pub(super) frames: FrameIndex,
     pub(super) segments: VecDeque<Segment>,
-    /// The position of the next frame in the last segment.
+    /// The byte offset in the last segment at which the next frame is written.
     pub(super) offset: u64,
     pub(super) sequence: u64,
-    /// The [`FrameRef::position`] of the next frame.
+    /// Total bytes of all frames written to the log so far.
     pub(super) position: u64,
     /// True if a torn, unacknowledged batch was dropped.
     pub(super) torn: bool,
@@ -43,11 +43,11 @@ pub(super) struct Recovered {
 /// A log that passed all checks. Its files are still unchanged.
 pub(super) struct SoundLog {
     log: Recovered,
-    /// The bytes of the last segment, zero after its last frame.
+    /// The contents of the last segment, zeroed after its last intact frame.
     bytes: Vec<u8>,
 }
 
-/// Reads and checks all segments. `numbers` lists their numbers, sorted and not empty.
+/// Reads and verifies the segments with the given `numbers`, which must be sorted and not empty.
 pub(super) fn read(
     disk: &dyn Disk,
     dir: &Path,
@@ -156,7 +156,7 @@ struct Scan {
 }
 
 impl Scan {
-    /// Reads one segment and returns the end of its frames.
+    /// Replays one segment and returns the byte offset after its last intact frame.
     fn segment(
         &mut self,
         path: &Path,
@@ -187,7 +187,8 @@ impl Scan {
         Ok(offset)
     }
 
-    /// Reads a segment's head. It is never torn, because it is synced before the file is renamed.
+    /// Verifies a segment's header record and returns the byte offset after it. The header is never
+    /// torn, because it is synced before the file gets its final name.
     fn head(
         &mut self,
         path: &Path,

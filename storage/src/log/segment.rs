@@ -10,13 +10,13 @@ use super::frame::{self, Header, HeaderSector, SECTOR_BYTES};
 use super::record::{self, Head};
 use crate::disk::{self, Disk, DiskFile};
 
-/// The suffix of unfinished files. Opening the log removes those that a crash left.
+/// The suffix of temporary files. Opening the log deletes any that a crash left behind.
 pub(super) const TEMPORARY: &str = ".tmp";
-/// The segment prepared in the background.
+/// Temporary file name of the next segment while it is preallocated in the background.
 pub(super) const SPARE: &str = "spare.tmp";
-/// A segment created when none was prepared.
+/// Temporary file name of a segment that is created on demand because none was preallocated.
 pub(super) const FRESH: &str = "fresh.tmp";
-/// The copy of the last segment that replaces it when the log is opened.
+/// Temporary file name used to rewrite the last segment when the log is opened.
 pub(super) const REWRITTEN: &str = "rewritten.tmp";
 
 const SUFFIX: &str = ".log";
@@ -79,8 +79,8 @@ pub(super) fn make_blank(
     Ok(Blank { path, file, bytes })
 }
 
-/// Turns a blank file into a segment. The head is synced before the rename, and the rename before
-/// this returns. So every file with a segment's name has a complete head.
+/// Turns a zero-filled file into a log segment: writes and syncs the header, then durably renames
+/// the file. So every file with a segment's name has a complete header.
 pub(super) fn install(
     disk: &dyn Disk,
     dir: &Path,
@@ -156,8 +156,8 @@ pub(super) fn frame_at(
     })
 }
 
-/// Handles an all-zero header sector: either the end of the log, or a frame whose header did not
-/// reach the disk. In the second case, only sectors with that frame's marker may follow.
+/// Classifies an all-zero sector where a frame header is expected. It is the end of the log if only
+/// zeros follow, a torn write if only sectors of that frame follow, and otherwise damage.
 fn headless(
     bytes: &[u8],
     offset: usize,

@@ -58,7 +58,7 @@ impl SharedLog {
         self.memory.lock()
     }
 
-    /// Locks the memory of a log that has not failed.
+    /// Locks the log's in-memory state. Fails if a disk error has stopped the log.
     pub(super) fn live(&self) -> Result<MutexGuard<'_, Memory>, LogFailure> {
         let memory = self.lock();
         match &memory.failure {
@@ -67,7 +67,7 @@ impl SharedLog {
         }
     }
 
-    /// Locks the memory of a log that still accepts records.
+    /// Locks the log's in-memory state for a write. Fails if the log has stopped or is closing.
     pub(super) fn writable(&self) -> Result<MutexGuard<'_, Memory>, LogFailure> {
         let memory = self.live()?;
         if memory.closing {
@@ -77,7 +77,7 @@ impl SharedLog {
         Ok(memory)
     }
 
-    /// Waits until `done` returns true. It is checked again whenever the queue becomes shorter.
+    /// Waits until `done` returns true, calling it again whenever the write queue shrinks.
     pub(super) async fn until(&self, done: impl Fn(&Memory) -> bool) {
         loop {
             // Register before the check, or a notification in between would be lost.
@@ -95,14 +95,13 @@ impl SharedLog {
         self.queued.notify_one();
     }
 
-    /// Stops accepting records. Queued ones are still written.
+    /// Stops accepting records. Records that are already queued are still written.
     pub(super) fn close(&self) {
         self.lock().closing = true;
         self.signal.notify();
     }
 
-    /// Stops the log permanently. Queued batches are never acknowledged. Keeps only the first
-    /// error.
+    /// Stops the log permanently and fails all queued writes. Only the first failure is kept.
     pub(super) fn fail(&self, failure: LogFailure) {
         let mut memory = self.lock();
         if memory.failure.is_some() {

@@ -26,7 +26,7 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 /// The state of a log when it was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogRecovery {
-    /// The newest entry, or the newest purged one if the log has no entry.
+    /// The newest log entry, or the newest purged entry if the log is empty.
     pub last: Option<LogId>,
     /// The newest purged entry.
     pub purged: Option<LogId>,
@@ -36,14 +36,14 @@ pub struct LogRecovery {
     pub voted: bool,
 }
 
-/// The Raft log of one node. Clones share the same log. After the last one is dropped, queued
-/// records are still written.
+/// The Raft log of one node. Clones share the same log. Queued records are still written after the
+/// last clone is dropped.
 #[derive(Clone)]
 pub struct LogStore {
     reader: LogReader,
     recovery: LogRecovery,
     handle: Arc<Handle>,
-    /// Records of the current append. They are encoded here, before the lock is taken.
+    /// A reusable buffer in which appended entries are encoded before the log's mutex is taken.
     records: Vec<u8>,
 }
 
@@ -56,11 +56,12 @@ impl Drop for Handle {
 }
 
 impl LogStore {
-    /// Opens the log in `dir`, or creates it. Blocks the thread. The caller must not open a
-    /// directory twice: [`DirLock`](crate::data_dir::DirLock) protects the whole data directory.
+    /// Opens or creates the log in `dir`. Blocks. The caller must hold the
+    /// [`DirLock`](crate::data_dir::DirLock). Fails on an I/O error, or if the log is damaged or
+    /// needs a newer binary.
     ///
     /// # Panics
-    /// If the options are invalid: see [`LogOptions`].
+    /// If the options are outside the bounds given in [`LogOptions`].
     pub fn open(
         dir: &Path,
         disk: Arc<dyn Disk>,
@@ -154,25 +155,25 @@ impl LogStore {
         self.recovery
     }
 
-    /// Returns the newest log entry that is synced to disk, or the newest purged one if there is
-    /// none. A checkpoint may cover later entries only if an installed snapshot contains them.
+    /// Returns the newest log entry that is synced to disk, or the newest purged entry if the log
+    /// is empty.
     pub fn last_synced(&self) -> Option<LogId> {
         *self.shared().last_synced.borrow()
     }
 
-    /// Watches [`LogStore::last_synced`].
+    /// Returns a channel that reports the newest log entry synced to disk.
     pub fn watch_synced(&self) -> watch::Receiver<Option<LogId>> {
         self.shared().last_synced.subscribe()
     }
 
-    /// Returns the bytes on disk of all frames with entries above `index`.
+    /// Returns the bytes on disk of the log entries after `index`, counted in whole write batches.
     pub fn bytes_since(&self, index: u64) -> u64 {
         let memory = self.shared().lock();
         let from = memory.frames.position_after(index);
         from.map_or(0, |from| memory.position - from)
     }
 
-    /// Returns the bytes on disk of all segments, including the prepared one.
+    /// Returns the total size of the segment files in bytes, including the preallocated segment.
     pub fn bytes_on_disk(&self) -> u64 {
         let memory = self.shared().lock();
         let spare = match &memory.spare {
@@ -190,13 +191,13 @@ impl LogStore {
         (memory.queued_bytes > 0 || !memory.queue.is_empty()).then_some(memory.position)
     }
 
-    /// Waits until a write is queued, or returns at once if one was queued since the last call.
+    /// Waits until a write is queued; returns at once if a write was queued since the last call.
     /// Supports one caller at a time.
     pub async fn write_queued(&self) {
         self.shared().queued.notified().await;
     }
 
-    /// Waits for the error that stops this log. The node must then stop.
+    /// Waits until a disk error stops the log, and returns the error. The node must then exit.
     pub async fn failed(&self) -> LogFailure {
         let mut failed = self.shared().failed.subscribe();
         let failure = failed.wait_for(Option::is_some).await;

@@ -18,10 +18,10 @@ use crate::types::LogId;
 pub(super) struct LogWriter {
     pub(super) shared: Arc<SharedLog>,
     pub(super) segment: Segment,
-    /// The position of the next frame in the segment.
+    /// The byte offset in the current segment at which the next frame is written.
     pub(super) offset: u64,
     pub(super) sequence: u64,
-    /// The [`FrameRef::position`] of the next frame.
+    /// Total bytes of all frames written to the log so far.
     pub(super) position: u64,
     /// The state of the log on disk.
     pub(super) state: State,
@@ -111,7 +111,7 @@ impl LogWriter {
         synced.map_err(DiskError::at("sync", &self.segment.path))
     }
 
-    /// Starts the next segment: the prepared one, or a new one if it is not ready.
+    /// Switches to the next segment file, creating it if the preallocated file is not ready.
     fn roll_over(&mut self) -> Result<(), DiskError> {
         let shared = &self.shared;
         let spare = {

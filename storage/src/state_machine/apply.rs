@@ -37,12 +37,12 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
-    /// Returns a handle for reads.
+    /// Returns a handle for reading the lock table.
     pub fn handle(&self) -> StateMachineHandle {
         StateMachineHandle(Arc::clone(&self.table))
     }
 
-    /// Returns the snapshots of this node.
+    /// Returns this node's snapshot store.
     pub fn snapshots(&self) -> Arc<SnapshotStore> {
         Arc::clone(&self.snapshots)
     }

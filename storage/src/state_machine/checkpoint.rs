@@ -15,8 +15,8 @@ pub use task::CheckpointTask;
 /// The key of [`CheckpointMeta`]. Record keys start with a version byte, which is never zero.
 const META_KEY: &[u8] = b"\0checkpoint";
 
-/// Holds the previous [`CheckpointMeta`] while a large checkpoint is being written. An unfinished
-/// checkpoint cannot be loaded, but it still proves how far the log once was on disk.
+/// The key that stores the previous [`CheckpointMeta`] while a large checkpoint is being written.
+/// After a crash, startup uses it to check that the log has not lost synced entries.
 const UNFINISHED_KEY: &[u8] = b"\0unfinished";
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

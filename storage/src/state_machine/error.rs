@@ -10,7 +10,7 @@ use crate::types::LogId;
 /// An error from restoring the state machine from disk. The node must not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StateOpenError {
-    /// The log ends before a checkpoint or snapshot that was made from it: synced entries are lost.
+    /// A checkpoint or snapshot covers entries beyond the log's end, so synced entries were lost.
     #[error(
         "{path} covers the log up to {covered}, but the log ends at {}: entries that were on disk have vanished",
         or_beginning(.log_last.as_ref())
@@ -36,7 +36,7 @@ pub enum StateOpenError {
         /// The newest entry that any checkpoint or snapshot covers.
         state: Option<LogId>,
     },
-    /// An intact snapshot does not contain a valid table.
+    /// A snapshot has valid checksums, but its records do not form a valid lock table.
     #[error("{path} cannot be used")]
     Snapshot {
         /// The snapshot.

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::entry::{LogIdRecord, StoredMembershipRecord};
 use crate::types::{LogId, SnapshotMeta, StoredMembership};
 
-/// The log position that a stored state covers. Its encoding is part of the disk and peer formats.
+/// The last applied entry, membership and cluster time of a checkpoint or snapshot. Its encoding is
+/// part of the disk and peer formats.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateMeta {
     /// The newest applied entry; `None` for an empty table.
@@ -27,7 +28,7 @@ impl StateMeta {
         self.membership.clone().into()
     }
 
-    /// Converts to openraft's type.
+    /// Returns the last applied entry and the membership as openraft's snapshot metadata.
     pub fn snapshot_meta(&self) -> SnapshotMeta {
         SnapshotMeta {
             last_log_id: self.last_applied(),

@@ -9,8 +9,8 @@ use crate::types::LogId;
 /// A command that was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// The index of the command's log entry. For a deduplicated retry, `decision` has the lower
-    /// index of the first attempt.
+    /// The index of the command's log entry. For a deduplicated retry, `decision` instead carries
+    /// the log index of the original command.
     pub log_index: u64,
     /// The operation's id, if it has one.
     pub operation: Option<OpId>,
@@ -34,8 +34,8 @@ pub struct Progress {
     pub member_changes: u64,
 }
 
-/// Receives everything that is applied, in log order. Calls come one at a time and without the
-/// table's lock. They must not block.
+/// Receives the results of applied log entries, in log order. Methods are called one at a time,
+/// without holding the lock table's mutex, and must not block.
 pub trait Observer: Send + Sync + 'static {
     /// Called after a batch of entries was applied. Each event comes with the index of its entry.
     /// After a restart, replayed entries are reported again.
@@ -47,7 +47,7 @@ pub trait Observer: Send + Sync + 'static {
         events.clear();
     }
 
-    /// Called after a snapshot replaced the table. The entries in between are not reported.
+    /// Called after a snapshot replaced the lock table. The skipped entries are not reported.
     fn replaced(&self, progress: Progress);
 }
 

@@ -15,13 +15,12 @@ use super::snapshot::{SnapshotOrigin, SnapshotStore, SnapshotsOnDisk};
 use crate::types::{LogId, StoredMembership};
 
 impl StateMachine {
-    /// Restores the newest state on disk: the checkpoint or the snapshot. openraft then applies the
-    /// rest of the log. Blocks.
+    /// Loads the lock table from the checkpoint or the snapshot, whichever is newer. openraft then
+    /// applies the rest of the log. Blocks.
     ///
     /// # Errors
-    /// If a checkpoint or snapshot proves that the log has lost synced entries, or if the state
-    /// does not reach the beginning of the log. An unreadable checkpoint is no error: it is
-    /// replaced, with a warning.
+    /// On an I/O error, if the checkpoint is in use or the snapshot is invalid, or if log entries
+    /// are missing. An unreadable checkpoint is only replaced, with a warning.
     pub fn open(
         options: StateMachineOptions,
     ) -> Result<(StateMachine, Checkpointer), StateOpenError> {

@@ -15,7 +15,7 @@ use crate::types::LogId;
 /// The range of the log on disk at startup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogExtent {
-    /// The newest entry, or the newest purged one if the log has no entry.
+    /// The newest log entry, or the newest purged entry if the log is empty.
     pub last: Option<LogId>,
     /// The newest purged entry.
     pub purged: Option<LogId>,
@@ -25,7 +25,7 @@ pub struct LogExtent {
 pub struct StateMachineOptions {
     /// The disk that stores the snapshots.
     pub disk: Arc<dyn Disk>,
-    /// Runs snapshot work.
+    /// The executor that builds, reads and installs snapshots.
     pub executor: Arc<dyn BlockingExecutor>,
     /// The storage engine of the checkpoint.
     pub tables: Arc<dyn TableEngine>,
@@ -37,7 +37,7 @@ pub struct StateMachineOptions {
     pub log: LogExtent,
     /// The newest entry that the log has on disk.
     pub synced: watch::Receiver<Option<LogId>>,
-    /// Notified of everything that is applied.
+    /// The observer that receives the results of applied log entries.
     pub observer: Arc<dyn Observer>,
     /// The maximum number of expired leases and queued acquires removed while applying one log
     /// entry. Must be equal on all nodes of a cluster.

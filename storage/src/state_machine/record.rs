@@ -62,7 +62,7 @@ impl Digest {
 /// Hashes the value, seeded with the key's hash, so that the key/value boundary affects the result.
 fn hash(key: &[u8], value: &[u8]) -> u128 {
     let key = XxHash3_128::oneshot(key);
-    #[expect(clippy::cast_possible_truncation, reason = "both halves are used")]
+    #[expect(clippy::cast_possible_truncation, reason = "XORs both 64-bit halves")]
     let seed = (key as u64) ^ ((key >> 64) as u64);
     XxHash3_128::oneshot_with_seed(seed, value)
 }

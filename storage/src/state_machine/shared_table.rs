@@ -15,8 +15,8 @@ pub(super) struct TableState {
     pub(super) table: LockTable,
     pub(super) last_applied: Option<LogId>,
     pub(super) membership: StoredMembership,
-    /// Incremented when the table is replaced: changes recorded before do not apply to the new
-    /// table.
+    /// The number of times a snapshot has replaced the lock table. A change forces a full
+    /// checkpoint.
     pub(super) generation: u64,
 }
 
@@ -87,7 +87,7 @@ impl SharedTable {
         self.read().progress()
     }
 
-    /// Freezes the current state. The cost is one pointer copy per shard of the table.
+    /// Returns an immutable view of the lock table, at the cost of one pointer copy per shard.
     pub(super) fn freeze(&self) -> FrozenState {
         let state = self.read();
         FrozenState {
@@ -102,7 +102,7 @@ impl SharedTable {
         (state.generation, state.last_applied)
     }
 
-    /// Freezes the current state and takes the changes since the last call.
+    /// Returns an immutable view of the lock table, and the keys changed since the last call.
     pub(super) fn changed(&self) -> Changed {
         // Under one lock: the changes must lead to exactly this state.
         let mut state = self.write();
@@ -149,13 +149,13 @@ impl SharedTable {
     }
 }
 
-/// Reads the applied state. Cheap to clone.
+/// A handle for reading the lock table and its apply progress. Cheap to clone.
 #[derive(Clone)]
 pub struct StateMachineHandle(pub(super) Arc<SharedTable>);
 
 impl StateMachineHandle {
-    /// Calls `read` with the table. This blocks applies, so `read` must not block or call this
-    /// method again.
+    /// Calls `read` with the lock table. No log entry is applied meanwhile, so `read` must not
+    /// block or call this method again.
     pub fn read<T>(&self, read: impl FnOnce(&LockTable) -> T) -> T {
         read(&self.0.read().table)
     }

@@ -10,10 +10,10 @@ pub use sled::SledTables;
 /// An error from the checkpoint's storage engine.
 #[derive(Debug, thiserror::Error)]
 pub enum TableError {
-    /// Another process has the table open. The table itself is intact.
+    /// Another process has the checkpoint open. The checkpoint itself is intact.
     #[error("the lock table's checkpoint is in use")]
     InUse,
-    /// The table cannot be read or written.
+    /// The checkpoint cannot be read or written.
     #[error("the lock table's checkpoint: {0}")]
     Failed(Box<dyn std::error::Error + Send + Sync>),
 }
@@ -33,12 +33,12 @@ pub struct WriteBatch {
 }
 
 impl WriteBatch {
-    /// Adds a value to put.
+    /// Adds a write of `value` under `key` to the batch.
     pub fn put(&mut self, key: Vec<u8>, value: Vec<u8>) {
         self.changes.push((key, Some(value)));
     }
 
-    /// Adds a key to delete.
+    /// Adds a deletion of `key` to the batch.
     pub fn delete(&mut self, key: Vec<u8>) {
         self.changes.push((key, None));
     }
@@ -46,17 +46,17 @@ impl WriteBatch {
 
 /// A storage engine for checkpoints.
 pub trait TableEngine: Send + Sync + 'static {
-    /// Opens the table in a directory, or creates an empty one. May panic on a damaged directory:
-    /// the caller leaves a marker file first, and the next start sets the directory aside unopened.
+    /// Opens or creates the checkpoint database in `dir`. Fails if it is in use or unreadable. May
+    /// panic on a damaged directory; the next startup then discards that directory.
     fn open(&self, dir: &Path) -> Result<Box<dyn TableStore>, TableError>;
 
-    /// Moves a directory aside and returns its new path, or `None` if it did not exist. The last
-    /// few are kept for inspection.
+    /// Renames a damaged checkpoint directory, to keep it for inspection. Returns the new path, or
+    /// `None` if the directory did not exist. Fails on an I/O error.
     fn set_aside(&self, dir: &Path) -> io::Result<Option<PathBuf>>;
 }
 
-/// A map from bytes to bytes. All methods block. Durability is not required: after a power cut the
-/// contents may be older, or damaged, which a digest detects.
+/// The key-value store of a checkpoint. All methods block, and fail on a storage engine error.
+/// Durability is not required: the checkpoint's digest detects damage after a power cut.
 pub trait TableStore: Send {
     /// Returns the value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TableError>;
@@ -64,11 +64,11 @@ pub trait TableStore: Send {
     /// Returns all keys and values in key order.
     fn scan(&self) -> Scan<'_>;
 
-    /// Applies a batch atomically. It should be small: an engine may keep all replaced values in
-    /// memory until the end.
+    /// Applies a batch atomically. Keep batches small: an engine may hold all replaced values in
+    /// memory until the batch completes.
     fn apply(&mut self, batch: WriteBatch) -> Result<(), TableError>;
 
-    /// Puts one value, or deletes the key if it is `None`.
+    /// Stores `value` under `key`, or deletes the key if `value` is `None`.
     fn set(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) -> Result<(), TableError>;
 
     /// Deletes all keys. Not atomic.

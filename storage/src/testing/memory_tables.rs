@@ -11,7 +11,7 @@ use crate::state_machine::{Scan, TableEngine, TableError, TableStore, WriteBatch
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Tables by directory. Clones share them: keep one across restarts of the simulated nodes.
+/// In-memory checkpoint stores, by directory. Clones share them across simulated restarts.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryTables(Arc<Mutex<BTreeMap<PathBuf, Map>>>);
 
@@ -32,8 +32,8 @@ impl MemoryTables {
         map.into_iter().collect()
     }
 
-    /// Replaces the records of a table. After a power cut a table may be as it was at any earlier
-    /// [`save`](Self::save), or empty.
+    /// Replaces the records of the checkpoint in `dir`. To simulate a power cut, pass the result of
+    /// an earlier [`save`](Self::save), or an empty list.
     pub fn restore(&self, dir: &Path, saved: Vec<(Vec<u8>, Vec<u8>)>) {
         self.lock().insert(dir.into(), saved.into_iter().collect());
     }

@@ -38,13 +38,13 @@ pub enum Op {
     SyncData,
 }
 
-/// A fault at one call.
+/// A fault that [`SimDisk`] injects into one disk call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// EIO. A write may be partly done. After a failed sync some sectors are on disk; the others
-    /// read back as if they were, but are lost at a power cut.
+    /// An I/O error (`EIO`). A write may be partly done. After a failed sync, all sectors still
+    /// read back, but some are lost at a power cut.
     Io,
-    /// ENOSPC, at this call and at all later ones that need space.
+    /// A full disk (`ENOSPC`), for this call and every later call that needs space.
     Full,
     /// A short read or write: it transfers only part of the data. No effect on other calls.
     Short,
@@ -65,7 +65,7 @@ pub struct Call {
 
 type Hook = Arc<dyn Fn(&Call) + Send + Sync>;
 
-/// The disk. Clones share their contents.
+/// An in-memory disk with fault injection and simulated power cuts. Clones share their contents.
 #[derive(Clone)]
 pub struct SimDisk {
     world: Arc<Mutex<World>>,
@@ -103,7 +103,7 @@ impl SimDisk {
         self.world.lock()
     }
 
-    /// Returns the number of calls so far.
+    /// Returns the number of disk calls so far.
     pub fn calls(&self) -> u64 {
         self.lock().calls
     }
@@ -131,13 +131,13 @@ impl SimDisk {
         self.lock().faults_hit
     }
 
-    /// Injects a fault at the call with this number.
+    /// Schedules `fault` for the disk call with sequence number `call`, counted from 0.
     pub fn fail_at(&self, call: u64, fault: Fault) {
         self.lock().faults.insert(call, fault);
     }
 
-    /// From now on file syncs report success without doing anything: the negative control for tests
-    /// that look for lost writes.
+    /// Makes all later file syncs report success without persisting anything, to verify that a test
+    /// detects lost writes.
     pub fn lie_about_syncs(&self) {
         self.lock().lies = true;
     }
@@ -207,8 +207,8 @@ impl SimDisk {
         };
     }
 
-    /// Numbers a call, runs the hook and applies the fault. A write, read or sync that fails partly
-    /// is left to its caller.
+    /// Counts a disk call, runs the hook and injects any scheduled fault. Returns the fault if the
+    /// caller must simulate a partial read, write or sync.
     fn call(&self, op: Op, path: &Path) -> io::Result<(MutexGuard<'_, World>, Option<Fault>)> {
         let mut world = self.lock();
         let call = Call {
@@ -341,7 +341,6 @@ struct SimFile {
 }
 
 impl SimFile {
-    /// Calls the disk with the file's current path.
     fn call(&self, op: Op) -> io::Result<(MutexGuard<'_, World>, Option<Fault>)> {
         let path = self.disk.lock().paths.get(&self.id).cloned();
         self.disk.call(op, &path.unwrap_or_default())

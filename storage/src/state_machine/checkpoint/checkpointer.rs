@@ -13,9 +13,8 @@ use crate::state_machine::shared_table::{Changed, FrozenState, SharedTable};
 use crate::state_machine::table::{TableError, TableStore, WriteBatch};
 use crate::types::LogId;
 
-/// Maximum changes written as one atomic batch: the engine keeps all replaced values in memory
-/// until its end. More changes are written one by one, while the checkpoint is marked as
-/// unfinished.
+/// Maximum changes written as one atomic batch, because sled keeps a batch's replaced values in
+/// memory. A larger checkpoint is marked as unfinished and written one change at a time.
 const BATCH_CHANGES_MAX: usize = 1024;
 
 /// The result of [`Checkpointer::step`].
@@ -23,7 +22,7 @@ const BATCH_CHANGES_MAX: usize = 1024;
 pub enum CheckpointStep {
     /// Nothing was applied since the last checkpoint.
     Unchanged,
-    /// The log has not synced all applied entries yet. The next step writes the checkpoint.
+    /// The checkpoint is postponed, because the log has not yet synced all applied entries.
     Waiting,
     /// A checkpoint was written.
     Written {
@@ -42,8 +41,8 @@ struct Pending {
 }
 
 enum Contents {
-    /// Encoded keys with their records, or `None` for deleted ones. Encoded at once, because a
-    /// frozen view must be short-lived: the table copies every shard that it changes meanwhile.
+    /// The changed records, encoded; `None` for a deleted key. Encoded eagerly, because holding a
+    /// copy-on-write view of the lock table makes writes to the table more expensive.
     Changes(Vec<(Vec<u8>, Option<Vec<u8>>)>),
     /// All records. Used only when the store does not match the table and must be rewritten.
     Whole(Box<Frozen>),
@@ -60,9 +59,9 @@ pub struct Checkpointer {
     digest: Digest,
     written: Option<LogId>,
     generation: u64,
-    /// The store does not match the table: the next checkpoint writes all records.
+    /// True if the stored records are out of sync, so the next checkpoint must write all records.
     rewrite: bool,
-    /// The store contains [`UNFINISHED_KEY`].
+    /// True if the stored checkpoint is marked as unfinished with [`UNFINISHED_KEY`].
     unfinished: bool,
     waiting: Option<Pending>,
 }
@@ -88,8 +87,8 @@ impl Checkpointer {
         }
     }
 
-    /// Writes a checkpoint if anything changed. Blocks on files, but locks the table only to freeze
-    /// it. After an error the next step writes the whole table.
+    /// Writes a checkpoint if the lock table has changed. Blocks, but locks the table only briefly.
+    /// Fails on a storage engine error; the next call then rewrites the whole checkpoint.
     pub fn step(&mut self) -> Result<CheckpointStep, TableError> {
         // 1. Take the changes, unless the previous step's changes are still waiting for the log.
         let (generation, applied) = self.shared.position();

@@ -23,13 +23,13 @@ pub(in crate::state_machine) struct RestoredTable {
     pub(in crate::state_machine) digest: Digest,
 }
 
-/// The opened store of the checkpoint and its contents.
+/// The opened checkpoint database and the lock table loaded from it.
 pub(in crate::state_machine) struct CheckpointOnDisk {
     pub(in crate::state_machine) store: Box<dyn TableStore>,
     /// `None` if the checkpoint is empty or unfinished.
     pub(in crate::state_machine) table: Option<RestoredTable>,
-    /// The newest entry that the log had on disk when the last checkpoint began, even if it was
-    /// never finished.
+    /// The newest entry covered by the last completed checkpoint, known even if a later checkpoint
+    /// is unfinished. The log or an installed snapshot must reach this entry.
     pub(in crate::state_machine) covered: Option<LogId>,
 }
 
@@ -153,8 +153,8 @@ impl Iterator for CheckpointRecords<'_> {
     }
 }
 
-/// A file next to the checkpoint's directory that exists while the checkpoint is being opened. If
-/// it exists at startup, the previous start died there.
+/// A marker file that exists while the checkpoint is being opened. Finding it at startup means that
+/// the previous process crashed while opening the checkpoint.
 struct OpeningMarker<'a> {
     disk: &'a dyn Disk,
     path: PathBuf,

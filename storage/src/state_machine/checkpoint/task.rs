@@ -32,7 +32,7 @@ struct Control {
 }
 
 impl CheckpointTask {
-    /// Starts the checkpointer in the background. `failed` is called there when a step fails.
+    /// Starts the checkpointer in the background. Calls `failed` for each checkpoint that fails.
     pub fn start(
         checkpointer: Checkpointer,
         executor: &dyn BlockingExecutor,
@@ -73,7 +73,7 @@ impl CheckpointTask {
         }
     }
 
-    /// Requests a checkpoint. Called at most once a second.
+    /// Requests a checkpoint without waiting for it. The node calls this at most once a second.
     pub fn tick(&self) {
         self.control.requested.fetch_add(1, Ordering::Release);
         self.control.signal.notify();

@@ -27,7 +27,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Limits creating or verifying a backup to 5 % of a CPU core, so that it does not delay requests.
 const SLOWDOWN: u32 = 20;
 
-/// Records verified between two throttle calls: about as much work as a chunk.
+/// Number of backup records verified between two throttling pauses.
 const VERIFIED_AT_ONCE: u64 = 2_048;
 
 /// The metadata at the start of a backup.
@@ -41,7 +41,7 @@ pub struct BackupHeader {
     pub state: StateMeta,
     /// The creation time, in ms since the Unix epoch.
     pub wall_ms: u64,
-    /// The number of members.
+    /// The number of members in the source cluster.
     pub members: u32,
     /// The version of the binary that wrote the backup.
     pub version: String,
@@ -167,13 +167,13 @@ impl BackupFile {
         &self.header
     }
 
-    /// Returns the length in bytes.
+    /// Returns the size of the backup in bytes. Fails on an I/O error.
     pub fn bytes(&self) -> io::Result<u64> {
         self.file.len()
     }
 
-    /// Verifies all checksums, the record count and the digest. Blocks, and throttles itself
-    /// because a node may run on the same machine.
+    /// Verifies the backup's checksums, record count and digest; fails if it is damaged or
+    /// unreadable. Blocks, and uses at most 5 % of a CPU core, to spare a node on this machine.
     pub fn verify(&self) -> Result<(), SnapshotError> {
         let (_, mut reader) = read(&*self.file)?;
         let (mut throttle, mut records) = (ThreadExecutor.throttle(SLOWDOWN), 0);
@@ -186,7 +186,7 @@ impl BackupFile {
         Ok(())
     }
 
-    /// Verifies every byte, and loads the table. Blocks.
+    /// Loads the lock table from the backup. Blocks. Fails if the backup is damaged or unreadable.
     pub fn load(&self) -> io::Result<LockTable> {
         let (_, reader) = read(&*self.file).map_err(io::Error::other)?;
         file::load(reader)

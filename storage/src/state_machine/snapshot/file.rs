@@ -26,7 +26,7 @@ pub struct SnapshotFile {
     pub(super) path: PathBuf,
     pub(super) len: u64,
     pub(super) meta: StateMeta,
-    /// Deletes the file when the last copy is dropped. `None` once the snapshot is committed.
+    /// A guard that deletes the temporary file on drop. `None` once the snapshot is committed.
     pub(super) temp: Option<Arc<TempFile>>,
     executor: Arc<dyn BlockingExecutor>,
     /// True once [`SnapshotFile::verify`] has failed. Shared by all clones of this value.
@@ -43,7 +43,6 @@ pub(super) struct TempFile {
 }
 
 impl TempFile {
-    /// Creates the file. Blocks.
     pub(super) fn create(
         disk: Arc<dyn Disk>,
         executor: Arc<dyn BlockingExecutor>,
@@ -128,7 +127,7 @@ impl SnapshotFile {
         &self.meta
     }
 
-    /// Returns the covered log position in openraft's type.
+    /// Returns the snapshot's last log id and membership as openraft's snapshot metadata.
     pub fn snapshot_meta(&self) -> SnapshotMeta {
         self.meta.snapshot_meta()
     }
@@ -148,7 +147,7 @@ impl SnapshotFile {
         &self.path
     }
 
-    /// Reads up to `len` bytes at `offset` without blocking the thread. Empty at end of file.
+    /// Reads up to `len` bytes at `offset`; empty at end of file. Fails on an I/O error.
     pub async fn read(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         let left = usize::try_from(self.len.saturating_sub(offset)).unwrap_or(usize::MAX);
         let mut bytes = vec![0; len.min(left)];
@@ -163,8 +162,8 @@ impl SnapshotFile {
     /// Reads the whole file again and verifies its checksums, without blocking the thread.
     ///
     /// # Errors
-    /// If the file is damaged or unreadable. The next snapshot that is built then replaces this
-    /// one, even if it covers no more entries.
+    /// If the file is damaged or unreadable. The next snapshot build then replaces the file, even
+    /// if no entries were applied since.
     pub async fn verify(&self) -> Result<(), SnapshotError> {
         let file = Arc::clone(&self.file);
         let checked = offload(&*self.executor, "snapshot-build", move || check(&*file)).await;
@@ -173,20 +172,19 @@ impl SnapshotFile {
         checked.map(drop)
     }
 
-    /// Returns `true` if this snapshot makes a snapshot of the state `other` redundant.
+    /// Returns `true` if this snapshot is newer than `other`, or equally new and not damaged.
     pub(super) fn supersedes(&self, other: &StateMeta) -> bool {
         let (own, other) = (self.meta.last_applied, other.last_applied);
         own > other || (own == other && !self.is_damaged.load(Ordering::Relaxed))
     }
 
-    /// Loads the table from the snapshot. Blocks.
     pub(in crate::state_machine) fn load(&self) -> io::Result<LockTable> {
         let (_, reader) = SnapshotReader::start(&*self.file).map_err(unreadable)?;
         load(reader)
     }
 }
 
-/// Loads the table from the records after a header. Blocks.
+/// Loads the lock table from the records of a snapshot or a backup. Blocks.
 pub(super) fn load(reader: SnapshotReader<'_>) -> io::Result<LockTable> {
     let mut records = SnapshotRecords {
         reader,
@@ -216,7 +214,7 @@ pub(super) fn check(file: &dyn DiskFile) -> Result<StateMeta, SnapshotError> {
     Ok(meta)
 }
 
-/// Distinguishes a file system error, which may be transient, from invalid contents.
+/// Converts a snapshot error: keeps an I/O error as is, and maps all others to `InvalidData`.
 fn unreadable(error: SnapshotError) -> io::Error {
     match error {
         SnapshotError::Io(error) => error,

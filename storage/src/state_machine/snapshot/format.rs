@@ -29,11 +29,11 @@ pub(super) const BACKUP: Magic = *b"EVMBACK\x01";
 pub(super) type Magic = [u8; 8];
 
 const FRAME_HEAD_BYTES: usize = 9;
-/// A frame ends once its payload has reached this length.
+/// Payload size in bytes at which the snapshot writer starts a new checksummed frame.
 const FRAME_BYTES: usize = 256 << 10;
 /// Maximum frame payload: a full frame plus the largest record that the codec allows.
 const FRAME_BYTES_MAX: usize = FRAME_BYTES + codec::VALUE_BYTES_MAX * 2 + 64;
-/// Sync the file in steps, so that a log sync never waits for gigabytes of dirty data.
+/// Bytes written between syncs of a snapshot, so that a log sync never waits for much dirty data.
 const SYNC_EVERY_BYTES: u64 = 1 << 20;
 
 const HEADER: u8 = 1;
@@ -110,7 +110,6 @@ impl io::Write for FileOutput {
     }
 }
 
-/// Writes a snapshot record by record.
 pub(super) struct SnapshotWriter<W> {
     out: W,
     payload: Vec<u8>,
@@ -181,8 +180,8 @@ impl<W: io::Write> SnapshotWriter<W> {
     }
 }
 
-/// Reads a snapshot record by record. Records are only verified once [`SnapshotReader::next`] has
-/// returned `None`.
+/// Reads a snapshot one record at a time. The record count and the digest are verified only at the
+/// end, when [`SnapshotReader::next`] returns `None`.
 pub(super) struct SnapshotReader<'a> {
     file: &'a dyn DiskFile,
     len: u64,
@@ -201,7 +200,7 @@ impl<'a> SnapshotReader<'a> {
         Self::start_with(file, SNAPSHOT, "not a snapshot")
     }
 
-    /// Reads the header of a file that starts with `expected`, or fails with the message `other`.
+    /// Reads a file's header. Fails with the message `other` unless its magic number is `expected`.
     pub(super) fn start_with<H: DeserializeOwned>(
         file: &'a dyn DiskFile,
         expected: Magic,

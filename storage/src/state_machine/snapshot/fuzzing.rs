@@ -23,17 +23,17 @@ pub fn encode<'a>(
     records: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
 ) -> Vec<u8> {
     let disk = SimDisk::default();
-    let file = disk.create(Path::new(FILE)).expect("an empty disk");
+    let file = disk.create(Path::new(FILE)).expect("the new disk is empty");
     let out = FileOutput::new(file);
-    let mut writer = SnapshotWriter::start(out, SNAPSHOT, meta).expect("no faults");
+    let mut writer = SnapshotWriter::start(out, SNAPSHOT, meta).expect("no disk fault is injected");
     for (key, value) in records {
         let record = RawRecord {
             key: key.into(),
             value: value.into(),
         };
-        writer.push(&record).expect("no faults");
+        writer.push(&record).expect("no disk fault is injected");
     }
-    writer.finish().expect("no faults");
+    writer.finish().expect("no disk fault is injected");
     disk.contents(Path::new(FILE))
 }
 
@@ -59,7 +59,7 @@ pub fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Receives a snapshot in pieces, as from a peer. Must be called within a tokio runtime.
+/// Receives a snapshot in pieces, as from a peer. Needs a tokio runtime. Fails if it is invalid.
 pub async fn receive(
     pieces: impl IntoIterator<Item = Vec<u8>>,
 ) -> Result<SnapshotFile, SnapshotError> {
@@ -67,11 +67,11 @@ pub async fn receive(
     let path = PathBuf::from(FILE);
     let receiver =
         SnapshotReceiver::start(Arc::new(disk.clone()), Arc::new(InlineExecutor), path).await;
-    let mut receiver = receiver.expect("an empty disk");
+    let mut receiver = receiver.expect("the new disk is empty");
     let mut length = 0;
     for piece in pieces {
         length += piece.len() as u64;
-        receiver.push(piece.into()).await.expect("no faults");
+        receiver.push(piece.into()).await.expect("the disk works");
         assert_eq!(receiver.received(), length);
     }
     let finished = receiver.finish().await;
@@ -82,12 +82,12 @@ pub async fn receive(
             assert!(disk.files().is_empty(), "a refused snapshot leaves no file");
         }
         Err(SnapshotError::TooNew { .. }) => assert!(disk.files().is_empty()),
-        Err(SnapshotError::Io(error)) => panic!("no faults: {error}"),
+        Err(SnapshotError::Io(error)) => panic!("unexpected I/O error: {error}"),
     }
     finished
 }
 
-/// Loads the table of a received snapshot. Blocks.
+/// Loads the lock table from a received snapshot. Blocks. Fails if its records are invalid.
 pub fn load(file: &SnapshotFile) -> std::io::Result<LockTable> {
     file.load()
 }

@@ -15,7 +15,7 @@ use crate::disk::{Disk, write_all_at};
 /// Maximum length of a received snapshot, in bytes: 8 GiB, several times the largest table.
 pub const SNAPSHOT_BYTES_MAX: u64 = 8 << 30;
 
-/// Sync the file in steps, so that a log sync never waits for gigabytes of dirty data.
+/// Bytes received between syncs of a snapshot, so that a log sync never waits for much dirty data.
 const SYNC_EVERY_BYTES: u64 = 8 << 20;
 
 /// Writes the bytes of a snapshot to a temporary file without blocking the thread. The file is
@@ -46,7 +46,7 @@ impl SnapshotReceiver {
         })
     }
 
-    /// Appends the next bytes.
+    /// Appends the next chunk of the snapshot to the temporary file.
     ///
     /// # Errors
     /// If the snapshot exceeds [`SNAPSHOT_BYTES_MAX`] or the file system refuses the write.
@@ -80,7 +80,8 @@ impl SnapshotReceiver {
         self.len
     }
 
-    /// Syncs and verifies the file, and returns it as a snapshot that can be installed.
+    /// Syncs and verifies the received file, and returns it as a snapshot that can be installed.
+    /// Fails on an I/O error, or if the file is damaged or needs a newer binary.
     pub async fn finish(self) -> Result<SnapshotFile, SnapshotError> {
         let file = Arc::clone(&self.temp.file);
         let meta = offload(&*self.executor, "snapshot-receive", move || {

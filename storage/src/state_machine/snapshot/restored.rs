@@ -11,8 +11,8 @@ use crate::blocking::ThreadExecutor;
 use crate::disk::Disk;
 use crate::state_machine::meta::StateMeta;
 
-/// Writes the records as a snapshot in `dir`, marked as installed because the log has none of its
-/// entries. Fails if the records do not form a valid table. Blocks.
+/// Writes the first snapshot of a restored cluster to `dir`, as if a leader had sent it. Blocks.
+/// Fails on an I/O error, or if the records do not form a valid lock table.
 pub fn write_restored(
     disk: Arc<dyn Disk>,
     dir: &Path,

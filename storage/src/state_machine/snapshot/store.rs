@@ -20,7 +20,7 @@ use crate::state_machine::record::RawRecord;
 use crate::state_machine::shared_table::FrozenState;
 use crate::types::LogId;
 
-/// Limits a snapshot build to 25 % of a CPU core. With less, the log could outgrow compaction.
+/// Limits a snapshot build to 25 % of a CPU core. A slower build could fall behind log growth.
 const BUILD_SLOWDOWN: u32 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,8 +31,8 @@ pub(in crate::state_machine) enum SnapshotOrigin {
     Installed,
 }
 
-/// The file name of a snapshot: `<index>-<term>.<origin>`, where the origin is this node or a
-/// leader. Renaming the temporary file to this name commits the snapshot.
+/// The file name of a snapshot: `<index>-<term>.built`, or `.installed` if a leader sent it.
+/// Renaming the temporary file to this name commits the snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::state_machine) struct SnapshotName {
     pub(in crate::state_machine) upto: LogIdRecord,
@@ -51,7 +51,6 @@ impl fmt::Display for SnapshotName {
 }
 
 impl SnapshotName {
-    /// Returns the newest entry that the snapshot covers.
     pub(in crate::state_machine) fn last(&self) -> LogId {
         self.upto.into()
     }
@@ -74,7 +73,7 @@ impl SnapshotName {
     }
 }
 
-/// Records written between two throttle calls: 1 to 2 ms of work.
+/// Number of snapshot records written between two throttling pauses: 1 to 2 ms of work.
 const THROTTLE_EVERY_RECORDS: usize = 256;
 
 pub(in crate::state_machine) struct SnapshotsOnDisk {
@@ -100,7 +99,7 @@ pub struct SnapshotStore {
     disk: Arc<dyn Disk>,
     executor: Arc<dyn BlockingExecutor>,
     dir: PathBuf,
-    /// Held while a snapshot is committed: one at a time.
+    /// A mutex that serializes snapshot commits.
     commit: Mutex<()>,
     current: Mutex<Option<SnapshotFile>>,
     temps: AtomicU64,
@@ -122,7 +121,7 @@ impl SnapshotStore {
         }
     }
 
-    /// Reads the directory. Deletes only temporary files. Blocks.
+    /// Finds the newest intact snapshot in the directory, and deletes temporary files. Blocks.
     pub(in crate::state_machine) fn find(&self) -> io::Result<SnapshotsOnDisk> {
         let mut names = Vec::new();
         for name in self.disk.list(&self.dir)? {
@@ -155,8 +154,8 @@ impl SnapshotStore {
         Ok(found)
     }
 
-    /// Adopts the result of [`SnapshotStore::find`]: moves damaged snapshots aside, keeping only
-    /// one, and deletes older snapshots. Blocks.
+    /// Makes the newest snapshot from [`SnapshotStore::find`] current, and deletes older snapshots.
+    /// Keeps one damaged snapshot for inspection. Blocks.
     pub(in crate::state_machine) fn adopt(&self, found: SnapshotsOnDisk) -> io::Result<()> {
         for (_, path, error) in &found.damaged {
             let aside = self.dir.join("damaged");
@@ -181,13 +180,13 @@ impl SnapshotStore {
         self.current.lock().clone()
     }
 
-    /// Starts to receive a snapshot from a peer.
+    /// Starts receiving a snapshot from a peer. Fails if the temporary file cannot be created.
     pub async fn receive(&self) -> io::Result<SnapshotReceiver> {
         let path = self.temp_path("receiving");
         SnapshotReceiver::start(Arc::clone(&self.disk), Arc::clone(&self.executor), path).await
     }
 
-    /// Writes a state to a temporary file and syncs it. Blocks.
+    /// Writes a view of the lock table to a temporary snapshot file and syncs it. Blocks.
     pub(in crate::state_machine) fn write(&self, state: FrozenState) -> io::Result<SnapshotFile> {
         let throttle = self.executor.throttle(BUILD_SLOWDOWN);
         self.write_records(state.meta, state.records.into_records(), throttle)

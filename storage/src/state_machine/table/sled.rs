@@ -14,13 +14,12 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 /// The number of damaged directories to keep.
 const ASIDE_MAX: usize = 2;
 
-/// sled 0.34. Its flush does not sync the device, and a damaged directory may make it panic. Both
-/// are acceptable for a checkpoint, which can always be rebuilt.
+/// The checkpoint storage engine based on sled 0.34. Its flush does not sync the device, and it may
+/// panic on a damaged directory. Both are acceptable, because a checkpoint can be rebuilt.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SledTables;
 
 struct SledTable {
-    /// `Some` until the table is dropped.
     db: Option<sled::Db>,
     file: PathBuf,
 }
@@ -93,9 +92,8 @@ impl TableEngine for SledTables {
     }
 }
 
-/// Waits until the lock of sled's file is free. Threads of sled may hold it for a moment after the
-/// last handle was dropped. sled reports a locked file like a damaged one, so the lock is tried
-/// first.
+/// Waits up to [`CLOSE_WITHIN`] for sled's file lock, which sled's threads may hold briefly after a
+/// close. Checked before opening, because sled reports a locked file as if it were damaged.
 fn wait_until_closed(dir: &Path) -> Result<(), TableError> {
     let file = match File::options().read(true).write(true).open(dir.join("db")) {
         Ok(file) => file,

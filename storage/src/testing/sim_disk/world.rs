@@ -108,7 +108,7 @@ impl Content {
 }
 
 impl World {
-    /// Discards unsynced data. The seed decides which unsynced changes survive.
+    /// Simulates a power cut. `seed` decides which unsynced changes survive.
     pub(super) fn power_cut(&mut self, seed: u64) {
         let mut dice = Dice(seed);
         for Change { what, .. } in std::mem::take(&mut self.changes) {
@@ -177,6 +177,6 @@ impl World {
     }
 
     pub(super) fn file(&mut self, id: u64) -> &mut Content {
-        self.files.get_mut(&id).expect("an open file has bytes")
+        self.files.get_mut(&id).expect("an open file exists")
     }
 }
