@@ -89,8 +89,8 @@ pub struct Asset {
 }
 
 impl Site {
-    /// Returns a checksum of all files. Every link has it as its query string, so a browser can
-    /// cache the files forever and never mixes two versions.
+    /// Returns the CRC-32 of the site's files as 8 hex digits. Each file URL has this value as its
+    /// query string, so a browser can cache the files forever and never mixes two versions.
     pub fn version(&self) -> &str {
         self.version.get_or_init(|| {
             let mut crc = crc32fast::Hasher::new();

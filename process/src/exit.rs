@@ -4,28 +4,28 @@ use std::process::ExitCode;
 
 use crate::say;
 
-/// Any other error.
+/// The exit code for an error that has no more specific code.
 pub const OTHER: u8 = 1;
 /// Invalid arguments; clap uses the same code.
 pub const USAGE: u8 = 2;
 /// The lock is not held, or is held by another uuid.
 pub const NOT_HELD: u8 = 3;
-/// No such licence or API key.
+/// The licence or API key does not exist.
 pub const NO_SUCH: u8 = 3;
 /// `EX_UNAVAILABLE`: no reachable node, no leader, or an unknown outcome.
 pub const UNAVAILABLE: u8 = 69;
 /// `EX_TEMPFAIL`: the wait for the lock timed out, or a limit was reached.
 pub const NOT_ACQUIRED: u8 = 75;
-/// The lock was lost while the command ran.
+/// The lock was lost while the child command that it protects was running.
 pub const LOST: u8 = 76;
 /// `EX_NOPERM`: the API key, its licence, the licence key or the admin token was rejected.
 pub const REFUSED: u8 = 77;
-/// `EX_CONFIG`: restarting the node will not help. Its data directory is damaged or an older copy,
-/// or the node was removed from the cluster.
+/// `EX_CONFIG`: restarting the node will not help. Its data directory is damaged or an outdated
+/// copy, or the node was removed from the cluster.
 pub const NODE_UNFIT: u8 = 78;
-/// The command cannot be executed; shells use the same code.
+/// The child command cannot be executed; shells use the same code.
 pub const NOT_STARTED: u8 = 126;
-/// The command does not exist; shells use the same code.
+/// The child command does not exist; shells use the same code.
 pub const NOT_FOUND: u8 = 127;
 
 /// A failed command: what happened, what to do next, and the exit code.
@@ -66,7 +66,7 @@ impl Failure {
         Self::new(message).code(USAGE)
     }
 
-    /// Sets the hint.
+    /// Sets the suggested next step, which is printed after the error message.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
@@ -80,7 +80,7 @@ impl Failure {
         self
     }
 
-    /// Prints the message and the hint on stderr.
+    /// Prints the message and the hint on stderr, and returns the exit code.
     pub fn report(&self) -> ExitCode {
         say!("error: {}", self.message);
         if let Some(hint) = &self.hint {

@@ -13,15 +13,16 @@ pub struct FileOwner {
 }
 
 impl FileOwner {
-    /// Returns the owner of `path` if this process is root and the owner is not. Only root can
-    /// chown.
+    /// Returns the owner to restore after replacing `path`. Returns `None` if this process is not
+    /// root, if root owns `path`, or if the file's metadata cannot be read.
     pub fn to_keep(path: &Path) -> Option<Self> {
         let found = fs::metadata(path).ok()?;
         let (uid, gid) = (found.uid(), found.gid());
         (rustix::process::geteuid().is_root() && uid != 0).then_some(Self { uid, gid })
     }
 
-    /// Changes the owner of a file or directory tree. Does not follow symbolic links.
+    /// Changes the owner of a file or directory tree, without following symbolic links. Fails on an
+    /// I/O error, or if a file to be changed has several hard links.
     pub fn give(self, path: &Path) -> io::Result<()> {
         let found = fs::symlink_metadata(path)?;
         // Change a directory last: once the user owns it, the user can replace its entries.

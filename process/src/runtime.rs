@@ -8,18 +8,19 @@ use tokio::sync::oneshot;
 
 use crate::exit::Failure;
 
-/// The async runtime of every command except `serve`. One thread is enough.
+/// Creates a single-threaded tokio runtime. Fails if the OS cannot provide its resources.
 pub fn single_threaded() -> Result<Runtime, Failure> {
     build(&mut Builder::new_current_thread())
 }
 
-/// Runs `main` on this thread and its tasks on `worker_threads` others. Drops leftover tasks.
+/// Runs `main` on the calling thread and spawned tasks on `worker_threads` (at least 1) other
+/// threads. Drops unfinished tasks when `main` returns. Fails if the runtime cannot start.
 pub fn run_with_workers<T>(
     worker_threads: usize,
     main: impl Future<Output = T>,
 ) -> Result<T, Failure> {
-    // One worker cannot steal work. The current-thread scheduler does 15 % more cycles for 8
-    // clients: docs/internals/lab/experiments.md.
+    // With one worker, the current-thread scheduler completes 15 % more lock cycles for 8 clients:
+    // docs/internals/lab/experiments.md.
     let runtime = match worker_threads {
         1 => single_threaded()?,
         _ => build(Builder::new_multi_thread().worker_threads(worker_threads))?,
@@ -67,7 +68,7 @@ pub fn disable_core_dumps() {
     }
 }
 
-/// Returns the failure for an error of the system's random number generator.
+/// Converts an error of the system's random number generator to a [`Failure`] with a hint.
 pub fn no_randomness(error: impl std::fmt::Display) -> Failure {
     Failure::new(format!("cannot read random bytes from the kernel: {error}"))
         .hint("check that getrandom(2) is available")

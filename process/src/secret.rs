@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use crate::exit::Failure;
 
-/// Returns a secret given as text or as a file, trimmed of white space. `flag` names the text flag;
-/// the file flag is `{flag}-file`.
+/// Returns `text`, or else the contents of `file`, trimmed of white space; `None` if neither is
+/// given. Fails if the file cannot be read as UTF-8; the error names the flag `{flag}-file`.
 pub fn read(
     flag: &str,
     text: Option<String>,
@@ -41,14 +41,16 @@ pub fn is_readable_by_others(file: &Path) -> bool {
     allows(&file, 0o004) && file.ancestors().skip(1).all(|above| allows(above, 0o001))
 }
 
-/// Reads a secret from its text or file flag, or else from the matching environment variables. With
-/// clap's `env`, a flag in one form would conflict with the variable of the other form.
+/// Reads a secret from `flags` (its value, or a file path). If neither flag is set, uses the
+/// environment variable `{variable}` or `{variable}_FILE`. Fails if both variables are set, the
+/// secret is not UTF-8, or the file cannot be read.
 pub fn read_or_variable(
     flag: &str,
     variable: &str,
     flags: (Option<String>, Option<PathBuf>),
     variables: impl Fn(&str) -> Option<OsString>,
 ) -> Result<Option<String>, Failure> {
+    // With clap's `env`, a flag in one form would conflict with the variable of the other form.
     let mut forms = flags;
     if forms == (None, None) {
         let read = |name: &str| variables(name).filter(|value| !value.is_empty());

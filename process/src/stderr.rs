@@ -53,7 +53,6 @@ fn is_writable(stderr: &io::StderrLock<'_>) -> bool {
 /// server cannot pose as a separate message.
 pub fn message(text: &str) {
     let text = escape::lines(text).replace('\n', "\n  ") + "\n";
-    // `Stderr` never returns an error.
     let _ = Stderr.write_all(text.as_bytes());
 }
 

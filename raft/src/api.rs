@@ -17,7 +17,7 @@ pub enum Consistency {
 /// The role of a node in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Proposes entries.
+    /// The elected leader, which appends entries to the log and replicates them.
     Leader,
     /// Follows a leader, and votes.
     Follower,
@@ -30,16 +30,16 @@ pub enum Role {
 /// The status of one member, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// The id of the node.
+    /// The member's node id.
     pub id: NodeId,
-    /// `http://host:port` for clients; empty until it is known.
+    /// The member's client URL, `http://host:port`; empty until the member has reported it.
     pub http: String,
-    /// `host:port` for peers.
+    /// The address (`host:port`) at which other nodes connect to this member.
     pub peer: String,
     /// True if the member is a voter.
     pub voter: bool,
-    /// The target role that the leader moves this member to (voter, learner or leaving); `None`
-    /// before the cluster is bootstrapped.
+    /// The role that the member should have: voter, learner or leaving. The leader changes the Raft
+    /// membership to match. `None` before the cluster is bootstrapped.
     pub wanted: Option<WantedRole>,
     /// The id of the member that this member replaces, if any.
     pub replaces: Option<NodeId>,
@@ -51,7 +51,7 @@ pub struct MemberStatus {
     pub version: String,
     /// Replication lag in log entries. `None` unless this node is the leader.
     pub lag: Option<u64>,
-    /// Time since the member last responded. `None` unless this node is the leader.
+    /// Time since the member last responded to the leader. `None` unless this node is the leader.
     pub silence: Option<Duration>,
 }
 
@@ -64,22 +64,22 @@ pub struct ClusterStatus {
     pub role: Role,
     /// The id of the current leader, if there is one. It may be the reporting node.
     pub leader: Option<NodeId>,
-    /// The current term.
+    /// The current Raft term of the reporting node.
     pub term: u64,
     /// All members, ordered by id.
     pub members: Vec<MemberStatus>,
-    /// The index of the newest applied entry.
+    /// The index of the last log entry that the reporting node has applied.
     pub applied_index: u64,
     /// A prefix for displaying lock names. It is not part of any lock key.
     pub global_prefix: String,
-    /// The cluster version: see [`evermind_lock::level`].
+    /// The cluster version, which selects the formats in use: see [`evermind_lock::level`].
     pub level: u8,
     /// True during joint consensus, when commits need a majority of both the old and the new voters
     /// (Raft dissertation, section 4.3).
     pub joint: bool,
     /// The timing profile of this node: `lan` or `wan`.
     pub timing: &'static str,
-    /// Remaining time after a restore during which no new lock is granted.
+    /// Time until new locks are granted again after a restore from backup; otherwise zero.
     pub hold_off: Duration,
     /// True if a write to this node's data directory has been pending for 3 s or longer.
     pub disk_stalled: bool,
@@ -91,7 +91,8 @@ pub const SILENCE_MAX: Duration = Duration::from_secs(3);
 pub const LAG_MAX: u64 = 10_000;
 
 impl ClusterStatus {
-    /// If `node` is the only pending replacement of a departing voter, returns that voter's id.
+    /// Returns the id of the departing voter that would have no replacement if `node` were removed.
+    /// `None` unless `node` is joining as the only replacement of such a voter.
     pub fn left_without(&self, node: NodeId) -> Option<NodeId> {
         let joining = || {
             self.members
@@ -114,8 +115,8 @@ impl ClusterStatus {
         (self.leader == Some(self.id)).then_some(if self.joint { 0 } else { spare as u64 })
     }
 
-    /// Returns `true` if there is a leader and every member is up and has its target role. `None`
-    /// if another node is the leader.
+    /// Returns `true` if there is a leader, no membership change is pending, and every member is
+    /// within [`SILENCE_MAX`] and [`LAG_MAX`]. `None` if another node is the leader.
     pub fn is_healthy(&self) -> Option<bool> {
         let is_well = |member: &MemberStatus| {
             let role = if member.voter {
@@ -161,7 +162,7 @@ pub enum NodeError {
     /// The leadership transfer failed; contains the reason.
     #[error("the leadership was not transferred: {0}")]
     NotTransferred(String),
-    /// The action needs a higher cluster version.
+    /// The request uses a feature that needs a higher cluster version. Nothing was proposed.
     #[error(
         "this feature needs a newer cluster version: upgrade every node, then run `evermind cluster upgrade`"
     )]

@@ -45,8 +45,8 @@ impl<K: Ord> LogThrottle<K> {
         Self { warnings, keys_max }
     }
 
-    /// Counts an occurrence. If the warning should be logged now, returns the number of occurrences
-    /// since it was last logged, including this one.
+    /// Counts an occurrence of the warning `key`. If the warning should be logged now (at most once
+    /// a minute), returns the number of occurrences since it was last logged, including this one.
     pub fn due(&self, key: K) -> Option<u64> {
         self.due_at(key, Instant::now())
     }
@@ -82,8 +82,7 @@ impl PeerLogThrottle {
         self.due((node, kind)).is_some()
     }
 
-    /// Marks a warning as resolved. Returns `true` if it was active, so the recovery should be
-    /// logged.
+    /// Marks a warning as resolved. Returns `true` if the caller should log the recovery.
     pub(crate) fn resolve(&self, node: NodeId, kind: &'static str) -> bool {
         let mut warnings = self.warnings.lock();
         let warning = warnings.get_mut(&(node, kind));

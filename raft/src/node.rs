@@ -94,11 +94,13 @@ impl Node {
         Acquisition::start(&self.inner.state, acquire, resource)
     }
 
-    /// Proposes a client action other than an acquire, and returns its decision. Once proposed, it
-    /// takes effect even if the client disconnects.
+    /// Replicates any action except an acquire, and returns the state machine's result. Once
+    /// proposed, the action takes effect even if the client disconnects.
     ///
     /// # Errors
-    /// [`NodeError::NoLeader`] after 5 s, [`NodeError::Unknown`] after 10 s.
+    /// [`NodeError::NoLeader`] after 5 s without a leader; [`NodeError::Unknown`] after 10 s
+    /// without a result; [`NodeError::NotUpgraded`], [`NodeError::TooManyOperations`] or
+    /// [`NodeError::Stopping`] if the action cannot be submitted.
     pub async fn decide(&self, action: Action) -> Result<Decision, NodeError> {
         let state = &self.inner.state;
         if let Action::RaiseLevel(level) = action
@@ -122,8 +124,8 @@ impl Node {
         OperationHandle::decide(state, action).await
     }
 
-    /// Returns `true` if this node is a busy leader of a healthy cluster, and clients should
-    /// therefore send their keep-alives to another node.
+    /// Returns `true` if clients should send their session keep-alives to another node: this node
+    /// is the leader of a healthy multi-node cluster, and receives about 300 or more per second.
     pub fn sheds_keep_alives(&self) -> bool {
         self.inner.keep_alives.is_busy() && self.leader() == Some(self.id()) && {
             let status = self.status();
@@ -131,8 +133,8 @@ impl Node {
         }
     }
 
-    /// Returns the wall-clock time for licence checks, in ms since 1970. This is the machine's
-    /// time, unless that is far ahead of the cluster's.
+    /// Returns the wall-clock time for licence and token expiry, in ms since 1970. This is the
+    /// machine's time, capped if it is more than an hour ahead of the replicated wall-clock time.
     pub fn wall_ms(&self) -> u64 {
         self.inner.state.clock.wall_ms()
     }
@@ -166,10 +168,7 @@ impl Node {
         page.await.map_err(|_| NodeError::Stopping)
     }
 
-    /// Waits until this node's lock table is current enough for a read with this consistency.
-    ///
-    /// # Errors
-    /// [`NodeError::NoLeader`] if a linearizable read could not be confirmed within 5 s.
+    /// Waits until this node's lock table can serve a read with the given `consistency`.
     pub async fn wait_for(&self, consistency: Consistency) -> Result<(), NodeError> {
         match consistency {
             Consistency::Linearizable => self.inner.read_barrier.wait().await,
@@ -194,8 +193,8 @@ impl Node {
         }
     }
 
-    /// Creates a token that lets `uses` nodes join within `ttl`. Also returns its expiry, in ms
-    /// since 1970.
+    /// Creates a join token that lets `uses` nodes join within `ttl`; `replaces` selects the member
+    /// that they may replace. Also returns the token's expiry, in ms since 1970.
     pub fn join_token(&self, uses: u32, ttl: Duration, replaces: Replaces) -> (JoinToken, u64) {
         let endpoint = self.inner.peers.endpoint();
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
@@ -212,7 +211,7 @@ impl Node {
             && state.leader().leader(state.id).is_some()
     }
 
-    /// Returns the cluster time of the last applied entry, in ms.
+    /// Returns the cluster time (the replicated lease clock) of the last applied entry, in ms.
     pub fn cluster_ms(&self) -> u64 {
         self.inner.state.clock.applied_ms()
     }
@@ -223,9 +222,9 @@ impl Node {
         self.inner.state.shutdown.requested().await
     }
 
-    /// Stops the node. Acknowledged writes are already durable; pending operations fail with an
-    /// unknown outcome. Waiting clients are detached, which takes at most 1 s: they keep their
-    /// queue position for a while, in case they reconnect to another node.
+    /// Stops the node. Acknowledged writes are already durable; pending operations fail. First
+    /// spends up to 1 s marking this node's queued acquires as disconnected: they keep their queue
+    /// position for 3 s, so that their clients can reconnect to another node.
     pub async fn shutdown(&self) {
         let inner = &self.inner;
         self.detach_waiting().await;

@@ -15,9 +15,9 @@
 //! | snapshot | one snapshot, then it is closed | in order |
 //! | enrol | one bootstrap or join request | |
 //!
-//! A frame is a `u32` length (little endian), a kind byte, and a body: see `codec`. A peer may send
-//! messages only in its own name: see `auth::origin`. The handshake authenticates the peer, but not
-//! the later bytes; that needs TLS, through [`Wrap`].
+//! A frame is a `u32` length (little endian), a kind byte, and a body: see `codec`. A peer must not
+//! impersonate another node: see `auth::origin`. The handshake authenticates the peer, but not the
+//! later bytes; that needs TLS, through [`Wrap`].
 //!
 //! Absent by design: threads, wall clocks and socket types. Streams come from [`Connect`] and
 //! [`Listen`], and time from `tokio::time`, so that a simulator can replace both.

@@ -43,7 +43,6 @@ impl JsonLines {
         let (lines, waiting) = sync_channel::<Line>(WAITING_MAX);
         std::thread::spawn(move || {
             for (line, written) in waiting {
-                // The receiver is gone if the write timed out.
                 let _ = written.send(append(&path, &line));
             }
         });

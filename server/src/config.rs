@@ -29,13 +29,13 @@ const LISTEN: &str = "127.0.0.1:7600";
 const PEER_LISTEN: &str = "127.0.0.1:7610";
 const GLOBAL_PREFIX: &str = "Evermind";
 const SECRET_BYTES_MIN: usize = 16;
-/// The identity of the bootstrap API key.
+/// The identity (lock namespace) of the API key given with `--bootstrap-api-key`.
 pub const BOOTSTRAP_IDENTITY: &str = "default";
 const LOG_LEVEL: &str = "info";
 
-#[allow(clippy::struct_excessive_bools, reason = "they are settings")]
+#[allow(clippy::struct_excessive_bools, reason = "independent on/off settings")]
 pub(crate) struct ServeConfig {
-    /// `None` for a node that joins.
+    /// The value of `--node-id`; `None` with `--join`, because the cluster then assigns the id.
     pub(crate) node_id: Option<NodeId>,
     pub(crate) data_dir: PathBuf,
     pub(crate) listen: ListenAddress,
@@ -381,8 +381,8 @@ fn metrics_access(token: Option<&str>, listen: &ListenAddress) -> Result<Metrics
     })
 }
 
-/// Returns the number of threads, by default half the CPU cores. The log, the checkpoint and the
-/// kernel need the rest, and each extra thread adds wake-ups when work moves between threads.
+/// Returns the number of worker threads, 1 to 1024. The default is half the CPU cores, which leaves
+/// the rest for disk writes and the kernel; more threads would add cross-thread wake-ups.
 fn worker_threads(threads: Option<u16>) -> Result<usize, Failure> {
     match threads {
         Some(threads) if (1..=1024).contains(&threads) => Ok(threads.into()),

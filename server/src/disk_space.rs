@@ -8,8 +8,8 @@ use evermind_api::Gauges;
 use nix::sys::statvfs::statvfs;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// Warning threshold. A node allocates its log 16 MiB at a time, and keeps the previous snapshot
-/// while it writes the next.
+/// Free disk space below which a warning is logged. A node allocates its log 16 MiB at a time, and
+/// keeps the previous snapshot while it writes the next.
 const LOW_BYTES: u64 = 1 << 30;
 
 const CHECK_EVERY: Duration = Duration::from_mins(1);
@@ -50,7 +50,6 @@ pub(crate) async fn watch(data_dir: PathBuf, gauges: Arc<Gauges>) {
 /// Returns the bytes available to this process at `path`, or `None` if `statvfs` fails.
 pub fn free_bytes(path: &std::path::Path) -> Option<u64> {
     let found = statvfs(path).ok()?;
-    // The types differ between operating systems.
     #[allow(clippy::useless_conversion, reason = "u64 only on some systems")]
     let (blocks, size) = (
         u64::from(found.blocks_available()),

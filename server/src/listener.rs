@@ -17,8 +17,8 @@ const BACKLOG: u32 = 4096;
 /// Socket send buffer size. The kernel doubles it for bookkeeping; see socket(7).
 const SEND_BUFFER_BYTES: u32 = 64 * 1024;
 
-/// When a client's machine loses power or its network, no FIN arrives. These three values detect
-/// that within 12 s, after three unanswered TCP keepalive probes.
+/// Idle time before the first TCP keepalive probe. The probes detect within 12 s a client that has
+/// lost power or its network, and so sends no FIN.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 /// Interval between TCP keepalive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,7 +1,7 @@
 //! Marks a data directory that a peer has rejected as an older copy.
 //!
-//! Peers detect an older copy by its start count. Without the marker, a supervisor's restarts would
-//! raise the count until the copy appeared current.
+//! Peers detect an outdated copy by its low start count. Without the marker, automatic restarts
+//! would raise the count until the peers accepted the copy.
 
 use std::fs::File;
 use std::path::Path;

@@ -45,7 +45,7 @@ pub struct Args {
     /// For tests: log size that triggers a snapshot
     #[arg(long, hide = true, value_name = "BYTES", default_value_t = LogKept::default().bytes)]
     log_bytes_kept: u64,
-    /// For tests: log length after which a lagging node gets a snapshot
+    /// For tests: number of log entries that a node may lag before it is sent a snapshot
     #[arg(long, hide = true, value_name = "ENTRIES", default_value_t = LogKept::default().entries)]
     log_entries_kept: u64,
 }
@@ -60,7 +60,8 @@ pub struct Environment {
     pub parse_url: fn(&str) -> Result<String, String>,
 }
 
-/// Runs the node until a signal or an error stops it. `args` must be parsed from `flags`.
+/// Runs a node until SIGTERM or SIGINT. `args` must be parsed from `flags`. Fails if the settings
+/// are invalid, the node cannot start, or a fatal error stops it.
 pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<ExitCode, Failure> {
     let mut settings = layers::settings(flags, args.config.as_deref(), &environment.cli)?;
     let exposed_files = settings.exposed_files();

@@ -201,7 +201,7 @@ pub(crate) enum LogFormat {
 }
 
 impl Settings {
-    /// Overrides these settings with those that a higher layer sets.
+    /// Overrides these settings with the values in `layer`: the environment or the command line.
     pub(crate) fn override_with(&mut self, layer: &ArgMatches, name: &str) -> Result<(), Failure> {
         for (secret, text, file) in self.secrets() {
             let id = secret.replace('-', "_");
@@ -215,7 +215,7 @@ impl Settings {
         self.check_secrets(name)
     }
 
-    /// Rejects a layer that sets a secret both as text and as a file.
+    /// Fails if one source (file, environment or flags) sets a secret both as text and as a file.
     pub(crate) fn check_secrets(&mut self, layer: &str) -> Result<(), Failure> {
         for (secret, text, file) in self.secrets() {
             if text.is_some() && file.is_some() {

@@ -47,7 +47,7 @@ impl StopSignals {
     }
 }
 
-/// Exits the process after the timeout, even if the async runtime is stuck.
+/// Starts a watchdog thread that exits the process after the shutdown timeout, even if tokio hangs.
 pub(crate) fn exit_after_timeout() {
     std::thread::spawn(|| {
         std::thread::sleep(TIMEOUT + Duration::from_millis(250));
@@ -56,8 +56,8 @@ pub(crate) fn exit_after_timeout() {
     });
 }
 
-/// Exits the process when stdin closes, which happens however the parent dies. Nothing is lost:
-/// every acknowledged write is on disk.
+/// Exits the process when stdin closes, which means that the parent process has died. No data is
+/// lost: every acknowledged write is on disk.
 pub(crate) fn exit_when_stdin_closes() {
     std::thread::spawn(|| {
         let mut bytes = [0; 64];

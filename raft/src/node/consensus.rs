@@ -14,7 +14,7 @@ use super::lifecycle::config::{StartError, Timing};
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
-/// Builds openraft's configuration. ADR 1 explains the values.
+/// Builds openraft's configuration. Architecture decision record (ADR) 1 explains the values.
 pub(super) fn config(timing: Timing, entries_kept: u64) -> Result<Config, ConfigError> {
     let config = Config {
         cluster_name: "evermind".to_owned(),

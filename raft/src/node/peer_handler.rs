@@ -51,7 +51,7 @@ impl Handler {
     }
 }
 
-/// Rejects terms far above the current one, so that a single message cannot exhaust the term space.
+/// Rejects a term far above the current one, so that one message cannot overflow the term counter.
 fn check_term(raft: &Raft, vote: &Vote) -> Result<(), HandlerError> {
     let known = raft.server_metrics().borrow_watched().vote.leader_id.term;
     if is_plausible(vote.leader_id.term, known) {
@@ -110,7 +110,7 @@ impl PeerHandler for Handler {
                 tracing::error!(
                     leader = from,
                     acknowledged = acknowledged.index,
-                    "acknowledged entries have vanished"
+                    "this node has lost log entries that it acknowledged"
                 );
                 self.state
                     .shutdown
@@ -296,7 +296,7 @@ struct Incoming {
     table: StateMachineHandle,
 }
 
-/// Timeout for flushing the log entries that made a received snapshot unnecessary.
+/// Maximum wait, before a received snapshot is acknowledged, for its entries to be durable here.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
 
 impl SnapshotSink for Incoming {

@@ -37,7 +37,7 @@ pub(crate) struct NodeState {
     pub(crate) deadline: DeadlineWaker,
     pub(crate) leader: watch::Sender<LeaderHint>,
     pub(crate) leader_liveness: LeaderLiveness,
-    /// Notified when leadership is being transferred to this node, which voids the leader lease.
+    /// Notified when a leadership transfer request arrives, which voids the leader's lease.
     pub(crate) leader_transfer: Notify,
     /// True while a write to the data directory is stalled: see `tasks::disk_stall`.
     pub(crate) disk_stalled: watch::Sender<bool>,
@@ -118,8 +118,7 @@ impl NodeState {
         })
     }
 
-    /// Records that this node has replayed its log after startup, so that later entries carry
-    /// current wall-clock times.
+    /// Records that log replay after startup has finished: timestamps applied from now on are new.
     pub(crate) fn caught_up(&self) {
         self.clock.caught_up(self.table.read(LockTable::wall_ms));
     }
@@ -138,7 +137,8 @@ pub(super) fn applied_index(progress: &Progress) -> u64 {
     progress.last_applied.map_or(0, |log_id| log_id.index)
 }
 
-/// Returns `true` if a follower must be told immediately that an entry is committed.
+/// Returns `true` if `follower` must be told at once that `entry` is committed: the entry came from
+/// that follower, or is not a routine lock or session operation.
 fn concerns(entry: &Applied, follower: NodeId) -> bool {
     let is_routine = matches!(
         entry.decision.outcome,

@@ -28,8 +28,7 @@ pub struct LockEventLog(Mutex<State>);
 struct State {
     /// Events that change a lock's holders or queue.
     changes: Ring,
-    /// Lease extensions and session ends. Stored separately, so that they cannot evict other
-    /// events.
+    /// Lease extension and session end events, kept apart so that they cannot evict the others.
     optional: Ring,
     grant_times: GrantTimes,
     /// Index of the last entry whose events were appended.
@@ -49,8 +48,8 @@ impl LockEventLog {
         }))
     }
 
-    /// Appends the events of the log entries up to `upto`, and wakes their subscribers. Skips
-    /// [`LockChange::Used`] events, which exist only for statistics.
+    /// Moves `events` (pairs of Raft log index and event, up to index `upto`) into the event log,
+    /// and wakes their subscribers. Skips [`LockChange::Used`] events, which only feed statistics.
     pub fn append(&self, events: &mut Vec<(u64, LockEvent)>, upto: u64) {
         let mut state = self.0.lock();
         let state = &mut *state;

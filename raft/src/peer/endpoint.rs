@@ -30,7 +30,7 @@ use crate::log_throttle::PeerLogThrottle;
 /// A function that fills a handshake nonce with random bytes.
 pub type Nonces = Arc<dyn Fn(&mut [u8; 32]) + Send + Sync>;
 
-/// The default leader priority: see [`PeerEndpoint::leader_preference`].
+/// A node's default priority for leadership, on a scale of 0 to 100. Higher values are preferred.
 pub const LEADER_PREFERENCE_DEFAULT: u8 = 50;
 
 /// The state shared by all peer connections of a node. Set its public fields before sharing it.
@@ -95,7 +95,7 @@ impl PeerEndpoint {
         self.liveness.last_heard(node)
     }
 
-    /// Closes a removed node's inbound connections, and forgets its last contact.
+    /// Closes a removed node's inbound connections, and deletes the time of its last contact.
     pub(super) fn forget(&self, node: NodeId) {
         self.accepted.close(node);
         self.liveness.forget(node);

@@ -1,7 +1,7 @@
 //! The transport for bootstrap and join requests.
 //!
-//! Each request has its own connection, with the usual handshake. That proves only the cluster
-//! secret: the node may not have an id yet.
+//! Each request has its own connection, with the usual handshake. The handshake verifies only the
+//! cluster secret, because the node may not have an id yet.
 
 use std::time::Duration;
 

@@ -47,11 +47,11 @@ pub enum EnrolRequest {
 pub enum EnrolReply {
     /// The node accepts the bootstrap request.
     Accepted,
-    /// The node belongs to a cluster, or was started as another node.
+    /// The request is permanently rejected, for the given reason. The sender must not retry.
     Refused(String),
-    /// The node has accepted a competing bootstrap proposal, which wins.
+    /// The bootstrap proposal is rejected: the node has accepted another with a lower cluster id.
     Outbid,
-    /// The node is a member now.
+    /// The join succeeded: the requesting node is now a member.
     Joined {
         /// The random cluster id.
         cluster: ClusterId,

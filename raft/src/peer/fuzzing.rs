@@ -27,14 +27,14 @@ use super::inbound::{Piece, read_piece};
 use super::limits::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX};
 use super::purpose::Purpose;
 
-/// The way in which a stream of frames finished.
+/// The reason why reading frames from a stream stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// Between two frames.
+    /// The stream ended cleanly, between two frames.
     Whole,
-    /// Within a frame.
+    /// The stream ended in the middle of a frame.
     CutShort,
-    /// At a length that is not allowed.
+    /// A frame's length prefix was 0 or above the size limit.
     Length,
 }
 
@@ -55,13 +55,13 @@ pub async fn frames(
             Ok(None) => return End::Whole,
             Err(FrameError::CutShort) => return End::CutShort,
             Err(FrameError::Length { .. }) => return End::Length,
-            Err(FrameError::Io(error)) => panic!("the stream of a fuzzer fails: {error}"),
+            Err(FrameError::Io(error)) => panic!("cannot read the fuzzer input: {error}"),
         }
     }
-    unreachable!("a stream has an end")
+    unreachable!("the fuzzer input is finite")
 }
 
-/// Wraps a body in a frame.
+/// Returns `body` as a frame, prefixed with its length (`u32`, little endian).
 pub fn framed(body: &[u8]) -> Vec<u8> {
     frame(|out| out.extend_from_slice(body))
 }
@@ -99,7 +99,7 @@ pub fn word(body: &[u8]) -> bool {
     true
 }
 
-/// Reads a frame as both ends of all connections do. Returns whether it is valid on any.
+/// Decodes a frame body as any message that follows the handshake. Returns `true` if it is valid.
 pub fn message(body: &[u8]) -> bool {
     let Ok((kind, body)) = Kind::split(Bytes::copy_from_slice(body)) else {
         return false;
@@ -128,7 +128,7 @@ pub fn message(body: &[u8]) -> bool {
     read.is_ok()
 }
 
-/// Decodes a value, converts it to openraft's type and back, and decodes its encoding.
+/// Checks that a decoded message is unchanged by re-encoding and by the conversion `through`.
 fn same<T: Serialize + DeserializeOwned>(
     kind: Kind,
     body: &[u8],
@@ -173,7 +173,7 @@ fn reply(reply: Reply) -> Reply {
     }
 }
 
-/// Converts a result as a follower would. Results that it never sends are left as they are.
+/// Converts an append result to openraft's type and back, if openraft has an equivalent variant.
 fn append_result(result: AppendResult) -> AppendResult {
     let converted: StreamAppendResult<_> = match result {
         AppendResult::Matching(id) => Ok(id.map(Into::into)),
@@ -205,8 +205,7 @@ fn forward(body: &[u8]) -> Result<(), MessageError> {
     Ok(())
 }
 
-/// Encodes the request again: the frames must contain the same entries, each continuing the one
-/// before.
+/// Decodes and re-encodes an append request, and checks that the entries and their order are kept.
 fn append(body: &[u8]) -> Result<(), MessageError> {
     let (stream, request) = read_append(body)?;
     let mut prev = request.prev_log_id;
@@ -251,7 +250,7 @@ fn piece(kind: Kind, body: Bytes) -> Result<(), MessageError> {
     Ok(())
 }
 
-/// Returns the bodies of valid frames of each kind: the start of a corpus.
+/// Returns sample bodies of valid frames, as a seed corpus for the fuzzers.
 pub fn samples() -> Vec<Vec<u8>> {
     use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
 
@@ -366,8 +365,8 @@ fn sample_commands() -> Vec<evermind_lock::command::Command> {
     };
     use evermind_lock::names::{Holder, Key};
 
-    let key = Key::new("a/b").expect("a key");
-    let holder = Holder::new("u").expect("a holder");
+    let key = Key::new("a/b").expect("the sample key is valid");
+    let holder = Holder::new("u").expect("the sample holder is valid");
     let operation = Some(Operation {
         id: OpId {
             node: 1,

@@ -1,4 +1,4 @@
-//! The interface through which peers use this node.
+//! The interface through which this node handles requests from its peers.
 
 use std::io;
 
@@ -34,7 +34,7 @@ pub struct NotLeader {
     pub leader: Option<NodeId>,
 }
 
-/// The reply to a forwarded command. The origin learns its outcome by applying the log.
+/// The leader's reply to a forwarded command. The sender learns the outcome by applying the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForwardReply {
     /// The command was queued on the leader, in sending order.
@@ -75,7 +75,7 @@ pub trait PeerHandler: Send + Sync + 'static {
         request: TransferLeaderRequest<TypeConfig>,
     ) -> BoxFuture<'_, Result<TransferLeaderResponse<TypeConfig>, HandlerError>>;
 
-    /// Prepares for a snapshot of `bytes` bytes.
+    /// Starts receiving a snapshot of `bytes` bytes from the leader `from`. Fails on an I/O error.
     fn begin_snapshot(
         &self,
         from: NodeId,
@@ -89,11 +89,11 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Called when a peer forwarded a command that it is not authorised to send.
     fn forged(&self, _from: NodeId, _why: &'static str) {}
 
-    /// Returns the entry that a linearizable read has to wait for.
+    /// Returns the log entry that a linearizable read must wait for. Fails on a non-leader.
     fn read_index(&self, from: NodeId) -> BoxFuture<'_, Result<LogId, NotLeader>>;
 
-    /// Transfers leadership to a node, or to any suitable voter. Returns once another node is
-    /// elected.
+    /// Transfers leadership to `to`, or to any suitable voter if `None`. Returns once another node
+    /// is elected. Fails if this node is not the leader.
     fn hand_over(&self, _to: Option<NodeId>) -> BoxFuture<'_, Result<(), NotLeader>> {
         Box::pin(std::future::ready(Err(NotLeader { leader: None })))
     }
@@ -112,10 +112,10 @@ pub trait PeerHandler: Send + Sync + 'static {
 
 /// The receiver of a snapshot. Dropping it before `finish` discards the snapshot.
 pub trait SnapshotSink: Send + 'static {
-    /// Writes the next chunk of the snapshot.
+    /// Writes the next snapshot chunk, of at most 1 MiB. Fails on an I/O error.
     fn write(&mut self, chunk: Bytes) -> BoxFuture<'_, io::Result<()>>;
 
-    /// Checks that the snapshot is complete, and installs it.
+    /// Installs the received snapshot. Fails if it is incomplete or cannot be installed.
     fn finish(
         self: Box<Self>,
         vote: Vote,

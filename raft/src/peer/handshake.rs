@@ -8,11 +8,11 @@
 //! | 4 | acceptor | verdict, with a proof |
 //! | 5 | dialer | verdict, with a proof |
 //!
-//! The dialer proves the secret first. Otherwise anyone who can reach the port of a node could
-//! collect proofs. Each proof covers both greetings and its own step (see `proof`), so it cannot be
-//! replayed on another connection, nor reflected to the node that made it. A verdict is covered by
-//! its proof, because only a member may tell a node that its data directory is refused: that stops
-//! the node.
+//! A proof is an HMAC keyed with the cluster secret; a verdict admits or rejects the other side.
+//! The dialer sends its proof first, so that an attacker cannot collect proofs by connecting. Each
+//! proof covers both hello messages and its own step (see `proof`), so it cannot be replayed or
+//! reflected. The proof also covers the verdict, because a forged rejection could stop the rejected
+//! node.
 
 #[cfg(feature = "testing")]
 pub(super) mod fuzzing;
@@ -39,7 +39,7 @@ use super::transport::SecureSession;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
-    #[error("it refused this node: {0}")]
+    #[error("the peer refused this node: {0}")]
     RefusedByPeer(PeerRejection),
     #[error("refused: {0}")]
     Refused(PeerRejection),
@@ -144,8 +144,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         self.accept_unless(|_| std::future::ready(false)).await
     }
 
-    /// Like [`Self::accept`], but rejects a member for which `is_clone` is true (it runs on a copy
-    /// of a running node's data directory), before its start count is recorded.
+    /// Runs the accepting side of the handshake. If `is_clone` finds that the peer uses a copy of a
+    /// running node's data directory, rejects the peer without recording its start count.
     pub(super) async fn accept_unless<F: Future<Output = bool>>(
         &mut self,
         is_clone: impl FnOnce(Contact) -> F,
@@ -185,7 +185,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
             && (self.endpoint.log_throttle).allow(theirs.node, "second secret")
         {
             let node = theirs.node;
-            tracing::info!(node, "the peer proves the second cluster secret");
+            tracing::info!(
+                node,
+                "the peer authenticated with the second cluster secret"
+            );
         }
 
         // 4. Admit or reject the dialer.

@@ -4,8 +4,7 @@
 pub const FRAME_BYTES_MAX: usize = 16 << 20;
 /// The largest frame in bytes during the handshake.
 pub const HANDSHAKE_FRAME_BYTES_MAX: usize = 4 << 10;
-/// Maximum number of in-flight append requests per connection. openraft queues as many on the
-/// receiver.
+/// Maximum number of in-flight append requests per connection; equals openraft's queue size.
 pub const APPENDS_IN_FLIGHT_MAX: usize = 64;
 /// Maximum bytes of in-flight append requests per connection.
 pub const APPEND_BYTES_IN_FLIGHT_MAX: usize = 32 << 20;
@@ -13,7 +12,7 @@ pub const APPEND_BYTES_IN_FLIGHT_MAX: usize = 32 << 20;
 pub const FORWARDS_IN_FLIGHT_MAX: usize = 65_536;
 /// Maximum number of forwarded commands that one reply acknowledges.
 pub(crate) const FORWARDS_PER_REPLY_MAX: usize = 256;
-/// Maximum number of in-flight calls per control connection.
+/// Maximum number of in-flight RPCs (heartbeats, votes, read index) per control connection.
 pub const CALLS_IN_FLIGHT_MAX: usize = 1_024;
 /// Maximum size of a snapshot chunk, in bytes.
 pub const SNAPSHOT_CHUNK_BYTES_MAX: usize = 1 << 20;
@@ -21,7 +20,7 @@ pub const SNAPSHOT_CHUNK_BYTES_MAX: usize = 1 << 20;
 pub const SNAPSHOT_CHUNKS_IN_FLIGHT_MAX: usize = 4;
 /// Maximum number of authenticated inbound connections.
 pub const CONNECTIONS_MAX: usize = 256;
-/// Maximum number of unauthenticated inbound connections. A further one replaces the oldest.
+/// Maximum number of unauthenticated inbound connections. At the limit, the oldest is evicted.
 pub const UNAUTHENTICATED_CONNECTIONS_MAX: usize = 64;
 /// Maximum number of unauthenticated connections per IP address, unless a peer has authenticated
 /// from it.

@@ -11,9 +11,9 @@ pub enum Purpose {
     Append,
     /// Heartbeats, votes, leader transfer, read index.
     Control,
-    /// One snapshot.
+    /// The transfer of one snapshot, after which the connection is closed.
     Snapshot,
-    /// Commands for the leader.
+    /// Client commands that a node forwards to the leader.
     Forward,
     /// One bootstrap or join request.
     Enrol,

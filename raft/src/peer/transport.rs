@@ -19,8 +19,8 @@ pub type PeerStream = Box<dyn Stream>;
 
 /// Opens outbound connections to peers.
 pub trait Connect: Send + Sync + 'static {
-    /// Resolves `host:port` to `ip:port` addresses, taking at most `within`. By default, leaves
-    /// name resolution to [`Connect::connect`].
+    /// Resolves `host:port` to `ip:port` addresses; fails if the look-up fails or exceeds `within`.
+    /// The default returns `address` unchanged, leaving name resolution to [`Connect::connect`].
     fn resolve<'a>(
         &'a self,
         address: &'a str,
@@ -39,8 +39,7 @@ pub trait Listen: Send + 'static {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(PeerStream, SocketAddr)>>;
 }
 
-/// Plain TCP with `NODELAY`. Frames are already written together, so Nagle's algorithm could only
-/// delay them.
+/// Connects over TCP with `TCP_NODELAY`, because the transport batches its frames itself.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Tcp;
 
@@ -97,7 +96,7 @@ pub type Wrapped = (PeerStream, Option<SecureSession>);
 
 /// Wraps each stream before the handshake, for mutual TLS. Covered by the handshake timeout.
 pub trait Wrap: Send + Sync + 'static {
-    /// Wraps a new stream, for example by performing a TLS handshake.
+    /// Wraps a new stream, for example in TLS. Fails on an I/O error or a rejected certificate.
     fn wrap(&self, stream: PeerStream, side: Side) -> BoxFuture<'static, io::Result<Wrapped>>;
 
     /// Returns `true` if this node's certificate is valid for `node`.

@@ -9,7 +9,7 @@ use evermind_process::exit::Failure;
 use evermind_process::file_owner::FileOwner;
 use evermind_storage::state_machine::BackupFile;
 
-/// Appended to the name until the file is complete.
+/// The file name suffix of a backup that is still being written.
 pub(super) const UNFINISHED: &str = ".unfinished";
 
 /// Bytes between two syncs, so that a log sync on the same disk never waits for the whole backup.
@@ -25,7 +25,8 @@ pub struct NewFile {
 }
 
 impl NewFile {
-    /// Creates the file with mode 0600, because a backup contains the hashes of all keys.
+    /// Creates `<path>.unfinished` with mode 0600, because a backup contains the hashes of all
+    /// keys. Fails on an I/O error, or if either path exists and is not a regular file.
     pub fn create(path: &Path) -> Result<Self, Failure> {
         let mut unfinished = path.as_os_str().to_owned();
         unfinished.push(UNFINISHED);
@@ -56,7 +57,7 @@ impl NewFile {
         })
     }
 
-    /// Appends bytes to the file.
+    /// Appends bytes to the file, and syncs it after every 2 MiB. Fails on an I/O error.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         let mut written = self.file.write_all(bytes);
         self.unsynced_bytes += bytes.len();
@@ -67,7 +68,7 @@ impl NewFile {
         written.map_err(|error| failed(&self.path, &error))
     }
 
-    /// Syncs and verifies the file, then renames it to its final path.
+    /// Syncs the file and renames it to its final path. Fails on an I/O error or an invalid backup.
     pub fn finish(mut self) -> Result<(), Failure> {
         let synced = self.file.sync_all();
         synced.map_err(|error| failed(&self.path, &error))?;

@@ -35,8 +35,7 @@ impl Retention {
         format!("-{}{SUFFIX}", HEXLOWER.encode(&self.cluster[..4]))
     }
 
-    /// Returns the time of the newest backup, or else the directory's creation time. Does blocking
-    /// I/O.
+    /// Returns the time of the newest backup, or else the directory's creation time. Blocks on I/O.
     pub(super) fn last_saved(&self) -> Option<SystemTime> {
         let backups = self.backups().ok()?;
         match backups.last() {
@@ -45,7 +44,7 @@ impl Retention {
         }
     }
 
-    /// Deletes unfinished backups and all but the newest `keep`, except `saved`. Does blocking I/O.
+    /// Deletes unfinished and old backups, keeping `keep` backups including `saved`. Blocks on I/O.
     pub(super) fn delete_old(&self, saved: &Path) -> io::Result<()> {
         let mut old = self.backups()?;
         old.retain(|path| path != saved);

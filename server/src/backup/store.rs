@@ -13,7 +13,7 @@ use evermind_storage::state_machine::BackupFile;
 use super::new_file::{NewFile, incomplete};
 use super::retention::Retention;
 
-/// Pipes a backup to a child process that saves it as `path` and keeps `keep` backups, and waits.
+/// Saves a backup as `path` in a child process, which also deletes all but `keep` backups. Blocks.
 pub(super) fn in_child(
     path: &Path,
     keep: usize,
@@ -49,7 +49,8 @@ pub(super) fn in_child(
     Err(failure)
 }
 
-/// Saves the backup on stdin, and deletes old backups of its cluster.
+/// Reads a backup from stdin and saves it as `path`. Then deletes the cluster's older backups in
+/// that directory until `keep` remain. Fails on an I/O error or an invalid backup.
 pub fn store_from_stdin(path: &Path, keep: usize) -> Result<ExitCode, Failure> {
     let mut file = NewFile::create(path)?;
     let mut stdin = io::stdin().lock();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use evermind_lock::command::NodeId;
 use evermind_process::exit::Failure;
 
-/// Parses `1=host:port,2=host:port`.
+/// Parses `--initial-cluster`, such as `1=host:port,2=host:port`, into peer addresses by node id.
 pub(super) fn parse_initial_cluster(text: &str) -> Result<BTreeMap<NodeId, String>, Failure> {
     let invalid = |why: String| {
         Failure::usage(format!("--initial-cluster: {why}"))

@@ -14,7 +14,7 @@ pub(crate) struct ListenAddress {
 }
 
 impl ListenAddress {
-    /// Resolves the address, blocking on DNS. Only bad syntax is a usage error: DNS may be down.
+    /// Resolves `host:port`, blocking on DNS. Bad syntax is a usage error; a DNS failure is not.
     pub(super) fn resolve(flag: &'static str, text: String) -> Result<Self, Failure> {
         let is_valid = text.rsplit_once(':').is_some_and(|(host, port)| {
             !host.is_empty() && !host.contains(['/', ' ']) && port.parse::<u16>().is_ok()

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Maximum number of queued lines. Further lines are dropped.
 const QUEUED_MAX: usize = 1_024;
 
-/// Maximum time a caller waits for its line. Waiting preserves the last lines before a crash.
+/// Maximum time that logging blocks until the line is written, so that a crash does not lose it.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// The sending side of the writer thread. Each `write` is one line, and always succeeds.

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::Deserialize;
 
-/// Requests per second, written `100/s`.
+/// A rate limit of 1 to 1,000,000 requests per second, written as `100/s`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct RateLimit(pub(crate) NonZeroU32);

@@ -26,7 +26,7 @@ const OTHERS: [&str; 8] = [
 /// Minimum similarity for a "did you mean" suggestion. clap uses the same value.
 const SIMILARITY_MIN: f64 = 0.7;
 
-/// Fails if a non-empty variable is neither a setting nor read by another command.
+/// Fails if a non-empty `EVERMIND_` environment variable is not used by any subcommand.
 pub(crate) fn check(
     set: impl Iterator<Item = (OsString, OsString)>,
     cli: &clap::Command,
@@ -51,7 +51,6 @@ pub(crate) fn check(
     Err(Failure::usage(format!("unknown environment variable: {names}")).hint(hint))
 }
 
-/// Returns the names of all accepted `EVERMIND_` variables.
 fn known(cli: &clap::Command) -> Vec<String> {
     let mut known: Vec<String> = OTHERS.map(Into::into).into();
     let settings = Settings::augment_args(clap::Command::new("evermind"));

@@ -36,7 +36,8 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Creates a CA for the named cluster in `dir`. Fails if `dir` already contains one.
+    /// Creates a CA in `dir`, valid for 10 years. Fails on an I/O error, if `dir` already has a CA,
+    /// or if `cluster` is not a lower-case DNS label of 1 to 40 characters.
     pub fn create(dir: &Path, cluster: &str) -> Result<Self, Failure> {
         let is_label = (1..=40).contains(&cluster.len())
             && cluster
@@ -70,7 +71,7 @@ impl Authority {
         })
     }
 
-    /// Opens a CA created by [`Authority::create`].
+    /// Opens the CA in `dir`. Fails if `ca.crt` or `ca.key` is unreadable or invalid.
     pub fn open(dir: &Path) -> Result<Self, Failure> {
         let [crt, key] = FILES.map(|name| {
             let path = dir.join(name);
@@ -89,8 +90,8 @@ impl Authority {
         })
     }
 
-    /// Writes a node's certificate and key, valid for `hosts`, replacing old files. Returns both
-    /// paths.
+    /// Issues a 365-day certificate for `node` and `hosts`, and returns the paths of the
+    /// certificate and key, replacing old files. Fails on an invalid host name or an I/O error.
     pub fn sign(&self, node: NodeId, hosts: &[String]) -> Result<[PathBuf; 2], Failure> {
         let mut names = vec![node_name(node, &self.cluster)];
         names.extend(hosts.iter().cloned());

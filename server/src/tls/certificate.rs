@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
 
-/// Suffix of a node's peer name. It is not a public domain.
+/// Suffix of the DNS name that identifies a node in its certificate. Not a public domain.
 const DOMAIN: &str = ".evermind";
 
 /// Returns the DNS name that identifies a node to its peers.
@@ -33,7 +33,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Parses a DER certificate without verifying it.
+    /// Parses a DER certificate without verifying its signature or dates. Fails if it is malformed.
     pub fn read(der: &CertificateDer<'_>) -> Result<Self, String> {
         let (_, found) =
             x509_parser::parse_x509_certificate(der).map_err(|error| error.to_string())?;
@@ -59,7 +59,7 @@ impl Certificate {
         })
     }
 
-    /// Returns the node id and cluster name in the certificate's peer name.
+    /// Returns the node id and cluster name from the DNS name `n<id>.<cluster>.evermind`, if any.
     pub(super) fn node(&self) -> Option<(NodeId, &str)> {
         self.names.iter().find_map(|name| {
             let (node, cluster) = name

@@ -17,7 +17,8 @@ use super::certificate::Certificate;
 pub struct Chain(Vec<Certificate>);
 
 impl Chain {
-    /// Parses a node's PEM certificate chain, and appends its issuing CA from `authorities`.
+    /// Parses a node's PEM certificate chain, and appends its issuing CA from `authorities`, if
+    /// given. Fails if the PEM data is empty or invalid, or if no given CA issued the chain.
     pub fn read(chain: &[u8], authorities: Option<&[u8]>) -> Result<Self, String> {
         let chain = certificates(chain)?;
         let read: Result<_, _> = chain.iter().map(Certificate::read).collect();
@@ -92,7 +93,7 @@ fn has_issued(
     })
 }
 
-/// Parses the certificates in PEM text. Fails if there are none.
+/// Parses the certificates in PEM text. Fails if the text is malformed or has no certificate.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match found {

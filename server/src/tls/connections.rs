@@ -33,7 +33,7 @@ impl Connections {
     }
 }
 
-/// A stream that can be revoked. Only reads fail, because every connection is always reading.
+/// A peer stream whose reads fail once the peer's certificate is rejected, which closes it.
 struct Revocable {
     stream: PeerStream,
     removed: oneshot::Receiver<()>,

@@ -125,7 +125,7 @@ impl Credentials {
         }
     }
 
-    /// Reloads the files. Keeps the current credentials if they are invalid, as during a rotation.
+    /// Reloads the TLS files. If they are invalid, as during a rotation, keeps the old credentials.
     pub(super) fn reload(&self) {
         let bytes = match self.files.read() {
             Ok(bytes) => bytes,
@@ -172,7 +172,8 @@ impl Files {
         ])
     }
 
-    /// Validates the TLS files as a starting node would, and also checks the CA's validity period.
+    /// Loads the TLS files as a starting node would. Fails if a file is unreadable or invalid, the
+    /// key does not match, or a certificate (including the CA's) is outside its validity period.
     pub fn check(&self) -> Result<Loaded, String> {
         let loaded = load(&self.read()?)?;
         loaded.chain.check_dates(SystemTime::now())?;

@@ -24,7 +24,6 @@ pub struct Loaded {
     pub(super) dial_peers: Arc<ClientConfig>,
     /// The certificate chain of the node.
     pub chain: Chain,
-    /// Verifies the certificates of peers.
     pub(super) verifier: Arc<dyn ClientCertVerifier>,
     /// The node id in the certificate.
     pub node: NodeId,

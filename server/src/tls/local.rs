@@ -13,9 +13,9 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, Signatur
 
 use super::chain::certificates;
 
-/// Returns a TLS configuration that skips host name verification, because few CAs issue
-/// certificates for 127.0.0.1. Without a CA it accepts any certificate. Never use it to send a
-/// secret.
+/// Returns a TLS client configuration for local health checks; never use it to send a secret. It
+/// skips host name verification, because few CAs issue certificates for 127.0.0.1, and accepts any
+/// certificate if `authorities` is `None`. Fails if `authorities` has no valid PEM certificate.
 pub fn local_config(authorities: Option<&[u8]>) -> Result<ClientConfig, String> {
     let provider = aws_lc_rs::default_provider();
     let roots = authorities.map(certificates).transpose()?.map(|found| {

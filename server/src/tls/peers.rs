@@ -34,7 +34,7 @@ pub(crate) struct PeerTls {
 struct PlainPeers(Mutex<BTreeSet<String>>);
 
 impl PlainPeers {
-    /// Removes the address, so that the following attempt uses TLS again. True if it was listed.
+    /// Returns `true` if this attempt should use plain TCP, and resets `address` to try TLS next.
     fn take(&self, address: &str) -> bool {
         let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         addresses.remove(address)

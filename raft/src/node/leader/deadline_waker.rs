@@ -23,10 +23,11 @@ use super::sync::{AtomicU64, Notify, Ordering, fence};
 
 const NEVER: u64 = u64::MAX;
 
-/// Wakes the leader when the next deadline is due. Deadlines are in cluster time, in ms.
+/// Wakes the leader's expiry loop when an applied entry adds a lease or wait that expires before
+/// the loop would wake up. Times are in cluster time, in ms.
 pub(crate) struct DeadlineWaker {
     next_ms: AtomicU64,
-    /// The loop's wake-up time, or 0 while the loop is awake.
+    /// The cluster time (ms) at which the leader's expiry loop will wake up; 0 while it is awake.
     asleep_until_ms: AtomicU64,
     wake: Notify,
 }
@@ -40,12 +41,12 @@ impl DeadlineWaker {
         }
     }
 
-    /// The next deadline; `u64::MAX` if there is none.
+    /// Returns the cluster time (ms) of the next lease or wait expiry; `u64::MAX` if there is none.
     pub(crate) fn next_ms(&self) -> u64 {
         self.next_ms.load(Ordering::Relaxed)
     }
 
-    /// Sets the next deadline, and wakes the loop if it would otherwise oversleep.
+    /// Sets the time of the next expiry, and wakes the leader's loop if it would sleep past it.
     pub(crate) fn set_next(&self, next_ms: Option<u64>) {
         let next_ms = next_ms.unwrap_or(NEVER);
         self.next_ms.store(next_ms, Ordering::Relaxed);
@@ -59,10 +60,9 @@ impl DeadlineWaker {
         self.wake.notify_one();
     }
 
-    /// Sleeps until `end` resolves, [`wake`](Self::wake) is called, or a deadline before `until_ms`
-    /// is set. `known_ms` is the deadline from which the caller computed `until_ms`; if it has
-    /// changed since, this returns at once. Returns the result of `end`, if that is what ended the
-    /// sleep.
+    /// Sleeps until the future `end` completes, [`wake`](Self::wake) is called, or a deadline
+    /// before `until_ms` is set. Returns the output of `end` in the first case, otherwise `None`.
+    /// Does not sleep if the next deadline is no longer `known_ms`, the value that the caller read.
     pub(crate) async fn sleep<T>(
         &self,
         known_ms: u64,

@@ -20,19 +20,19 @@ use crate::node::consensus::Raft;
 use crate::node::lifecycle::config::Timing;
 use crate::node::state::NodeState;
 
-/// openraft's timer, which starts elections, is enabled this long before an election can be due.
+/// openraft's election timer is enabled this long before the election timeout can expire.
 const MARGIN: Duration = Duration::from_millis(50);
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// Returns `true` if this node may campaign. `open_for` is the time since an election became
-/// possible.
+/// Returns `true` if this node may start an election. A node with leader priority (`preference`) 0
+/// waits until `open_for`, the time without a leader, reaches three election timeouts.
 fn may_campaign(preference: u8, open_for: Duration, timing: Timing) -> bool {
     preference > 0 || open_for >= 3 * timing.election_max
 }
 
-/// Runs openraft's timer (its periodic tick) only while an election may be due. `preference`
-/// is this node's leader priority.
+/// Enables openraft's election timer only when the leader may have failed, to avoid idle wake-ups.
+/// `preference` is this node's leader priority.
 pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, preference: u8) {
     let quiet_for = timing.silence_min().saturating_sub(MARGIN);
     let mut server_metrics = raft.server_metrics();
@@ -88,7 +88,7 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, prefe
     }
 }
 
-/// Returns when the vote was last granted or renewed, which starts the election timeout.
+/// Returns the time at which this node's election timeout was last reset by a vote or a heartbeat.
 async fn vote_renewed_at(raft: &Raft) -> Result<Option<InstantOf<TypeConfig>>, Fatal<TypeConfig>> {
     let renewed_at = |state: &RaftState<TypeConfig>| state.vote_last_modified();
     raft.with_raft_state(renewed_at).await

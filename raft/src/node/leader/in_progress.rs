@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 #[derive(Debug)]
 pub(crate) struct InProgress<K: Ord>(Arc<Mutex<BTreeSet<K>>>);
 
-/// Marks a key as in progress until dropped.
 #[derive(Debug)]
 pub(crate) struct ProgressGuard<K: Ord> {
     all: Arc<Mutex<BTreeSet<K>>>,
@@ -22,7 +21,7 @@ impl<K: Ord> Default for InProgress<K> {
 }
 
 impl<K: Ord + Clone> InProgress<K> {
-    /// Starts the work for `key`. `None` if it is in progress already.
+    /// Marks `key` as in progress until the guard is dropped. `None` if it is already in progress.
     pub(crate) fn start(&self, key: K) -> Option<ProgressGuard<K>> {
         let is_first = self.0.lock().insert(key.clone());
         is_first.then(|| ProgressGuard {

@@ -5,7 +5,7 @@ use evermind_lock::command::NodeId;
 /// The leader as seen by this node. When it changes, commands already sent may be lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaderHint {
-    /// There is no leader that could commit anything.
+    /// No leader is known, or the leader is unreachable or has lost its quorum.
     None,
     Local {
         term: u64,
@@ -23,7 +23,7 @@ pub(crate) enum LeaderHint {
 }
 
 impl LeaderHint {
-    /// Returns the leader, if node `me` can serve clients through it.
+    /// Returns the leader's id; `None` if there is no leader or this node (`me`) is not serving.
     pub(crate) fn leader(self, me: NodeId) -> Option<NodeId> {
         match self {
             LeaderHint::None | LeaderHint::NotServing { .. } => None,
@@ -32,7 +32,7 @@ impl LeaderHint {
         }
     }
 
-    /// Returns the leader, even if node `me` cannot serve clients through it.
+    /// Returns the leader's id, even if this node (`me`) is currently rejecting client requests.
     pub(crate) fn heard(self, me: NodeId) -> Option<NodeId> {
         match self {
             LeaderHint::NotServing { leader, .. } => Some(leader),

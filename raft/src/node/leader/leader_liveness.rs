@@ -11,7 +11,7 @@ use evermind_lock::command::NodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// A node serves clients only if it has applied everything that was committed this long ago.
+/// A node rejects client requests once a committed entry has waited this long to be applied.
 pub(crate) const LAG_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy)]
@@ -24,7 +24,7 @@ pub(crate) struct Append {
 #[derive(Debug, Default)]
 pub(crate) struct LeaderLiveness {
     heard: Mutex<Option<Heard>>,
-    /// The newest term in which this node led.
+    /// The latest term in which this node was the leader.
     led_term: AtomicU64,
 }
 
@@ -33,13 +33,13 @@ struct Heard {
     leader: NodeId,
     term: u64,
     at: Instant,
-    /// The index of a committed entry that this node had not applied at `target_since`.
+    /// A commit index sampled at `target_since`. The time taken to apply it is the apply lag.
     target: u64,
     target_since: Instant,
 }
 
 impl LeaderLiveness {
-    /// Records an append. Ignores appends of an older term, which come from a deposed leader.
+    /// Records an `AppendEntries` request from the leader. Ignores requests from an older term.
     pub(crate) fn record(&self, append: Append, applied: u64, now: Instant) {
         let Append {
             leader,
@@ -65,15 +65,15 @@ impl LeaderLiveness {
         });
     }
 
-    /// Returns the time since the leader's last append in this term, or the maximum duration.
+    /// Returns the time since the last append from `leader` in `term`; `Duration::MAX` if none.
     pub(crate) fn silence(&self, leader: NodeId, term: u64, now: Instant) -> Duration {
         let is_it = |heard: &Heard| (heard.leader, heard.term) == (leader, term);
         let heard = self.heard.lock().filter(is_it);
         heard.map_or(Duration::MAX, |heard| now.duration_since(heard.at))
     }
 
-    /// Returns the time since the last append from the leader of an earlier term. `None` if there
-    /// was no append since this node was last the leader.
+    /// Returns the time since this node last heard from the leader of a term before `term`, which
+    /// measures a failover. `None` if there is no such leader, or this node has been leader since.
     pub(crate) fn silence_before(&self, term: u64, now: Instant) -> Option<Duration> {
         let heard = self.heard.lock().filter(|heard| {
             heard.term < term && heard.term > self.led_term.load(Ordering::Relaxed)
@@ -81,7 +81,7 @@ impl LeaderLiveness {
         Some(now.duration_since(heard.at))
     }
 
-    /// Records that this node is the leader, and therefore receives no appends.
+    /// Records that this node is the leader of `term`.
     pub(crate) fn lead(&self, term: u64) {
         self.led_term.store(term, Ordering::Relaxed);
     }

@@ -23,8 +23,8 @@ use crate::node::state::NodeState;
 use crate::node::time::clock::READ_EVERY;
 use crate::node::writes::proposer::propose;
 
-/// Maximum interval between timestamps in the log while leases exist. A failover prolongs leases by
-/// at most this much.
+/// While leases exist, the leader writes its clock to the log at least this often (ms). A new
+/// leader resumes from the last logged time, so a failover loses at most this much elapsed time.
 const TICK_MS: u64 = 1_000;
 
 /// Minimum interval between log entries that expire a batch of leases. It leaves most of the CPU to
@@ -60,12 +60,12 @@ pub(crate) struct LeaderTasks {
     raft: Raft,
     bootstrap: Bootstrap,
     dead_after: Duration,
-    /// Consensus rejected a proposal since this was last checked.
+    /// True if Raft has rejected a proposal since the leader's loop last read this flag.
     is_rejected: Arc<AtomicBool>,
-    /// True if this leader recorded the settings of a new cluster.
+    /// True from when this leader bootstraps a new cluster until it has set the cluster version.
     is_new: AtomicBool,
-    /// The (node id, start count) pairs for which a command is in flight that marks their waiting
-    /// clients as disconnected.
+    /// The nodes (id and start count) for which a `DetachNode` command is in flight. The command
+    /// marks a failed node's queued acquires as disconnected.
     detaching: InProgress<(NodeId, u64)>,
 }
 
@@ -191,8 +191,8 @@ impl LeaderTasks {
         is_accepted.then_some(receiver)
     }
 
-    /// Proposes an internal action. `then` is called when the proposal finishes, or dropped without
-    /// a call. Returns `false` if the action was rejected; the next round retries it.
+    /// Proposes an action of the leader's own. Calls `then` when the proposal finishes, unless Raft
+    /// stops first. Returns `false` if the action could not be proposed.
     async fn propose(
         &self,
         term: u64,
@@ -214,8 +214,7 @@ impl LeaderTasks {
         propose(&self.state, &self.raft, term, command, on_result).await
     }
 
-    /// Proposes the cluster settings and member details that the replicated state lacks or has
-    /// outdated.
+    /// Proposes the cluster settings and member details that are missing or stale in the table.
     async fn record(&self, term: u64) {
         let mut reports = self.state.peers.reports();
         reports.push(self.bootstrap.report.clone());

@@ -95,7 +95,7 @@ struct LeaderWatch {
     silence_max: Duration,
     /// The term in which this node is the leader, and the time at which it was elected.
     leading: Option<(u64, Instant)>,
-    /// Start of the period in which the leader responds to this node but cannot connect to it.
+    /// The time since which this node can reach the leader but has received no appends from it.
     unreached_since: Option<Instant>,
 }
 
@@ -118,7 +118,8 @@ impl Observed {
         self
     }
 
-    /// Returns the time until the leader's silence or the apply lag could reach its limit.
+    /// Returns the time until the leader must be checked again, because the time without contact or
+    /// the apply lag could reach its limit.
     fn valid_for(&self) -> Duration {
         if matches!(
             self.leader,
@@ -177,8 +178,8 @@ impl LeaderWatch {
         }
     }
 
-    /// openraft reports a dead leader until another is elected, which needs a quorum. So the leader
-    /// counts only while its appends arrive: see [`super::leader_liveness`].
+    /// Checks, on a follower, that the leader's appends still arrive and are applied. openraft
+    /// alone would keep reporting a dead leader until another is elected.
     fn follow(&mut self, leader: NodeId, term: u64, now: Instant) -> Observed {
         let liveness = &self.state.leader_liveness;
         let observed = Observed {
@@ -207,7 +208,7 @@ impl LeaderWatch {
         )
     }
 
-    /// Logs why this node does not serve clients although it reaches its leader.
+    /// Warns if this node rejects requests because it lags or the leader cannot connect to it.
     fn log_health(&self, leader: NodeId, lag: Duration) {
         const UNREACHED: &str = "unreached";
         const BEHIND: &str = "behind";

@@ -1,4 +1,4 @@
-//! The primitives of [`super::deadline_waker`]. Its model test replaces them with loom's.
+//! Synchronisation types for [`super::deadline_waker`]. The loom test substitutes its own.
 
 pub(crate) use std::sync::atomic::{AtomicU64, Ordering, fence};
 pub(crate) use tokio::sync::Notify;

@@ -17,8 +17,8 @@ use crate::node::state::NodeState;
 const TRANSFER_MAX: Duration = Duration::from_secs(3);
 
 impl Node {
-    /// If this node is the leader, transfers leadership to the voter with the longest log. Takes at
-    /// most 3 s; requests are served meanwhile.
+    /// If this node is the leader, transfers leadership to the voter with the longest log (voters
+    /// with leader priority 0 come last). Waits up to 3 s for the election; a failure is logged.
     pub async fn transfer_leadership(&self) {
         if let Err(why) = transfer(&self.inner.raft, &self.inner.state, None).await {
             tracing::warn!(%why, "leadership was not transferred");
@@ -28,7 +28,8 @@ impl Node {
     /// Makes the current leader transfer leadership to `to`, or to the voter with the longest log.
     ///
     /// # Errors
-    /// [`NodeError::NoLeader`], or [`NodeError::NotTransferred`] with the reason.
+    /// [`NodeError::NoLeader`] if this node has no usable leader; [`NodeError::NotTransferred`] if
+    /// `to` is not a voter, there is no other voter, or the target is not elected within 3 s.
     pub async fn hand_over(&self, to: Option<NodeId>) -> Result<(), NodeError> {
         let state = &self.inner.state;
         let has_other_voter = || {
@@ -50,8 +51,8 @@ impl Node {
     }
 }
 
-/// Transfers leadership away from this node. Returns once another node is elected, or with an
-/// error.
+/// Transfers leadership to `to`, or else to the best other voter, if any. Fails if `to` is not a
+/// voter or the target is not elected within 3 s.
 pub(crate) async fn transfer(
     raft: &Raft,
     state: &NodeState,
@@ -95,7 +96,8 @@ pub(crate) async fn transfer(
     }
 }
 
-/// Returns the other voters if `me` is the leader: longest log first, and leader priority 0 last.
+/// Returns the candidates for a leadership transfer: the other voters, longest log first, with
+/// leader priority 0 last. Empty unless `me` is the leader.
 fn successors(now: &RaftMetrics<TypeConfig>, me: NodeId, preferences: &Preferences) -> Vec<NodeId> {
     if now.state != ServerState::Leader {
         return Vec::new();

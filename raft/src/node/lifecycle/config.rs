@@ -24,8 +24,8 @@ pub(crate) const ADDRESS_IN_USE: &str = "address_in_use";
 
 /// The configuration of a node.
 pub struct NodeConfig {
-    /// The id of this node in `initial_cluster`, or `None` for a joining node, which is assigned
-    /// one. Checked against the data directory at every later start.
+    /// The id (1 or greater) of this node in `initial_cluster`; `None` for a joining node, which is
+    /// assigned an id. Must match the id stored in the data directory at every later start.
     pub node_id: Option<NodeId>,
     /// Directory for the log, checkpoint and snapshots. Created if missing.
     pub data_dir: PathBuf,
@@ -40,8 +40,8 @@ pub struct NodeConfig {
     /// Leader priority, from 0 to 100. The leader transfers leadership to a node with a higher
     /// priority. A node with 0 becomes leader only if no other node can.
     pub leader_preference: u8,
-    /// Time after which this node, as leader, replaces a silent voter with a caught-up learner.
-    /// `None` disables automatic replacement.
+    /// Time after which this node, as leader, replaces an unresponsive voter with an up-to-date
+    /// learner. `None` disables automatic replacement.
     pub replace_dead_after: Option<Duration>,
     /// Time for which every member must run a newer binary before this node, as leader, raises the
     /// cluster version. `None` disables automatic upgrades.
@@ -56,11 +56,11 @@ pub struct NodeConfig {
     pub join: Option<JoinConfig>,
     /// The shared secret that authenticates peers.
     pub cluster_secret: Option<Secret>,
-    /// Secures the connections to other nodes.
+    /// The transport security (TLS or none) for connections to other nodes.
     pub peer_security: Arc<dyn Wrap>,
     /// The prefix of displayed lock names. Used only at bootstrap.
     pub global_prefix: String,
-    /// The hash of the operator's first API key, and its identity.
+    /// The hash of an initial API key to create, and the identity (lock namespace) that owns it.
     pub bootstrap_key: Option<(KeyHash, IdentityId)>,
     /// Log compaction thresholds.
     pub log_kept: LogKept,
@@ -80,9 +80,11 @@ pub struct JoinConfig {
 /// Log compaction thresholds. Tests lower them to get snapshots sooner.
 #[derive(Debug, Clone, Copy)]
 pub struct LogKept {
-    /// Log size in bytes at which a snapshot is taken and the log is compacted.
+    /// Bytes of log written since the last snapshot (default: 64 MiB) above which a new snapshot is
+    /// taken and the log is compacted. If the last snapshot is larger, its size is the threshold.
     pub bytes: u64,
-    /// Number of log entries kept behind a snapshot. A peer that lags further gets the snapshot.
+    /// Number of log entries retained before a snapshot (default: 10,000). A follower that lags
+    /// further is sent the snapshot.
     pub entries: u64,
 }
 
@@ -99,7 +101,7 @@ impl Default for LogKept {
 /// different profiles interoperate, but may be unavailable more often.
 #[derive(Debug, Clone, Copy)]
 pub struct Timing {
-    /// The name of the profile.
+    /// The name of the timing profile: `lan` or `wan`.
     pub profile: &'static str,
     /// The time between two heartbeats.
     pub heartbeat: Duration,
@@ -111,14 +113,14 @@ pub struct Timing {
     pub failover: Duration,
     /// Time for which a new node must keep up with the log before it is promoted to voter.
     pub promotion: Duration,
-    /// A member that has been silent for this long may be replaced by a new node at its address.
+    /// Time after which an unresponsive member may be replaced by a new node at the same address.
     pub lost: Duration,
-    /// A leader without a quorum, or a follower without a leader, rejects requests after this time:
-    /// an early "no leader" is better than an unknown outcome. Well above the election timeout, so
-    /// that a busy machine does not reject requests that it could serve.
+    /// Time without contact with a quorum (on the leader) or with the leader (on a follower) after
+    /// which a node rejects requests with "no leader". Well above the election timeout, so that a
+    /// busy machine does not reject requests that it could serve.
     pub silence: Duration,
-    /// A node that has acknowledged no append for this long is considered dead, and its waiting
-    /// clients are skipped until they reconnect.
+    /// Time without an acknowledged append after which the leader considers a node dead. Acquires
+    /// queued through that node are not granted until their clients reconnect.
     ///
     /// Must exceed both `silence` and openraft's `quorum_loss_probe_interval`.
     pub dead: Duration,
@@ -127,7 +129,7 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// The profile for round trips of a few milliseconds.
+    /// The timeouts for nodes with round-trip times of a few milliseconds between them.
     pub const LAN: Self = Self {
         profile: "lan",
         heartbeat: Duration::from_millis(175),
@@ -141,7 +143,7 @@ impl Timing {
         peers: &PeerConfig::LAN,
     };
 
-    /// The profile for round trips of 60 to 150 ms.
+    /// The timeouts for nodes with round-trip times of 60 to 150 ms between them.
     pub const WAN: Self = Self {
         profile: "wan",
         heartbeat: Duration::from_millis(300),
@@ -162,7 +164,7 @@ impl Timing {
     }
 }
 
-/// The node's interfaces to the machine, which the simulator replaces.
+/// The disk, network, clocks and randomness that a node uses. The simulator substitutes its own.
 pub struct Environment {
     /// The file system.
     pub disk: Arc<dyn Disk>,
@@ -179,7 +181,7 @@ pub struct Environment {
     pub connector: Arc<dyn Connect>,
     /// The clocks of the machine.
     pub clocks: Arc<dyn Clocks>,
-    /// Fills a buffer with random bytes, for disk ids and nonces.
+    /// Fills a buffer with random bytes, for data directory ids, cluster ids and handshake nonces.
     pub random: Random,
 }
 
@@ -206,10 +208,10 @@ impl Default for Environment {
 /// An error that prevents a node from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The node id is 0.
+    /// The configured node id is 0; ids start at 1.
     #[error("the node id must be 1 or greater")]
     NodeId,
-    /// The node is not an initial member.
+    /// The configured node id is not listed in `--initial-cluster`.
     #[error("node {node} is not in the initial cluster, whose members are {members:?}")]
     NotAMember {
         /// The id of this node.
@@ -217,8 +219,8 @@ pub enum StartError {
         /// The ids of the initial members.
         members: Vec<NodeId>,
     },
-    /// `--found` is still set on a node that bootstrapped alone and has since been joined by
-    /// others. After a disk loss it would bootstrap a second cluster.
+    /// The bootstrap flag `--found` is still set, although other nodes have joined what began as a
+    /// single-node cluster. After a disk loss, this node would bootstrap a second cluster.
     #[error("--found is still set, but other nodes have joined this node's cluster")]
     StillBootstraps,
     /// The data directory is empty, and no cluster is configured.
@@ -232,7 +234,7 @@ pub enum StartError {
         /// The reason that the member gave.
         why: String,
     },
-    /// This node lost its disk and would bootstrap a second cluster.
+    /// Bootstrap was refused: the data directory is empty, but a peer lists this node as a member.
     #[error(
         "the cluster was not bootstrapped: node {by} belongs to a cluster that already lists this node as a member"
     )]
@@ -290,7 +292,7 @@ impl StartError {
         )
     }
 
-    /// Returns what the operator can do about the error.
+    /// Returns advice for the operator on how to fix the error, if there is any.
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::NodeId => Some("--node-id 1".to_owned()),

@@ -46,8 +46,8 @@ pub enum StopReason {
     /// The node was removed from the cluster.
     #[error("this node was removed from the cluster")]
     Removed,
-    /// The data directory is an older copy or a clone: a peer has seen a later state of this node,
-    /// or can still reach the original.
+    /// The data directory is an outdated copy or a clone: a peer has seen a later state of this
+    /// node, or is connected to another running node with the same id.
     #[error(
         "node {peer} has seen a later state of this node, or reaches it on another machine: the data directory is an older copy or a clone"
     )]
@@ -71,7 +71,7 @@ impl StopReason {
         )
     }
 
-    /// Returns what the operator can do about the error.
+    /// Returns advice for the operator on how to fix the error, if there is any.
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::Log(_) | Self::Checkpoint(_) | Self::DataDir(_) => Some(
@@ -149,7 +149,7 @@ impl BackgroundTasks {
     }
 }
 
-/// Resources that are closed at shutdown, in this order.
+/// The node's server, tasks and storage, which are closed at shutdown in field order.
 pub(crate) struct Resources {
     pub(crate) server: Mutex<Option<PeerServer>>,
     pub(crate) background: BackgroundTasks,

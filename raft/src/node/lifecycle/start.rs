@@ -40,11 +40,11 @@ use crate::peer::{
 
 impl Node {
     /// Starts a node on this machine's disk and clocks. Blocks the calling thread while the log and
-    /// the checkpoint are read.
+    /// the checkpoint are read. With an empty data directory, waits until a cluster is formed.
     ///
     /// # Errors
-    /// If the configuration is invalid or the data directory cannot be used. See
-    /// [`StartError::hint`].
+    /// If the configuration is invalid, the data directory cannot be used, or the cluster refuses
+    /// the join or bootstrap. See [`StartError::hint`].
     pub async fn start(
         config: NodeConfig,
         connector: Arc<dyn Connect>,
@@ -192,8 +192,7 @@ async fn finish_bootstrap(
     Ok(())
 }
 
-/// Returns the cluster-wide settings that this node proposes if it becomes leader and they are not
-/// stored yet.
+/// Returns the initial cluster settings, which this node proposes as leader if they are missing.
 fn bootstrap(config: &NodeConfig, dir: &DataDir) -> Bootstrap {
     Bootstrap {
         global_prefix: config.global_prefix.clone(),
@@ -292,7 +291,7 @@ fn start_checkpoints(
     Arc::new(Mutex::new(Some(checkpoints)))
 }
 
-/// Fails if the TLS certificate does not name this node's id, which a join may just have assigned.
+/// Fails if the TLS certificate was not issued for `node`. Skips id 0 (not assigned yet).
 fn check_certificate(config: &NodeConfig, node: NodeId) -> Result<(), StartError> {
     if node == 0 || config.peer_security.is_own(node) {
         return Ok(());
@@ -369,7 +368,7 @@ async fn join_or_bootstrap(
     enrolled
 }
 
-/// A stand-in for the peer listener while the real one is used to join or bootstrap a cluster.
+/// A listener that never accepts. Fills the config field while a join or bootstrap uses the socket.
 struct NoListener;
 
 impl Listen for NoListener {
@@ -378,7 +377,7 @@ impl Listen for NoListener {
     }
 }
 
-/// Returns the identity that this node sends to its peers. `last` is the newest entry on its disk.
+/// Returns the details that this node sends in peer handshakes. `last` is its last log entry.
 fn identity(config: &NodeConfig, dir: &DataDir, last: Option<LogIdRecord>) -> peer::Identity {
     peer::Identity {
         cluster: dir.enrolment().settled(),

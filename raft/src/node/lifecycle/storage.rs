@@ -18,8 +18,8 @@ use super::config::{Environment, NodeConfig, StartError};
 use crate::node::membership::history_store::HistoryStore;
 use crate::node::state::NodeState;
 
-/// An observer that is connected later: the state machine is opened before the [`NodeState`]
-/// exists.
+/// Forwards state machine notifications to the [`NodeState`], which is created after the state
+/// machine is opened. Notifications before then are dropped.
 #[derive(Default)]
 pub(crate) struct LateObserver(pub(crate) OnceLock<Arc<NodeState>>);
 
@@ -58,7 +58,7 @@ pub(crate) struct Storage {
 }
 
 impl Storage {
-    /// Blocks while the log and the checkpoint are read.
+    /// Opens the data directory, the log and the state machine. Blocks while they are read.
     pub(crate) fn open(
         config: &NodeConfig,
         environment: &Environment,

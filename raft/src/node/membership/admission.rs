@@ -83,7 +83,7 @@ impl Admission for PeerAdmission {
             tracing::warn!(
                 node,
                 acknowledged,
-                "this node's log lacks entries that it acknowledged: its data directory is an older copy, and the \
+                "a follower's log lacks entries that it acknowledged: its data directory is an older copy, and the \
                  node cannot take part; hint: stop it; then {REPLACE_OR_RESTORE}"
             );
         }
@@ -142,7 +142,7 @@ impl Admission for PeerAdmission {
     }
 }
 
-/// The admission policy of a node that has no cluster, and therefore no peers.
+/// Rejects every peer connection. Used until this node has joined or bootstrapped a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct NoMembers {
     /// A peer that lists this node as a member of its cluster; 0 if there is none.

@@ -31,10 +31,11 @@ use crate::peer::{
 
 const BOOTSTRAP_WITHIN: Duration = Duration::from_secs(2);
 
-/// Time for which a sole initial member listens for an existing cluster before it bootstraps.
+/// Time that a single-node cluster waits before it bootstraps, so that peers from an earlier
+/// cluster can connect and reveal that this node has lost its disk.
 const LISTEN_ALONE: Duration = Duration::from_millis(1_500);
 
-/// Timeout of a join request. The member may have to wait for a leader.
+/// Timeout of a join request. Long, because the contacted member may have to wait for an election.
 const JOIN_WITHIN: Duration = Duration::from_secs(12);
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
@@ -61,8 +62,8 @@ pub(crate) struct Newcomer<'a> {
 }
 
 impl Newcomer<'_> {
-    /// Waits until the node belongs to a cluster, and returns the addresses of the other members.
-    /// `new_cluster` is a random id, used if this node bootstraps.
+    /// Joins or bootstraps a cluster. Returns the other members' addresses after a join, and none
+    /// after a bootstrap. `new_cluster` is a random cluster id, used if this node bootstraps.
     pub(crate) async fn enrol(
         &self,
         listener: &mut dyn Listen,
@@ -162,7 +163,7 @@ impl Newcomer<'_> {
         }
     }
 
-    /// Bootstraps the cluster. Returns `false` if another bootstrapping node wins.
+    /// Bootstraps the cluster. Returns `false` if another node's concurrent bootstrap wins.
     async fn bootstrap(&self, new_cluster: ClusterId) -> Result<bool, StartError> {
         let me = self.me;
         let others = || {
@@ -208,7 +209,7 @@ impl Newcomer<'_> {
         Ok(true)
     }
 
-    /// Retries until an initial member accepts. Returns `false` if another bootstrapping node wins.
+    /// Resends a bootstrap request until `node` accepts. `false` if another node's bootstrap wins.
     async fn ask_until_accepted(
         &self,
         node: NodeId,

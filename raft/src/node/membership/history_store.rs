@@ -1,4 +1,4 @@
-//! Persists the disk histories of this node's peers.
+//! Persists the last known state of each peer's data directory, to detect a rolled-back copy.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,12 +22,12 @@ pub(crate) struct HistoryStore {
     executor: Arc<dyn BlockingExecutor>,
     dir: PathBuf,
     known: Mutex<Known>,
-    /// The value of the change counter (`Known::changes`) that the file on disk reflects.
+    /// The version (`Known::changes`) of the peer records that was last written to disk.
     saved: Arc<AtomicU64>,
-    /// Held during a write, even if its caller is cancelled. A concurrent write would remove the
-    /// temporary file that the first is about to rename, and the node would stop.
+    /// Serialises writes of the `peers` file, and stays locked even if the caller is cancelled. A
+    /// concurrent write would remove the temporary file that the other is about to rename.
     writing: Arc<tokio::sync::Mutex<()>>,
-    /// Notified after each handshake and each change.
+    /// Notified after each peer handshake, and when a peer reports a newer durable log entry.
     pub(crate) news: Notify,
     pub(crate) write_began: Notify,
 }
@@ -41,7 +41,7 @@ struct Known {
 }
 
 impl HistoryStore {
-    /// Reads what was saved in the data directory `dir`. Blocks.
+    /// Loads the peer records from the data directory `dir`. Blocks.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         executor: Arc<dyn BlockingExecutor>,
@@ -64,9 +64,9 @@ impl HistoryStore {
         })
     }
 
-    /// Checks that a peer has the same data directory as before, and not an older copy. The peer's
-    /// incarnation is durable before this returns. A known incarnation needs no write, so a peer
-    /// can reconnect while this node's disk is stalled.
+    /// Checks that a peer has the same data directory as before, and not an older copy. If the peer
+    /// has restarted, saves its new start count to disk before returning. Otherwise nothing is
+    /// written, so a peer can reconnect while this node's disk is stalled.
     ///
     /// # Errors
     /// If the write fails.
@@ -120,8 +120,7 @@ impl HistoryStore {
         self.save_up_to(wanted).await
     }
 
-    /// Identifies the write in progress; `None` if there is none. The value changes when a write
-    /// completes.
+    /// Returns an id of the write in progress, for detecting a stalled disk; `None` if idle.
     pub(crate) fn pending_write(&self) -> Option<u64> {
         let is_writing = self.writing.try_lock().is_err();
         is_writing.then(|| self.saved.load(Ordering::Acquire))
@@ -152,7 +151,6 @@ impl HistoryStore {
         .await
     }
 
-    /// Runs `change`, and increments the change counter if it returns `true`.
     fn change(&self, change: impl FnOnce(&mut Known) -> bool) -> bool {
         let mut known = self.known.lock();
         let is_changed = change(&mut known);

@@ -78,7 +78,7 @@ pub(crate) async fn join(
     reply
 }
 
-/// Returns the id of the new member, or why the node is refused.
+/// Adds a joining node to the member list. Returns its id, or the reason for refusing it.
 async fn add(
     state: &Arc<NodeState>,
     endpoint: &PeerEndpoint,
@@ -132,7 +132,7 @@ async fn add(
     Ok(Ok(node))
 }
 
-/// Returns why a node with this peer address cannot join these members.
+/// Returns the reason to refuse a join, if any: `address` is in use, or `replaces` is invalid.
 async fn conflict(
     endpoint: &PeerEndpoint,
     members: &[Member],

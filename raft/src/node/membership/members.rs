@@ -29,13 +29,13 @@ use crate::node::writes::proposer::propose;
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 
-/// Polling interval while a leadership transfer or a replacement may become due.
+/// Interval at which the leader checks for a preferred leader, a dead voter or a version upgrade.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
-/// Timeout of the leader's own commands. The next poll retries a lost command.
+/// Time that the leader waits for a membership command to be applied before it retries.
 const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 
-/// Interval of the warnings about a change that makes no progress.
+/// Interval between warnings about a membership change that makes no progress.
 const STALLED_AFTER: Duration = Duration::from_mins(10);
 
 type Change = ChangeMembers<NodeId, EmptyNode>;
@@ -120,7 +120,7 @@ struct Leader<'a> {
     state: &'a Arc<NodeState>,
     raft: &'a Raft,
     terms: Terms,
-    /// Minimum time between a leader change and a transfer to a preferred node.
+    /// Minimum time after an election before leadership moves to a node with a higher priority.
     wait: Duration,
     term: u64,
     since: Instant,

@@ -9,8 +9,8 @@ use tokio::sync::watch;
 use super::preferences::Preferences;
 use crate::peer::{AddressBook, Contact};
 
-/// The single source of peer addresses: the transport dials from the same [`AddressBook`]. It is
-/// filled from the configuration and from the addresses that members advertise.
+/// Each peer's address, last handshake and leader priority. Addresses come from the configuration
+/// and from the members themselves; the transport shares this [`AddressBook`].
 pub(crate) struct PeerDirectory {
     addresses: AddressBook,
     contacts: Mutex<BTreeMap<NodeId, Contact>>,
@@ -71,8 +71,8 @@ impl PeerDirectory {
             .map(|contact| contact.history.incarnation)
     }
 
-    /// Returns a peer that does not support a cluster version, and the highest one that it
-    /// supports. Handshakes show a changed binary earlier than the replicated state does.
+    /// Returns a peer that does not support cluster version `level`, and its highest version. Uses
+    /// handshakes, which reveal a downgraded binary sooner than the replicated member list.
     pub(crate) fn older_than(&self, level: u8) -> Option<(NodeId, u8)> {
         let contacts = self.contacts.lock();
         let mut levels = contacts.values().map(|peer| (peer.node, peer.info.level));

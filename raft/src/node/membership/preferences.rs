@@ -12,10 +12,11 @@ use tokio::time::Instant;
 
 use crate::peer::LEADER_PREFERENCE_DEFAULT;
 
-/// Minimum time between a leader change and a transfer to a preferred node.
+/// Minimum time after an election before leadership moves to a node with a higher priority.
 const WAIT_MIN: Duration = Duration::from_secs(30);
 const WAIT_MAX: Duration = Duration::from_mins(10);
-/// If a preferred leader fails within this time of taking over, the transfer backoff doubles.
+/// If a higher-priority node loses leadership within this time of gaining it, the delay before the
+/// next transfer to a higher-priority node doubles.
 const STEADY_AFTER: Duration = Duration::from_mins(1);
 
 /// The leader priority of each peer, from 0 to 100.
@@ -23,14 +24,14 @@ const STEADY_AFTER: Duration = Duration::from_mins(1);
 pub(crate) struct Preferences(BTreeMap<NodeId, u8>);
 
 impl Preferences {
-    /// Returns `true` if the priority changed.
+    /// Sets a peer's leader priority. Returns `true` if it changed.
     pub(crate) fn set(&mut self, node: NodeId, preference: u8) -> bool {
         let before = self.of(node);
         self.0.insert(node, preference);
         before != preference
     }
 
-    /// Returns `true` if the priority changed.
+    /// Resets a peer's leader priority to the default. Returns `true` if it changed.
     pub(crate) fn forget(&mut self, node: NodeId) -> bool {
         let before = self.0.remove(&node);
         before.is_some_and(|before| before != LEADER_PREFERENCE_DEFAULT)
@@ -48,8 +49,8 @@ impl Preferences {
     }
 }
 
-/// The backoff before a transfer to a preferred node. Every node tracks leader changes, so all of
-/// them back off from a preferred node that keeps failing.
+/// The delay before leadership is transferred to a node with a higher priority. It grows while such
+/// a node keeps losing leadership. Every node tracks it, as any may be the next leader.
 #[derive(Debug)]
 pub(crate) struct TransferBackoff {
     wait: Duration,
@@ -60,8 +61,7 @@ pub(crate) struct TransferBackoff {
 struct Leader {
     node: NodeId,
     since: Instant,
-    /// True if the current leader succeeded a different one and has a higher leader priority than
-    /// this node.
+    /// True if this leader took over from another node and has a higher priority than this node.
     is_return: bool,
 }
 

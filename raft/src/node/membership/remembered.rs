@@ -1,9 +1,9 @@
-//! Sizes of the per-node state that a node keeps.
+//! Counts the records that a node keeps about other nodes, for leak tests.
 
 use crate::node::Node;
 
-/// The number of nodes in each per-node collection. Tests use it to check that a removed node
-/// leaves no state behind.
+/// The sizes of the collections in which a node keeps one record per cluster member. Tests use them
+/// to check that a removed member leaves no state behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Remembered {
     /// Number of nodes in the replicated member list.
@@ -21,7 +21,7 @@ pub struct Remembered {
 }
 
 impl Node {
-    /// Returns the number of nodes in each of this node's per-node collections.
+    /// Returns the sizes of this node's per-member collections, for leak tests.
     pub fn remembered(&self) -> Remembered {
         let inner = &self.inner;
         let (members, node_records) =

@@ -8,11 +8,11 @@ use crate::api::NodeError;
 use crate::node::Node;
 
 impl Node {
-    /// Starts a backup of the lock table as of a linearizable read. Entries are still applied, with
-    /// copy-on-write, so a backup can double the table's memory use.
+    /// Starts streaming a backup that includes every operation completed before this call. Writes
+    /// continue meanwhile (copy-on-write), so a backup can double the lock table's memory use.
     ///
     /// # Errors
-    /// [`NodeError::NoLeader`] if the read could not be confirmed within 5 s.
+    /// [`NodeError::NoLeader`] if no leader confirmed the linearizable read within 5 s.
     pub async fn backup(&self) -> Result<BackupStream, NodeError> {
         let inner = &self.inner;
         inner.read_barrier.wait().await?;

@@ -60,13 +60,13 @@ pub struct NodeMetrics {
     pub forced_releases: u64,
     /// Number of leader changes that this node has seen.
     pub leader_changes: u64,
-    /// Latency histogram of log syncs.
+    /// Latency histogram of this process's `fdatasync` calls.
     pub syncs: Distribution,
     /// Current number of leases in the lock table.
     pub leases: usize,
     /// Current number of requests waiting for a lock.
     pub waiters: usize,
-    /// Name, current usage and maximum of each resource limit.
+    /// Name, current usage and maximum for locks, sessions, clients, idempotency keys and API keys.
     pub limits: [(&'static str, usize, usize); 5],
 }
 

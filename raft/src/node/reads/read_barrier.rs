@@ -22,10 +22,10 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 type Done = oneshot::Sender<Result<(), NodeError>>;
 
-/// Lets reads wait until they are linearizable. Cheap to clone.
+/// Implements linearizable reads with batched `ReadIndex` requests. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct ReadBarrier {
-    /// Unbounded, but each caller has only one read queued.
+    /// The queue of pending reads. Unbounded, but each caller has at most one read queued.
     reads: mpsc::UnboundedSender<Done>,
 }
 

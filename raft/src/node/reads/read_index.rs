@@ -20,8 +20,8 @@ use tokio::time::timeout;
 use crate::node::consensus::Raft;
 use crate::peer::HeartbeatAcks;
 
-/// Returns the entry that a node must apply before it serves a read. `None` unless a majority
-/// confirms in time that this node leads.
+/// Runs `ReadIndex` on the leader: returns the log id that a node must apply before it serves a
+/// read. `None` if a majority does not confirm this node's leadership within the timeout.
 pub(crate) async fn confirmed(
     raft: &Raft,
     acks: &HeartbeatAcks,

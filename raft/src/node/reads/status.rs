@@ -36,7 +36,7 @@ impl Node {
         self.inner.state.applied_index()
     }
 
-    /// Probes a member. Returns `true` if it responds within the read index timeout.
+    /// Probes a member. Returns `true` if it replies to a `ReadIndex` request before the timeout.
     pub async fn responds(&self, node: NodeId) -> bool {
         // Every version replies to this call, whatever its role, and it changes nothing.
         node == self.id()

@@ -17,10 +17,10 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// applied. It then serves anyway: the key may have been deleted, or the key table may be full.
 const BOOTSTRAP_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Timeout for the leader to record every initial member.
+/// Maximum time that a starting node waits for all members' details to be in the member list.
 const MEMBERS_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Sets `is_caught_up` after the first linearizable read, once `bootstrap_key` can be used.
+/// Sets `is_caught_up` once a linearizable read has succeeded and the initial API key is applied.
 pub(crate) async fn run(
     state: Arc<NodeState>,
     read_barrier: ReadBarrier,

@@ -11,14 +11,13 @@ use crate::node::lifecycle::shutdown::SharedCheckpoints;
 
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
-/// Batches checkpoint writes: the next checkpoint is delayed by 1 s per this many changed records.
+/// Number of changed records that adds 1 s to the checkpoint interval, to batch writes under load.
 const RECORDS_PER_PERIOD: usize = 1_024;
 
 /// The checkpoint delay stops growing at this many changed records (16 s), to bound memory.
 const RECORDS_MAX: usize = 16 * RECORDS_PER_PERIOD;
 
-/// Requests checkpoints until the last one covers everything that is applied, then waits for new
-/// entries.
+/// Periodically requests a checkpoint of the lock table. Sleeps while the checkpoint is up to date.
 pub(crate) async fn run(
     mut applied: watch::Receiver<u64>,
     table: StateMachineHandle,

@@ -1,4 +1,4 @@
-//! Exchanges each node's last durable log entry with the peers, for their disk histories.
+//! Exchanges each node's last durable log id with the peers, to detect rolled-back disks.
 
 use std::sync::Arc;
 use std::time::Duration;

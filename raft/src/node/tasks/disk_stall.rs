@@ -51,9 +51,8 @@ pub(crate) async fn run(state: Arc<NodeState>, log: LogStore, histories: Arc<His
     }
 }
 
-/// Transfers the leadership whenever this node leads with a stalled disk.
-///
-/// A separate task, because consensus may itself be waiting for the disk and not respond.
+/// Transfers leadership away whenever this node is the leader and its disk is stalled. Runs apart
+/// from stall detection, because Raft may itself be blocked on the disk.
 pub(crate) async fn step_down(state: Arc<NodeState>, raft: Raft) {
     let mut stalled = state.disk_stalled.subscribe();
     let mut handled_vote = None;
@@ -73,7 +72,7 @@ pub(crate) async fn step_down(state: Arc<NodeState>, raft: Raft) {
 #[derive(Default)]
 struct PendingWrite {
     id: Option<u64>,
-    /// The number of consecutive checks, after the first, that have seen this write.
+    /// Number of consecutive stall checks that found the same write still pending.
     checks: u32,
 }
 

@@ -7,8 +7,8 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::node::consensus::Raft;
 
-/// Triggers the leader's heartbeats until Raft stops. If openraft scheduled them, its timer would
-/// have to fire five times as often on every node.
+/// Sends heartbeats at the interval `every` while this node is the leader. openraft's own heartbeat
+/// timer is disabled, because it would wake every node five times as often.
 pub(crate) async fn run(raft: Raft, every: Duration) {
     let mut server_metrics = raft.server_metrics();
     loop {

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-/// Maximum advance of cluster time per clock reading, so that a jump cannot expire every lease.
+/// Maximum advance of cluster time per reading, so that a clock jump cannot expire all leases.
 const STEP_MAX: Duration = Duration::from_secs(1);
 
-/// Maximum interval between the leader's clock readings: well below [`STEP_MAX`], so that
-/// scheduling delays lose no time.
+/// Maximum interval between the leader's clock readings. A reading advances cluster time by at most
+/// [`STEP_MAX`], so this interval is much shorter, to allow for scheduling delays.
 pub(crate) const READ_EVERY: Duration = Duration::from_millis(250);
 
 /// The clocks of a machine. The simulator provides clocks that drift.
 pub trait Clocks: Send + Sync + 'static {
     /// Returns the monotonic time since boot, including time spent suspended.
     fn since_boot(&self) -> Duration;
-    /// Returns the wall-clock time in ms since 1970. Used only for licence dates.
+    /// Returns the wall-clock time in ms since 1970. Lease expiry does not depend on it.
     fn wall_ms(&self) -> u64;
 }
 
@@ -39,16 +39,15 @@ impl Clocks for SystemClocks {
     }
 }
 
-/// The leader's source of cluster time during one term.
+/// The leader's source of cluster time (the replicated lease clock) during one term.
 ///
-/// It starts at the applied cluster time and never goes back. Between two readings it advances by
-/// at most the elapsed monotonic time, or catches up with the applied time. So it never runs ahead
-/// of real time, apart from oscillator drift.
+/// It starts at the time of the last applied entry, advances with the monotonic clock, and never
+/// goes back. It never runs faster than real time, apart from oscillator drift.
 #[derive(Debug)]
 pub(crate) struct TermClock {
     /// The term in which this clock may timestamp entries.
     pub term: u64,
-    /// Cluster time, in ns so that no reading drops a fraction of a millisecond.
+    /// Cluster time at the last reading, in ns so that rounding errors do not accumulate.
     cluster: Duration,
     /// The monotonic clock at the last reading.
     read_at: Duration,

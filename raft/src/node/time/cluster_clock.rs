@@ -13,7 +13,7 @@ use super::wall_clock::WallClock;
 
 pub(crate) struct ClusterClock {
     clocks: Arc<dyn Clocks>,
-    /// `None` while this node does not lead.
+    /// The clock that timestamps entries in the current term; `None` unless this node is leader.
     term: Mutex<Option<TermClock>>,
     wall: Mutex<WallClock>,
     applied_ms: AtomicU64,
@@ -51,7 +51,7 @@ impl ClusterClock {
         })
     }
 
-    /// Starts the clock for the term that this node leads, if necessary. `None` stops the clock.
+    /// Starts the leader's clock for `term`, unless it is already running. `None` stops the clock.
     pub(crate) fn set_term(&self, term: Option<u64>) {
         let mut clock = self.term.lock();
         match term {
@@ -71,7 +71,7 @@ impl ClusterClock {
         self.applied_ms.store(progress.now_ms, Ordering::Release);
     }
 
-    /// Records that log replay has finished, so later entries carry current wall-clock times.
+    /// Records that log replay after startup has finished: timestamps applied from now on are new.
     pub(crate) fn caught_up(&self, table_wall_ms: u64) {
         self.wall.lock().start(table_wall_ms);
     }

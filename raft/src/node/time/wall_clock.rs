@@ -11,8 +11,8 @@ use crate::log_throttle::LogThrottle;
 /// Maximum time by which this machine's wall clock may be ahead of the cluster's.
 const AHEAD_MAX_MS: u64 = 3_600_000;
 
-/// If this machine's clock is far ahead, the replicated wall-clock time approaches it gradually, by
-/// running faster by one part in this many (25 %).
+/// Limits how fast the replicated wall-clock time catches up with a machine clock that is far
+/// ahead: it gains 1 ms for every `SLEW_DIVISOR` ms that elapse (25 %).
 const SLEW_DIVISOR: u64 = 4;
 
 /// This node's estimate of the replicated wall-clock time, which caps the timestamps of new entries
@@ -63,7 +63,7 @@ impl WallClock {
                 machine_ms,
                 expected_ms,
                 "this machine's date is more than an hour ahead of the cluster's; licence dates follow it slowly; \
-                 hint: check its clock. If it is right and must count at once, stop all nodes, then start them"
+                 hint: check its clock. To adopt its date immediately, stop all nodes, then start them"
             );
         }
         // Slewing leaves time to correct a wrong date, and eventually reaches a correct one.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-/// Maximum number of stored timestamps: 2 MiB, or two minutes at peak load.
+/// Maximum number of stored grant times. They take 2 MiB, and cover two minutes at peak load.
 const TIMES_MAX: usize = 131_072;
 
 /// Maps fencing tokens to grant times. Holds one (first token, cluster time in ms) pair for each

@@ -12,8 +12,7 @@ use crate::node::state::applied_index;
 use crate::node::{EventPosition, LockEventLog, Node};
 
 impl Node {
-    /// Returns the cluster id. Event positions are valid only under this id, which a restore
-    /// changes.
+    /// Returns the cluster id. A restore from backup changes it, which invalidates event positions.
     pub fn cluster_id(&self) -> ClusterId {
         let identity = &self.inner.peers.endpoint().identity;
         identity.cluster.unwrap_or_default()
@@ -29,8 +28,8 @@ impl Node {
         &self.inner.state.statistics
     }
 
-    /// Lists an identity's locks whose keys start with `prefix` and sort after `after`, from this
-    /// node's table. Also returns the event position that the page corresponds to.
+    /// Returns a page of an identity's locks whose keys start with `prefix` and sort after `after`,
+    /// from this node's table. Also returns the event position from which to watch for changes.
     ///
     /// # Errors
     /// [`NodeError::TooManyListings`] if 16 listings of this identity are already waiting.

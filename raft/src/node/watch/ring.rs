@@ -8,7 +8,7 @@ use evermind_lock::lock_event::LockEvent;
 
 pub(super) const LOCK_EVENTS_MAX: usize = 65_536;
 const BYTES_MAX: usize = 32 << 20;
-/// Size of an event without its strings.
+/// Estimated size in bytes of an event, excluding its strings.
 const EVENT_BYTES: usize = 160;
 
 /// A position in the stream of lock events, between two events. Ordered like the Raft log.
@@ -21,7 +21,7 @@ pub struct EventPosition {
 }
 
 impl EventPosition {
-    /// Returns the position after all events of an entry.
+    /// Returns the position after all events of the Raft log entry at `log_index`.
     pub fn after_entry(log_index: u64) -> Self {
         Self {
             log_index,

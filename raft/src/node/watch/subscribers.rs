@@ -9,11 +9,11 @@ use tokio::sync::Notify;
 
 use super::ring::EventPosition;
 
-/// Maximum number of subscribers with API keys on one node.
+/// Maximum number of lock event subscribers on one node, not counting holders of the admin token.
 pub const SUBSCRIBERS_MAX: usize = 1_024;
-/// Maximum number of subscribers per identity on one node.
+/// Maximum number of lock event subscribers for one identity (tenant) on one node.
 pub const SUBSCRIBERS_PER_IDENTITY_MAX: usize = SUBSCRIBERS_MAX / 4;
-/// Maximum number of additional subscribers with an admin token.
+/// Maximum number of event subscribers on one node that use the admin token.
 const OPERATORS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ impl Signal {
         self.unread.lock().take()
     }
 
-    /// Waits until there is something to read. Cancel-safe.
+    /// Waits until the subscriber has unread events. Cancel-safe.
     pub(super) async fn wait(&self) {
         while self.unread.lock().is_none() {
             self.notify.notified().await;
@@ -54,7 +54,7 @@ impl Signal {
 #[derive(Debug, Default)]
 pub(super) struct Subscribers {
     next: u64,
-    /// Operators, who watch all identities.
+    /// The subscribers that watch the locks of all identities (operators with the admin token).
     all: Signals,
     pub(super) of_identity: HashMap<IdentityId, ByPrefix>,
     /// The number of subscribers in `of_identity`.
@@ -141,7 +141,7 @@ impl Subscribers {
         }
     }
 
-    /// Wakes the subscribers of this lock. `position` is the position before the event.
+    /// Wakes the subscribers that watch `resource`. `position` is just before the new event.
     pub(super) fn wake(&self, resource: &Resource, is_optional: bool, position: EventPosition) {
         let wants = |signal: &&Arc<Signal>| signal.has_optional || !is_optional;
         for signal in self.all.values().filter(wants) {

@@ -11,9 +11,9 @@ use super::subscribers::Signal;
 use super::{LockEventLog, State};
 
 const BATCH_MAX: usize = 256;
-/// A batch is closed once it exceeds this size in bytes.
+/// No more events are added to a batch once it exceeds this size in bytes.
 const BATCH_BYTES_MAX: usize = 64 << 10;
-/// Maximum number of events scanned per read. Log application is blocked during the scan.
+/// Maximum number of events scanned per read, because no log entry can be applied during a scan.
 const SEARCH_MAX: usize = 4_096;
 
 /// Selects the events that a subscription receives.
@@ -44,7 +44,7 @@ impl EventFilter {
 pub struct EventBatch {
     /// Events in log order, each with the position after it.
     pub events: Vec<(EventPosition, LockEvent)>,
-    /// All matching events before this position have been returned.
+    /// The position from which to resume: all matching events before it have been returned.
     pub upto: EventPosition,
 }
 
@@ -59,7 +59,7 @@ pub enum EventsLost {
         /// The position after this node's newest event.
         newest: EventPosition,
     },
-    /// The subscriber limit was reached.
+    /// The node or the identity has reached its limit of event subscribers.
     #[error("too many subscribers on this node")]
     TooMany,
 }
@@ -75,11 +75,12 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Subscribes to the events after `after`, or to new events if it is `None`. The position may
-    /// be ahead of this node.
+    /// Subscribes to the events after position `after`, or to new events if it is `None`. `after`
+    /// may come from another node, and may refer to entries that this node has not applied yet.
     ///
     /// # Errors
-    /// [`EventsLost`] if the events were evicted, or the subscriber limit is reached.
+    /// [`EventsLost::Gone`] if those events were evicted; [`EventsLost::TooMany`] at the subscriber
+    /// limit (1,024 per node, 256 per identity, 64 for filters without an identity).
     pub fn new(
         log: &Arc<LockEventLog>,
         filter: EventFilter,
@@ -109,7 +110,7 @@ impl Subscription {
         })
     }
 
-    /// Returns the next events that `is_wanted` accepts, without waiting. The batch may be empty.
+    /// Returns up to 256 unread events that match the filter and `is_wanted`, without waiting.
     ///
     /// # Errors
     /// [`EventsLost::Gone`] if unread events were evicted.
@@ -154,9 +155,8 @@ impl Subscription {
         self.position
     }
 
-    /// Returns `true` if the events at `known`, the last stream position sent to the client, will
-    /// soon be evicted. Send the client a newer position, so that it can still resume on another
-    /// node.
+    /// Returns `true` if `known`, the last position sent to the client, is more than 16,384 events
+    /// old. The caller should then send a newer position, before `known` is evicted.
     pub fn is_outrun(&self, known: EventPosition) -> bool {
         let state = self.log.0.lock();
         state

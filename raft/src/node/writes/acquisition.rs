@@ -22,8 +22,8 @@ use crate::node::state::NodeState;
 /// The first cluster version that supports lock options and descriptions.
 const DETAILED: u8 = 2;
 
-/// An acquire in progress. Dropping it before [`Acquisition::delivered`] abandons it: the wait is
-/// cancelled, and an undelivered grant is released.
+/// An acquire request in progress. Dropping it before [`Acquisition::delivered`] is called removes
+/// the request from the lock's queue, or releases the lock if it was already granted.
 pub struct Acquisition {
     stage: Stage,
     resource: Resource,
@@ -37,8 +37,7 @@ enum Stage {
     Refused(NodeError),
     Open {
         operation: OperationHandle,
-        /// If this acquire was requeued, the result with which it was dropped from the lock's
-        /// queue.
+        /// If this is a resubmission, the result that ended the earlier wait in the lock's queue.
         before: Option<Answer>,
     },
     /// Granted, but not yet delivered to the client.
@@ -47,7 +46,7 @@ enum Stage {
 }
 
 impl Acquisition {
-    /// Below cluster version 2, the description is dropped, and other lock options are refused.
+    /// Submits an acquire. Below cluster version 2, drops its description and refuses lock options.
     pub(crate) fn start(state: &Arc<NodeState>, mut acquire: Acquire, resource: Resource) -> Self {
         let mut is_refused = false;
         if !acquire.claim.is_plain() && state.table.read(LockTable::level) < DETAILED {
@@ -102,8 +101,7 @@ impl Acquisition {
         }
     }
 
-    /// Resubmits an acquire that was dropped from the lock's queue with the result `answer`, if
-    /// [`Resumable::resume`] allows it.
+    /// Requeues an acquire whose wait ended with `answer`, if [`Resumable::resume`] allows it.
     fn resume(&self, state: &Arc<NodeState>, answer: &Answer) -> Option<OperationHandle> {
         let resumable = self.resumable.as_ref()?;
         let waited = state.clock.since_boot().saturating_sub(resumable.since);
@@ -114,13 +112,12 @@ impl Acquisition {
         self.submit(state, action, rest, send_within).ok()
     }
 
-    /// Waits until the lock is granted or refused. Cancel-safe; do not call it again after it
-    /// returns.
+    /// Waits until the lock is granted or refused. Cancel-safe; do not call again after it returns.
     ///
     /// # Errors
-    /// [`NodeError::NoLeader`] after 5 s without a leader, [`NodeError::Unknown`] if there is no
-    /// decision 10 s after the maximum wait for the lock, [`NodeError::TooManyOperations`] and
-    /// [`NodeError::Stopping`].
+    /// [`NodeError::NoLeader`] after 5 s without a leader; [`NodeError::Unknown`] if there is no
+    /// result 10 s after the request's wait timeout; [`NodeError::NotUpgraded`],
+    /// [`NodeError::TooManyOperations`] or [`NodeError::Stopping`] if it could not be submitted.
     pub async fn decision(&mut self) -> Result<Decision, NodeError> {
         let answer = loop {
             let (operation, before) = match &mut self.stage {

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
-/// Number of in-flight operations at which new ones wait. Lower limits hurt small client counts
-/// more than they help large ones: docs/performance.md.
+/// Number of uncommitted proposals at which the leader holds back new operations to batch them. A
+/// lower limit slows workloads with few clients: see docs/performance.md.
 const INFLIGHT_MAX: usize = 24;
 
 #[derive(Default)]

@@ -18,13 +18,13 @@ use super::operations::Answer;
 use crate::api::NodeError;
 use crate::node::state::NodeState;
 
-/// The time between two batches. A keep-alive after a longer pause is sent at once.
+/// Minimum interval between two batches of session keep-alives.
 const BATCH_EVERY: Duration = Duration::from_millis(25);
 
 /// Maximum number of queued keep-alives. Further ones are rejected.
 const QUEUED_MAX: usize = 16 * KEEP_ALIVES_PER_ENTRY_MAX;
 
-/// A node counts as busy at this batch size, which is about 300 keep-alives per second.
+/// A node counts as busy if a batch has this many keep-alives (about 300 per second).
 const BUSY_BATCH: usize = 8;
 
 type Request = ((KeyId, SessionId), oneshot::Sender<Answer>);
@@ -56,7 +56,7 @@ impl KeepAlives {
         Self { queue, is_busy }
     }
 
-    /// Adds a keep-alive to the next batch, and returns its individual decision.
+    /// Adds a session keep-alive to the next batch, and returns the result for that session.
     pub(crate) async fn keep(&self, caller: KeyId, id: SessionId) -> Answer {
         let (sender, answer) = oneshot::channel();
         match self.queue.try_send(((caller, id), sender)) {

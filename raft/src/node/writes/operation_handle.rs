@@ -16,7 +16,7 @@ use crate::node::state::NodeState;
 
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Extra time, after a request's maximum wait for the lock, until it fails with "outcome unknown".
+/// Time after its wait timeout at which a request without a result fails with "outcome unknown".
 const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct OperationHandle {
@@ -31,7 +31,7 @@ pub(crate) struct OperationHandle {
 
 impl OperationHandle {
     /// Submits an operation that may wait for a lock for up to `window`. It is resent until it is
-    /// decided, for at most `send_within`. `attachment` builds an acquire's attachment from its id.
+    /// applied, for at most `send_within`. For an acquire, `attachment` identifies its queue entry.
     ///
     /// # Errors
     /// [`NodeError::NotUpgraded`], [`NodeError::TooManyOperations`] and [`NodeError::Stopping`].

@@ -39,7 +39,7 @@ pub(crate) struct ProposerQueue {
     /// Sequence numbers of this node's new operations.
     pub(crate) unsent: mpsc::UnboundedReceiver<u64>,
     pub(crate) forwarded: mpsc::Receiver<Forwarded>,
-    /// Commands of other nodes that consensus rejected.
+    /// Commands forwarded by other nodes that Raft rejected, to be proposed again.
     pub(crate) rejected: mpsc::UnboundedReceiver<Forwarded>,
 }
 
@@ -74,7 +74,7 @@ impl OperationTracker {
     }
 
     /// Submits an operation, which is resent until `expires` (time since boot). `caller` receives
-    /// the decision. `attachment` builds an acquire's attachment from its id.
+    /// the result. For an acquire, `attachment` identifies its entry in the lock's queue.
     ///
     /// # Errors
     /// See [`Operations::open`].
@@ -95,7 +95,7 @@ impl OperationTracker {
         Ok(id)
     }
 
-    /// Submits an internal command, which is resent until it is decided.
+    /// Submits a command that no client waits for. It is resent until it is applied.
     pub(crate) fn submit_internal(&self, action: Action) {
         let mut operations = self.lock();
         if operations.is_stopped() {
@@ -130,13 +130,13 @@ impl OperationTracker {
         self.forwarded.send(command).await.is_ok()
     }
 
-    /// Requeues a forwarded command that Raft rejected. Its sender was told that it is accepted.
+    /// Requeues a forwarded command that Raft rejected, since its sender considers it accepted.
     pub(crate) fn retry_forwarded(&self, command: Forwarded) {
         let _ = self.rejected.send(command);
     }
 
-    /// Submits commands that undo the acquires that were cancelled before their result was known,
-    /// in case they were queued or granted.
+    /// Submits an `Abandon` command for each acquire that was cancelled before its result was
+    /// known, to release the lock or queue position that it may have obtained.
     pub(crate) fn abandon_cancelled(&self) {
         let cancelled = self.lock().take_cancelled();
         for attachment in cancelled {

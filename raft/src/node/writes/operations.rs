@@ -31,8 +31,8 @@ use crate::node::leader::leader_hint::LeaderHint;
 /// connection triggers a resend immediately.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
 const RESEND_AFTER_MAX: Duration = Duration::from_secs(8);
-/// Maximum resend timeout while this node is not serving. It sees no decisions then, so it would
-/// resend constantly.
+/// Maximum resend timeout while this node rejects clients (it lags, or receives no appends). Long,
+/// because the node cannot see that its commands were applied and would keep resending them.
 const RESEND_NOT_SERVING_AFTER_MAX: Duration = Duration::from_mins(1);
 
 pub(crate) type Answer = Result<Decision, NodeError>;
@@ -41,16 +41,14 @@ pub(crate) type AnswerReceiver = oneshot::Receiver<Answer>;
 
 struct OpenOperation {
     action: Action,
-    /// The lowest unanswered sequence number of this node when the operation was first sent.
-    /// Resends never report a lower one.
+    /// The sequence number of this node's oldest pending operation when this one was submitted.
     answered_below: u64,
-    /// The target leader and time of the last send; `None` if the operation needs sending.
+    /// The leader to which the operation was last sent, and when; `None` if it needs sending.
     sent: Option<(LeaderHint, Duration)>,
     sendings: u32,
     /// True if an earlier send may have reached a Raft log.
     maybe_logged: bool,
-    /// The deadline for sending the operation. `None` for internal commands, which are never
-    /// dropped.
+    /// The time since boot after which the operation is not sent; `None` for internal commands.
     expires: Option<Duration>,
     caller: Option<oneshot::Sender<Answer>>,
     attachment: Option<Attachment>,
@@ -83,11 +81,11 @@ struct Wait {
 pub(crate) struct Operations {
     node: NodeId,
     incarnation: u64,
-    /// Every operation with a lower sequence number is answered.
+    /// The sequence number of the oldest pending operation; all earlier ones have finished.
     answered_below: u64,
-    /// `open[i]` has the sequence number `answered_below + i`; `None` if it is answered.
+    /// Pending operations: `open[i]` has sequence number `answered_below + i`; `None` if finished.
     open: VecDeque<Option<OpenOperation>>,
-    /// Internal commands that do not fit in `open`. Bounded, as no client is admitted meanwhile.
+    /// Internal commands waiting for room in `open`. Bounded, as clients are rejected meanwhile.
     internal: VecDeque<Action>,
     waits: HashMap<u64, Wait>,
     cancelled: BTreeMap<u64, Attachment>,
@@ -132,7 +130,7 @@ impl Operations {
         }
     }
 
-    /// Registers an internal command. Returns `None` if it was queued until there is capacity.
+    /// Registers a command that has no client. Returns `None` if it must wait for capacity.
     pub(crate) fn open_internal(&mut self, action: Action) -> Option<OpId> {
         self.internal.push_back(action);
         self.open_next_internal()
@@ -177,10 +175,9 @@ impl Operations {
         }
     }
 
-    /// Returns the command of an operation and marks it as sent to `leader`. `None` if it is
-    /// answered, has expired, or must not go to this leader now.
-    ///
-    /// Read `now` immediately before: the machine may have been suspended.
+    /// Returns the command for an operation and marks it as sent to `leader`. `None` if it has
+    /// finished or expired, or if it is a client's request and this node is not serving clients.
+    /// `now` must be read just before the call, because the machine may have been suspended.
     pub(crate) fn send(
         &mut self,
         sequence: u64,
@@ -275,7 +272,7 @@ impl Operations {
         self.cancel(sequence);
     }
 
-    /// Cancels an operation if it cannot be in any log. Returns `true` if it was cancelled.
+    /// Cancels an operation unless it may have reached a Raft log. Returns `true` if cancelled.
     pub(crate) fn cancel_unless_proposed(&mut self, sequence: u64) -> bool {
         // "Nothing was done" is a promise: it needs proof that no leader got the operation.
         let never_proposed = self
@@ -305,7 +302,7 @@ impl Operations {
         std::mem::take(&mut self.cancelled).into_values().collect()
     }
 
-    /// Answers every caller with an error. Nothing can be opened after this.
+    /// Fails every pending operation, and rejects new operations from now on.
     pub(crate) fn stop(&mut self) {
         self.is_stopped = true;
         self.internal.clear();
@@ -336,7 +333,7 @@ impl Operations {
         self.open.get_mut(at)?.as_mut()
     }
 
-    /// Removes an operation, which then counts as answered.
+    /// Removes a pending operation, and advances `answered_below` past the finished operations.
     fn take(&mut self, sequence: u64) -> Option<OpenOperation> {
         let at = usize::try_from(sequence.checked_sub(self.answered_below)?).ok()?;
         let open = self.open.get_mut(at)?.take();

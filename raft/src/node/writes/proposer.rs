@@ -147,8 +147,8 @@ fn due(state: &NodeState, queue: &mut ProposerQueue) -> Vec<u64> {
     operations.due(state.leader(), state.clock.since_boot())
 }
 
-/// Proposes a command of another node. It is dropped if its term has ended: its origin sends it to
-/// the next leader.
+/// Proposes a command forwarded by another node. Drops the command if this node is no longer the
+/// leader of that term; the other node then resends it to the new leader.
 async fn propose_forwarded(
     state: &Arc<NodeState>,
     raft: &Raft,
@@ -220,8 +220,8 @@ fn not_forwarded(state: &NodeState, sequence: u64, error: &ForwardError) {
     }
 }
 
-/// Like [`forward`], for a node that is not serving clients. Its leader may be stale, so it follows
-/// one redirect. A failed command is resent when overdue; no client waits for it.
+/// Forwards a clean-up command from a node that is not serving clients. Follows one redirect, as
+/// `leader` may be outdated. Failures are ignored: the command is resent after a timeout.
 fn forward_without_reply(peers: &PeerClient, leader: NodeId, command: Command) {
     let peers = peers.clone();
     tokio::spawn(async move {

@@ -24,14 +24,14 @@ pub enum PeerRejection {
     BadSecret,
     /// The node's data directory id differs from the one that its peer recorded: the directory was
     /// wiped, or copied from another node.
-    #[error("its data directory is not the one recorded for it")]
+    #[error("its data directory id differs from the recorded id")]
     DiskRefused,
-    /// The node runs on a stale or cloned data directory: its peer has recorded a later start of
-    /// it, or the original node is still running.
+    /// The node runs on an outdated or cloned data directory: a peer has recorded a higher start
+    /// count for the directory, or the original node is still running.
     #[error("its data directory is an older copy of the directory that it last used")]
     OlderCopy,
-    /// The node's incarnation (start count) is implausibly high.
-    #[error("its incarnation is implausible")]
+    /// The start count that the node reports for its data directory is implausibly high.
+    #[error("its start count is implausibly high")]
     StartRefused,
     /// The node is not in the list of members.
     #[error("it is not a member of the cluster")]
@@ -54,7 +54,7 @@ pub enum PeerRejection {
 }
 
 impl PeerRejection {
-    /// Returns `true` if this rejection stops the node. Only an authenticated member may send it.
+    /// Returns `true` if the rejected node must stop. Valid only from an authenticated peer.
     pub(crate) fn is_final(self) -> bool {
         matches!(self, Self::DiskRefused | Self::OlderCopy | Self::Removed)
     }
@@ -62,13 +62,13 @@ impl PeerRejection {
 
 /// Admits or rejects peers. Called from connection tasks, so methods must not block.
 pub trait Admission: Send + Sync + 'static {
-    /// Admits a peer if its data directory is the recorded one (if any) and not an older copy.
-    /// Called on both sides of every handshake, after authentication. The peer's disk history must
-    /// be durable before this returns.
+    /// Checks a peer's data directory id and start count against the recorded values, and fails if
+    /// the directory was replaced or rolled back. Called on both sides of a handshake, after
+    /// authentication. The peer's new values must be on disk before the future resolves.
     fn admit<'a>(&'a self, peer: &'a Contact) -> BoxFuture<'a, Result<(), PeerRejection>>;
 
-    /// If the peer has restarted since it was last admitted, returns the random id of its previous
-    /// start.
+    /// If the peer has restarted since it was last admitted, returns the random id that its
+    /// previous process generated at startup. Used to detect a cloned data directory.
     fn earlier_start(&self, _peer: &Contact) -> Option<u128> {
         None
     }
@@ -76,20 +76,20 @@ pub trait Admission: Send + Sync + 'static {
     /// Called after a completed handshake.
     fn on_contact(&self, contact: &Contact);
 
-    /// Called when `node` refused this node. [`PeerRejection::DiskRefused`],
-    /// [`PeerRejection::OlderCopy`] and [`PeerRejection::Removed`] come only from a peer that has
-    /// proved the secret. They mean that the cluster does not rely on this node's data directory,
-    /// and this node must stop. Other reasons may be a wrong setting on either side.
+    /// Called when `node` rejects this node in a handshake. This node must stop if the reason is
+    /// [`PeerRejection::DiskRefused`], [`PeerRejection::OlderCopy`] or [`PeerRejection::Removed`];
+    /// these reasons come only from authenticated peers. Other reasons may be caused by a wrong
+    /// setting on either side.
     fn on_refused(&self, node: NodeId, reason: PeerRejection);
 
-    /// Called when the log of `node` lacks entries that it acknowledged to this leader.
-    /// `acknowledged` is the last one.
+    /// Called on the leader when the follower `node` has lost log entries that it had acknowledged.
+    /// `acknowledged` is the highest log index that the follower acknowledged.
     fn on_reverted(&self, _node: NodeId, _acknowledged: u64) {}
 
     /// Called when a snapshot for `node` could not be read, or `node` rejected it.
     fn on_snapshot_failed(&self, _node: NodeId, _reason: &str) {}
 
-    /// Called when this node has no cluster, and an unauthenticated peer lists it as a member.
+    /// Called when an unauthenticated peer dials this node as a member, but it has no cluster yet.
     fn on_claimed(&self, _by: NodeId) {}
 
     /// Returns the cluster version as seen by this node: see [`evermind_lock::level`].

@@ -51,7 +51,7 @@ impl fmt::Debug for Secret {
 /// The identity that this node presents to its peers.
 #[derive(Debug, Clone)]
 pub struct Identity {
-    /// The cluster; `None` for a node that belongs to none.
+    /// The cluster id; `None` until the node has bootstrapped or joined a cluster.
     pub cluster: Option<ClusterId>,
     /// The id of the node; 0 until the cluster has assigned one.
     pub node: NodeId,

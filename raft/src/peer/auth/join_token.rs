@@ -15,19 +15,19 @@ use super::identity::Secret;
 
 /// Token prefix, including the format version.
 const PREFIX: &str = "evj1_";
-/// Prefix of a token whose [`Replaces`] is not the default.
+/// Prefix of a token that names a member to replace, or forbids replacing any member.
 const PREFIX_REPLACES: &str = "evj2_";
 const LABEL: &[u8] = b"evermind join token 1";
 
 /// The member that a joining node replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Replaces {
-    /// The member with the same peer address, if there is one, once it counts as lost.
+    /// Replaces the member that has the new node's peer address, if any, once it is unreachable.
     #[default]
     ByAddress,
-    /// This member, at any address, as soon as the new node has caught up.
+    /// Replaces the member with this id, at any address, as soon as the new node has caught up.
     Node(NodeId),
-    /// No member. A node with the address of a member is rejected.
+    /// Replaces no member. The join is rejected if a member already has the new node's address.
     Nobody,
 }
 
@@ -42,8 +42,8 @@ pub struct JoinTerms {
     pub uses: u32,
     /// Expiry time, in ms since 1970.
     pub expires_ms: u64,
-    /// The member to replace. Sent separately, because version 0.1.0 must be able to decode the
-    /// token; the HMAC covers it.
+    /// The member that the joining node replaces. Covered by the token's HMAC, but serialised
+    /// separately, so that version 0.1.0 can decode the other fields.
     #[serde(skip)]
     pub replaces: Replaces,
 }
@@ -64,7 +64,7 @@ pub struct JoinToken {
 pub struct NotAToken;
 
 impl JoinToken {
-    /// Creates a token. Without a secret, anyone who can reach the nodes could forge one.
+    /// Creates a token signed with the cluster secret. If `secret` is `None`, anyone can forge it.
     pub fn new(secret: Option<&Secret>, terms: JoinTerms) -> Self {
         let key = secret.map_or(&[][..], Secret::first);
         let whole = mac(key, &terms).finalize().into_bytes();
@@ -95,7 +95,7 @@ impl JoinToken {
         self.terms.replaces
     }
 
-    /// Sets [`JoinTerms::replaces`], which the token's encoding omits.
+    /// Sets the member to replace after deserialising, because serde skips that field.
     pub(crate) fn with(mut self, replaces: Replaces) -> Self {
         self.terms.replaces = replaces;
         self

@@ -1,7 +1,7 @@
-//! Checks that a peer sends messages only in its own name.
+//! Checks that a peer's messages do not impersonate another node.
 //!
-//! Forwarded commands must belong to the authenticated node and incarnation, and must not be
-//! actions that only the leader proposes. Vote requests and appends must carry the peer's own vote.
+//! A forwarded command must carry the authenticated peer's node id and start count, and must not be
+//! a leader-only action. Vote requests and appends must name the peer as candidate or leader.
 
 use evermind_lock::command::{Action, Command, NodeId};
 use evermind_lock::limits::KEEP_ALIVES_PER_ENTRY_MAX;
@@ -10,8 +10,8 @@ use evermind_storage::types::Vote;
 
 use super::identity::Contact;
 
-/// Maximum term increase per message, so that a peer cannot exhaust the term space. An election
-/// takes at least 0.2 s, so no real cluster gets near it.
+/// Maximum Raft term increase per message, so that a faulty peer cannot overflow the term. An
+/// election takes at least 0.2 s, so a real cluster never reaches this limit.
 const TERM_STEP_MAX: u64 = 1 << 32;
 
 /// Maximum increase of a peer's start count (incarnation) between two handshakes.
@@ -19,16 +19,16 @@ pub(crate) const INCARNATION_STEP_MAX: u64 = NODE_STEP_MAX;
 
 pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'static str> {
     let Some(operation) = command.operation else {
-        return Err("a command of the cluster itself");
+        return Err("a command without an operation id");
     };
     let own = |node: NodeId, incarnation: u64| {
         node == from.node && incarnation == from.history.incarnation
     };
     if !own(operation.id.node, operation.id.incarnation) {
-        return Err("an operation of another node or incarnation");
+        return Err("an operation with the wrong node id or start count");
     }
     if operation.answered_below > operation.id.sequence {
-        return Err("an operation that is answered already");
+        return Err("an operation that is already marked as answered");
     }
     match &command.action {
         Action::Abandon(attachment) | Action::Reattach(attachment) => {
@@ -43,14 +43,14 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
             if own(*node, *incarnation) {
                 Ok(())
             } else {
-                Err("the detachment of another node")
+                Err("a disconnect of all clients of another node")
             }
         }
         Action::Expire
         | Action::Bootstrap { .. }
         | Action::RecordMember(_)
         | Action::RemoveMember(_)
-        | Action::AddApiKey { .. } => Err("an action of the leader"),
+        | Action::AddApiKey { .. } => Err("a leader-only action"),
         Action::KeepSessions(all) if all.len() > KEEP_ALIVES_PER_ENTRY_MAX => {
             Err("too many keep-alives")
         }
@@ -82,7 +82,7 @@ pub(crate) fn check_vote(from: NodeId, vote: &Vote) -> Result<(), &'static str> 
     if vote.leader_id.voted_for == from {
         Ok(())
     } else {
-        Err("a vote of another node")
+        Err("a message with another node's vote")
     }
 }
 

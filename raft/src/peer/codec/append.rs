@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::frame::frame;
 use super::messages::{Kind, MessageError};
 
-/// Append requests above this size are split. Far below the frame limit, which leaves a margin.
+/// An append request above this many bytes is split into several frames. Far below the frame limit.
 const APPEND_BYTES: usize = 4 << 20;
 
 #[derive(Serialize, Deserialize)]
@@ -99,7 +99,7 @@ fn put_append(
     out.extend_from_slice(entries);
 }
 
-/// Reads the body of an append frame. Returns the stream and the request.
+/// Decodes the body of an append frame. Returns the append stream's id and the request.
 pub(crate) fn read_append(
     mut body: &[u8],
 ) -> Result<(u64, AppendEntriesRequest<TypeConfig>), MessageError> {

@@ -7,8 +7,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 pub(crate) const PREFIX_BYTES: usize = 4;
-/// Maximum buffer growth beyond the received bytes. An untrusted length must not size an
-/// allocation.
+/// Maximum bytes to allocate ahead of the received data, because a frame's length is untrusted.
 const READ_AHEAD_BYTES: usize = 64 << 10;
 /// Minimum buffer space for a read, so that small frames share a system call.
 const READ_BYTES_MIN: usize = 16 << 10;
@@ -25,7 +24,7 @@ pub(crate) enum FrameError {
 
 /// After this many frames without a pause, the reader yields to the other futures of its task.
 const TURN_FRAMES: usize = 128;
-/// Like [`TURN_FRAMES`], in bytes.
+/// After this many bytes without a pause, the reader yields to the other futures of its task.
 const TURN_BYTES: usize = 256 << 10;
 
 pub(crate) struct FrameReader<R> {
@@ -85,8 +84,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             .is_ok_and(|wanted| wanted > PREFIX_BYTES && self.buffer.len() >= wanted)
     }
 
-    /// Returns the size of the next frame with its length prefix, or the prefix size if still
-    /// unknown.
+    /// Returns the bytes needed for the next frame, or for its length prefix if that is incomplete.
     fn wanted(&self) -> Result<usize, FrameError> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX_BYTES>() else {
             return Ok(PREFIX_BYTES);

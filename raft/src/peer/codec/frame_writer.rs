@@ -9,7 +9,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// Frames up to this size are copied into one write.
+/// Frames are batched into one write of up to this many bytes. A larger frame is written directly.
 const COALESCE_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,7 +21,6 @@ pub(crate) enum NotQueued {
     Closed,
 }
 
-/// The sending end of a queue of frames. Clones share it.
 #[derive(Clone)]
 pub(crate) struct FrameWriter {
     frames: mpsc::Sender<Vec<u8>>,
@@ -94,7 +93,7 @@ async fn drain<W: AsyncWrite + Unpin>(
     stream.shutdown().await
 }
 
-/// Writes to the stream. The timeout applies to each partial write, so a slow link survives.
+/// Writes all bytes. The timeout applies to each partial write, so a slow link does not time out.
 async fn write<W: AsyncWrite + Unpin>(
     stream: &mut W,
     mut bytes: &[u8],

@@ -116,9 +116,9 @@ pub(crate) enum Call {
     ReadIndex,
     /// Requests a leadership transfer to the given node, or to any suitable voter.
     HandOver(Option<NodeId>),
-    /// Tells the peer that this committed entry is on this node's disk.
+    /// Reports that the sender has synced its log to disk up to this committed entry.
     Synced(LogIdRecord),
-    /// Reports this node's leader priority, from 0 to 100. Needs [`LEADER_PREFERENCE_VERSION`].
+    /// Reports the sender's priority for leadership, from 0 to 100. Needs cluster version 2.
     LeaderPreference(u8),
 }
 
@@ -325,8 +325,8 @@ impl From<Result<StreamAppendResult<TypeConfig>, HandlerError>> for AppendResult
 #[derive(Serialize)]
 pub(crate) struct ForwardRef<'a> {
     pub id: u64,
-    /// The last timestamp that the sender received from the leader on this connection, in ms since
-    /// the leader accepted it. The leader derives the command's maximum transit time from it.
+    /// The leader's last timestamp that the sender has received, in ms since the leader accepted
+    /// the connection. The leader uses it to compute an upper bound on the command's transit time.
     pub heard_ms: u64,
     pub command: &'a Command,
 }
@@ -338,7 +338,7 @@ pub(crate) struct Forward {
     pub command: Command,
 }
 
-/// The reply to the [`Forward`] with the same id. An acceptance also covers all earlier commands.
+/// The leader's reply to the forwarded command `id`. `Accepted` also acknowledges earlier commands.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Forwarded {
     pub id: u64,
@@ -388,7 +388,7 @@ pub(crate) enum SnapshotReply {
     Received(u64),
     /// The snapshot is complete, and is being installed.
     Installing,
-    /// The snapshot was installed, or was rejected because the receiver has this higher vote.
+    /// The receiver's Raft vote: higher than the sender's if it rejected the snapshot as stale.
     Done(VoteRecord),
     Failed(String),
 }

@@ -23,7 +23,7 @@ struct Addresses {
     last_known: LastKnown,
 }
 
-/// The IP addresses of a node's current address, as observed in handshakes.
+/// The IP addresses at which a peer was seen in handshakes. Used when DNS fails or is stale.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct LastKnown {
     /// The `ip:port` of the last connection to the node.
@@ -89,7 +89,7 @@ impl AddressBook {
         }
     }
 
-    /// Removes `node`.
+    /// Removes all addresses of `node`. Does nothing if the node is unknown.
     pub fn remove(&self, node: NodeId) {
         self.entries.write().remove(&node);
     }

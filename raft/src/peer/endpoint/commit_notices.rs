@@ -1,8 +1,8 @@
-//! Delays commit notices that no client waits for.
+//! Delays commit notices: empty append requests that only report a new commit index.
 //!
-//! openraft reports each commit to each follower with an empty append. That doubles the messages of
-//! a cluster with few clients. The next entries carry the commit index too, so a notice waits for
-//! them for a moment, unless the follower needs it to answer a client.
+//! openraft sends a notice to each follower for each commit, which doubles the messages under light
+//! load. The next entries carry the commit index too, so a notice is delayed by up to 5 ms and
+//! dropped if entries follow, unless the follower needs it to answer a client.
 
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ impl CommitNotices {
 struct Coalescer<S> {
     requests: Fuse<S>,
     awaited: watch::Receiver<u64>,
-    /// The commit index in the last request sent. `None` before the first, which is never delayed.
+    /// The commit index last sent; `None` before the first request, which is never delayed.
     reported: Option<u64>,
 }
 
@@ -85,7 +85,7 @@ impl<S: Stream<Item = Request> + Unpin> Coalescer<S> {
             while request.entries.is_empty() {
                 tokio::select! {
                     biased;
-                    // It has the same previous entry, and at least the same commit index.
+                    // The later request has the same previous entry, and no lower commit index.
                     later = self.requests.next() => match later {
                         Some(later) => request = later,
                         None => break,

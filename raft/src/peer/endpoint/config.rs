@@ -21,9 +21,9 @@ pub struct PeerConfig {
     pub keepalive: Duration,
     /// An accepted connection is closed when nothing has arrived for this long.
     pub idle: Duration,
-    /// Idle timeout of connections that forward commands to the leader, and the maximum transit
-    /// time of a command. Must exceed `keepalive`. Equal for LAN and WAN, because deduplication
-    /// depends on it.
+    /// Idle timeout of connections that forward commands to the leader; the leader also rejects a
+    /// command that was in transit for longer. Must exceed `keepalive`. 8 s for both LAN and
+    /// WAN, because the deduplication of commands relies on this bound.
     pub forward_idle: Duration,
     /// A connection is closed when a write makes no progress for this long.
     pub write: Duration,

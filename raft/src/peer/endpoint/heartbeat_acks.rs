@@ -34,7 +34,7 @@ impl Default for HeartbeatAcks {
 }
 
 impl HeartbeatAcks {
-    /// Numbers a heartbeat. Must be called before the heartbeat is sent.
+    /// Assigns a sequence number to a heartbeat. Must be called before the heartbeat is sent.
     pub(crate) fn begin(&self, peer: NodeId, term: u64) -> Heartbeat {
         let number = self.next_number.fetch_add(1, Ordering::SeqCst);
         Heartbeat { number, peer, term }
@@ -45,7 +45,7 @@ impl HeartbeatAcks {
         let _ = self.acknowledged.send(heartbeat);
     }
 
-    /// Subscribes to the heartbeats that begin after this call.
+    /// Subscribes to the acknowledgements of heartbeats that are sent after this call.
     pub(crate) fn subscribe(&self) -> FreshAcks {
         FreshAcks {
             acknowledged: self.acknowledged.subscribe(),

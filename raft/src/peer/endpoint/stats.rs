@@ -41,7 +41,7 @@ impl PeerStats {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns the current values.
+    /// Returns the current values of all connection counters.
     pub fn snapshot(&self) -> StatsSnapshot {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         StatsSnapshot {

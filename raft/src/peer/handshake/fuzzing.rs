@@ -1,4 +1,4 @@
-//! A handshake through an attacker, for the fuzzers.
+//! A handshake with a man-in-the-middle attacker, for the fuzzers.
 
 use std::sync::Arc;
 
@@ -25,9 +25,9 @@ pub const STEPS: usize = 5;
 /// The sides that completed the handshake and accepted their peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Completed {
-    /// Node 1, which connected.
+    /// True if the connecting side completed the handshake.
     pub dialer: bool,
-    /// Node 2, which accepted the connection.
+    /// True if the accepting side completed the handshake.
     pub acceptor: bool,
 }
 
@@ -41,11 +41,11 @@ impl Admission for AdmitAll {
     fn on_refused(&self, _node: NodeId, _reason: PeerRejection) {}
 }
 
-/// Runs a handshake between two nodes that know the secret. `relay` gets the body of each message
-/// with its step, from 1 on, and returns what the attacker sends instead. `bindings` belong to
-/// the two TLS sessions, if there is TLS.
+/// Runs a handshake between two nodes through a man-in-the-middle. `relay` receives each message's
+/// step number (from 1) and body, and returns the body to deliver. `bindings` has the TLS channel
+/// binding of each side, or is `None` without TLS.
 ///
-/// Returns which sides completed it, and the first step that was not passed on as it was.
+/// Returns the sides that completed the handshake, and the first step that `relay` modified.
 pub async fn relayed(
     bindings: Option<[[u8; 32]; 2]>,
     mut relay: impl FnMut(usize, &[u8]) -> Vec<u8>,
@@ -120,7 +120,7 @@ async fn complete(
     }
 }
 
-/// The proofs cover the bytes of a hello, and the meaning of the other messages.
+/// Compares two handshake messages as the HMACs do: a hello by its bytes, others by decoded value.
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     one == other
         || match (HandshakeMessage::read(one), HandshakeMessage::read(other)) {

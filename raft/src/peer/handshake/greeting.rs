@@ -12,12 +12,12 @@ use crate::peer::codec::frame::frame;
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::purpose::Purpose;
 
-/// The handshake version, fixed since 0.1.0. The cluster versions in the greetings determine which
-/// messages a connection may carry.
+/// The handshake's protocol version, unchanged since 0.1.0. New messages are enabled by the cluster
+/// version, which both sides exchange in the handshake.
 const PROTOCOL: u16 = 4;
 const MAGIC: [u8; 8] = *b"evermind";
 const HEAD_BYTES: usize = MAGIC.len() + 2;
-/// Maximum size of a node's self-description.
+/// Maximum total bytes of the addresses, region and version that a node sends in the handshake.
 const INFO_BYTES_MAX: usize = 2_048;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,8 +52,8 @@ impl Hello {
         }
     }
 
-    /// Checks that both sides belong to the same cluster and are the nodes that the other expects.
-    /// `self` is this node's greeting.
+    /// Checks that both sides belong to the same cluster and have the expected node ids. `self` is
+    /// this node's hello message, and `theirs` is the peer's.
     pub(crate) fn check(&self, theirs: &Hello) -> Result<(), PeerRejection> {
         let is_too_old = theirs.info.level < self.level || self.info.level < theirs.level;
         if self.purpose == Purpose::Enrol && theirs.purpose == Purpose::Enrol {
@@ -114,7 +114,7 @@ pub(crate) enum ReadError {
 }
 
 impl HandshakeMessage {
-    /// Builds the frame. Magic and version come first, before everything that a version may change.
+    /// Encodes the frame. The magic bytes and version come first, so every version can read them.
     pub(crate) fn frame(&self) -> Vec<u8> {
         frame(|out| {
             out.extend_from_slice(&MAGIC);

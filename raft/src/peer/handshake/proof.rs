@@ -7,7 +7,7 @@ use sha2::Sha256;
 use crate::peer::auth::admission::PeerRejection;
 use crate::peer::auth::identity::Secret;
 
-/// The handshake step that an HMAC proof of the cluster secret is for, and the side that sends it.
+/// The sender and step of a handshake HMAC. Part of the HMAC input, to prevent reflection attacks.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Role {
     DialerProves,
@@ -62,8 +62,8 @@ impl Transcript {
         })
     }
 
-    /// Verifies the proof of `role` in constant time, and returns the secret that matches. Without
-    /// a secret, every proof is accepted.
+    /// Verifies the peer's HMAC for handshake step `role` in constant time, and returns the
+    /// matching cluster secret. If this node has no secret, every HMAC is accepted.
     pub(super) fn verify<'a>(
         &self,
         secret: Option<&'a Secret>,

@@ -33,7 +33,7 @@ pub(super) struct Requests {
     queued_bytes: Arc<AtomicUsize>,
 }
 
-/// Creates a queue that holds everything that a peer may have in flight.
+/// Creates the queue of a peer's append requests, sized for the maximum number in flight.
 pub(super) fn queue(from: NodeId) -> (RequestQueue, Requests) {
     let (sender, queue) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
     let queued_bytes = Arc::new(AtomicUsize::new(0));
@@ -52,7 +52,7 @@ pub(super) fn queue(from: NodeId) -> (RequestQueue, Requests) {
 impl RequestQueue {
     pub(super) fn enqueue(&self, body: &[u8]) -> Result<(), MessageError> {
         let bytes = body.len();
-        // The sender's window may be exceeded by one frame.
+        // The limit on bytes in flight may be exceeded by one frame.
         let queued_bytes = self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
         if queued_bytes > APPEND_BYTES_IN_FLIGHT_MAX {
             return Err(MessageError::TooMuch);

@@ -1,9 +1,9 @@
 //! Distinguishes a clone of a running node from a restart.
 //!
-//! A fresh copy of a data directory looks like its node's next incarnation. If a peer admitted it,
-//! the original would become the older copy and stop. After a real restart the previous incarnation
-//! is gone, so a new one is rejected if the previous one still completes a handshake. An open
-//! connection proves nothing: it may be half-open after a power cut.
+//! A node started on a copy of a data directory looks like a restart of the original. If a peer
+//! admitted the copy, the original would appear outdated and stop. So a restarted node is rejected
+//! if its previous process still completes a handshake. An open connection is not enough evidence:
+//! it may be half-open after a power failure.
 //!
 //! Only the accepting side checks. A node that dials has just tried the same address.
 

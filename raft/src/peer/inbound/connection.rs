@@ -168,8 +168,7 @@ async fn drive(
     }
 }
 
-/// Reads a call and checks that the peer speaks for itself: a candidate requests votes for itself,
-/// and a leader transfers its own leadership.
+/// Decodes an RPC. Rejects a vote request or leadership transfer made on behalf of another node.
 fn read_call(from: NodeId, body: &[u8]) -> Result<CallFrame, MessageError> {
     let frame: CallFrame = decode(body)?;
     let vote = match &frame.call {
@@ -321,8 +320,8 @@ async fn handle_call(from: NodeId, handler: &dyn PeerHandler, call: Call) -> Rep
 
 /// Passes commands to the leader's queue in sending order.
 ///
-/// A command that was in transit for longer than `underway_max` is rejected: a duplicate on another
-/// node may have taken effect and been forgotten. The origin resends it unless it has expired.
+/// A command that was in transit for longer than `underway_max` is rejected: a retry through
+/// another node may have been applied, and its deduplication record may already be deleted.
 async fn forward(
     from: &Contact,
     clock: ConnectionClock,
@@ -333,7 +332,7 @@ async fn forward(
 ) {
     let mut batch = Vec::new();
     // The newest accepted command without a reply. Replies are cumulative and not urgent: the
-    // origin learns the outcome from its own log.
+    // sender learns the outcome from its own log.
     let mut accepted = None;
     let mut reply_due = pin!(sleep(Duration::ZERO));
     loop {

@@ -24,7 +24,7 @@ pub(in crate::peer) enum Piece {
     End,
 }
 
-/// Creates a queue that holds everything that a peer may have in flight.
+/// Creates the queue of a peer's snapshot messages, sized for the maximum number in flight.
 pub(super) fn queue() -> (mpsc::Sender<Piece>, mpsc::Receiver<Piece>) {
     mpsc::channel(SNAPSHOT_CHUNKS_IN_FLIGHT_MAX + 2)
 }
@@ -117,8 +117,7 @@ async fn receive(
             }
         }
     }
-    // 3. Install it. That may take longer than the sender waits for a reply, so it is notified
-    //    meanwhile.
+    // 3. Install the snapshot. Progress messages keep the sender from timing out meanwhile.
     let mut install = sink.finish(vote, meta);
     let mut installing = interval_at(Instant::now() + INSTALLING_EVERY, INSTALLING_EVERY);
     loop {

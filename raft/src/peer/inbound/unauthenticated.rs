@@ -1,8 +1,8 @@
 //! The connections whose peer is not authenticated yet.
 //!
 //! Anyone can open a connection and send nothing. A peer completes its handshake in milliseconds,
-//! so a new connection replaces the oldest one if there are too many. An address has a limited
-//! share of them, unless a peer has authenticated from it.
+//! so at the limit a new connection evicts the oldest. Each IP address also has its own limit,
+//! unless a peer has authenticated from that address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -91,7 +91,7 @@ impl State {
 }
 
 impl UnauthenticatedConnection {
-    /// Removes the connection, because its peer is authenticated now, and remembers the address.
+    /// Frees the slot after authentication, and exempts the IP address from the per-address limit.
     pub(super) fn authenticated(self) {
         let mut state = self.all.state.lock();
         state.peer_addresses.retain(|ip| *ip != self.from);

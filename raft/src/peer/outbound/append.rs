@@ -18,8 +18,8 @@ use crate::peer::codec::messages::{AppendReply, AppendResult, Kind, MessageError
 use crate::peer::limits::{APPEND_BYTES_IN_FLIGHT_MAX, APPENDS_IN_FLIGHT_MAX};
 use crate::peer::purpose::Purpose;
 
-/// The sending side of an append connection. It carries one stream at a time, and ignores late
-/// replies to a dropped stream.
+/// The leader's side of a connection that replicates log entries. It carries one stream of append
+/// requests at a time, and ignores late replies to a dropped stream.
 pub(in crate::peer) struct Appends {
     requests: RequestSender,
     request_permits: Arc<Semaphore>,
@@ -52,11 +52,11 @@ pub(crate) enum AppendError {
 }
 
 impl Appends {
-    /// Returns the replies to the requests of `input`, in order. Polling the stream sends as many
-    /// requests as the limit on in-flight requests allows.
+    /// Sends the append requests of `input`, pipelined up to the in-flight limit, and returns a
+    /// stream of their replies, in order. Requests are sent only while the stream is polled.
     ///
-    /// The stream ends with the input, with the first reply that is not a success, or with an
-    /// error. It is an error if a reply is due and none arrives for `idle`.
+    /// The stream ends after the last reply, or after the first rejection or error. It fails if an
+    /// outstanding request gets no reply for `idle`.
     pub(in crate::peer) fn stream<S>(
         self: Arc<Self>,
         input: S,
@@ -69,8 +69,7 @@ impl Appends {
         let mut state = self.state.lock();
         state.next_stream += 1;
         let stream = state.next_stream;
-        // If the connection has ended, the sender is dropped here, and the stream ends with an
-        // error.
+        // On a closed connection, `sender` is dropped, so the stream ends with an error.
         if !state.is_closed {
             state.streams.insert(stream, sender);
         }
@@ -203,7 +202,7 @@ where
         }
     }
 
-    /// Sends the next frame, if there is one and a permit for it.
+    /// Sends the next unsent frame, if a slot within the in-flight limit is reserved for it.
     async fn send(&mut self) -> Result<(), AppendError> {
         if self.permit.is_none() {
             return Ok(());
@@ -232,7 +231,7 @@ where
             _kibibytes: kibibytes,
         });
         // Under the lock, so that frames are sent in the order of their expected replies. The queue
-        // is larger than the window, so this fails only if the connection has closed.
+        // exceeds the in-flight limit, so this fails only if the connection has closed.
         let sent = self.connection.requests.try_send(frame);
         drop(state);
         if self.outstanding == 0 {
@@ -258,7 +257,7 @@ fn read(reply: AppendResult) -> StreamReply {
         AppendResult::Matching(id) => Ok(Ok(id.map(LogId::from))),
         AppendResult::Conflict(id) => Ok(Err(StreamAppendError::Conflict(id.into()))),
         AppendResult::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(Vote::from(vote)))),
-        AppendResult::Discarded => Err(AppendError::Failed("the stream had ended".into())),
+        AppendResult::Discarded => Err(AppendError::Failed("the append stream has ended".into())),
         AppendResult::Failed(reason) => Err(AppendError::Failed(reason)),
     }
 }

@@ -67,8 +67,9 @@ impl PeerClient {
         client
     }
 
-    /// Sends a command to the leader. `Ok` means that it is in the leader's queue, in the order of
-    /// sending. Its outcome follows from applying the log.
+    /// Sends a command to the leader `node`, and waits until the leader has queued it. The caller
+    /// learns the outcome by applying the log. Fails with a [`ForwardError`] if the command was not
+    /// sent, was rejected, or the connection was lost.
     ///
     /// While the connection is up, commands are sent in the order in which these futures are first
     /// polled.
@@ -82,11 +83,11 @@ impl PeerClient {
         failure.await.map_or(Ok(()), Err)
     }
 
-    /// Sends a command to the leader without waiting for a connection. Calls `on_failure` if the
-    /// command was sent but not accepted.
+    /// Sends a command to the leader `node` without waiting. Calls `on_failure` later if the leader
+    /// rejects the command or the connection is lost.
     ///
     /// # Errors
-    /// If the command was not sent.
+    /// If there is no connection or too many commands are in flight. The command is then not sent.
     pub fn forward_now(
         &self,
         node: NodeId,
@@ -99,8 +100,9 @@ impl PeerClient {
         connection.forward(command, Box::new(on_failure))
     }
 
-    /// Requests the read index from the leader `node`: the entry that a linearizable read must wait
-    /// for. The timeout is [`PeerConfig::read_index`](super::super::PeerConfig::read_index).
+    /// Requests the read index (the log entry that a linearizable read must wait for) from `node`.
+    /// Fails if `node` is not the leader, is unreachable, or does not reply within
+    /// [`PeerConfig::read_index`](super::super::PeerConfig::read_index).
     pub async fn read_index(&self, node: NodeId) -> Result<LogId, ReadIndexError> {
         let within = self.endpoint().config.read_index;
         let deadline = Instant::now() + within;
@@ -137,8 +139,7 @@ impl PeerClient {
         }
     }
 
-    /// Tells the connected peers that a committed entry is on this node's disk. Does not wait for
-    /// them.
+    /// Notifies the connected peers, without waiting, that a committed entry is synced to disk.
     pub(crate) fn tell_synced(&self, entry: LogIdRecord) {
         let peers: Vec<_> = self.0.peers.lock().values().map(Arc::clone).collect();
         for connection in peers.iter().filter_map(|peer| peer.control.current()) {
@@ -150,7 +151,7 @@ impl PeerClient {
         self.peer(node);
     }
 
-    /// Closes the connections to and from a node that was removed, and forgets it.
+    /// Closes all connections to and from a removed node, and deletes its addresses.
     pub(crate) fn forget(&self, node: NodeId) {
         self.endpoint().addresses.remove(node);
         self.0.peers.lock().remove(&node);

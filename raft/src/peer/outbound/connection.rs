@@ -29,7 +29,7 @@ pub(in crate::peer) trait OutboundProtocol: Send + Sync + 'static {
     const PURPOSE: Purpose;
     const QUEUE_FRAMES: usize;
     fn open(requests: RequestSender) -> Self;
-    /// Called after `open`. Frames sent here precede all others.
+    /// Called once after the handshake, to send frames that must precede all requests.
     fn on_open(&self, _endpoint: &PeerEndpoint, _peer: &Contact) {}
     fn is_waiting(&self) -> bool;
     fn on_pong(&self, _body: &[u8]) -> Result<(), MessageError> {
@@ -45,7 +45,7 @@ pub(in crate::peer) struct RequestSender {
     activity: Arc<Activity>,
 }
 
-/// Wakes the reader of an idle connection when a request is sent, so that it watches for the reply.
+/// Wakes the reader of an idle connection when a request is sent, to start the reply timeout.
 #[derive(Default)]
 struct Activity {
     is_new: AtomicBool,
@@ -92,8 +92,8 @@ pub(super) async fn connect<P: OutboundProtocol>(
     endpoint: &PeerEndpoint,
     node: NodeId,
 ) -> Result<OutboundConnection<P>, ConnectionError> {
-    // A node that has moved announces its new address. If all have moved at once, only the
-    // configuration knows the addresses.
+    // Try the advertised address, then the configured address. If all nodes have moved at once,
+    // only the configured addresses are correct.
     let limit = endpoint.config.dial;
     let mut connected = Err(ConnectionError::NoAddress);
     let own = &endpoint.identity.info.peer;

@@ -44,7 +44,7 @@ impl Control {
         }
     }
 
-    /// Sends a call that may be lost, and does not wait for the reply.
+    /// Sends a best-effort RPC, without waiting for the reply or reporting errors.
     pub(in crate::peer) fn tell(&self, call: Call) {
         drop(self.send(call));
     }

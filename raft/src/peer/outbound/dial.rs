@@ -1,4 +1,4 @@
-//! Finds a peer among the IP addresses of its name, and completes the handshake there.
+//! Connects to a peer, trying each of its IP addresses until a handshake succeeds.
 
 use std::time::Duration;
 
@@ -22,8 +22,8 @@ type Authenticated = (
     Contact,
 );
 
-/// Connects to `address`, where `node` is expected (0 for any). The DNS look-up and each IP address
-/// may take `limit`. The handshake verifies the node, so a wrong IP address only costs time.
+/// Connects to `address` and verifies that the peer has the id `node` (0 accepts any id). `limit`
+/// is the timeout for the DNS look-up, and for each IP address that is tried.
 pub(in crate::peer) async fn dial(
     endpoint: &PeerEndpoint,
     address: &str,

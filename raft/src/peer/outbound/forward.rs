@@ -53,7 +53,7 @@ impl Forwards {
     /// Sends a command. Does not wait, so commands are sent in the order of these calls.
     ///
     /// # Errors
-    /// If it was not sent. Then `on_failure` is dropped without a call.
+    /// If the command was not sent. `on_failure` is not called in that case.
     pub(super) fn forward(
         &self,
         command: &Command,
@@ -81,7 +81,8 @@ impl Forwards {
         Ok(())
     }
 
-    /// Removes the commands that a reply covers. An acceptance also covers all earlier commands.
+    /// Stops tracking command `id`, and all earlier ones if accepted. If rejected, returns its
+    /// failure callback.
     fn decided(&self, id: u64, is_accepted: bool) -> Option<OnFailure> {
         let mut in_flight = self.in_flight.lock();
         let open = in_flight.as_mut()?;

@@ -29,7 +29,7 @@ use crate::peer::codec::append::append_body;
 use crate::peer::codec::messages::{Call, Reply};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// Maximum backoff. `node::tasks::backoff` resets it when the peer reconnects.
+/// Maximum delay before openraft retries an unreachable peer. Reset when the peer reconnects.
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
 /// Creates openraft's network client for each peer. `S` is the snapshot type.
@@ -66,8 +66,8 @@ impl<S: SnapshotSource> RaftNetworkFactory<TypeConfig> for PeerNetworkFactory<S>
         self.network(target, false)
     }
 
-    /// openraft sends a heartbeat as an append stream of one request. It uses the control
-    /// connection, so that large appends cannot delay it.
+    /// Creates the client for heartbeats. It uses the control connection instead of the replication
+    /// connection, so that large appends cannot delay a heartbeat.
     async fn new_heartbeat_client(&mut self, target: NodeId, _node: &EmptyNode) -> Self::Network {
         self.network(target, true)
     }
@@ -79,7 +79,7 @@ pub struct PeerNetwork<S> {
     peer: Arc<Peer>,
     target: NodeId,
     heartbeats: bool,
-    /// The newest entry that the peer has acknowledged to this leader in this term.
+    /// The highest log index that the peer has acknowledged to this leader in this term.
     acknowledged: u64,
     snapshots: PhantomData<fn() -> S>,
 }
@@ -167,8 +167,8 @@ impl<S: SnapshotSource> PeerNetwork<S> {
     }
 }
 
-/// Checks the vote in a reply to a request of term `asked`, so that a single reply cannot exhaust
-/// the term space.
+/// Rejects a reply whose term is implausibly far above the request's term `asked`, so that a faulty
+/// peer cannot overflow the term.
 fn check_reply_vote(vote: Vote, asked: u64) -> RpcResult<Vote> {
     if is_plausible(vote.leader_id.term, asked) {
         Ok(vote)

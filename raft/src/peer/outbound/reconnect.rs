@@ -15,7 +15,7 @@ use crate::peer::task::Task;
 /// If a connection lasted this long, the reconnect is attempted without delay.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
-/// Nodes do not start simultaneously, so an unreachable peer is not logged for this long.
+/// Grace period after startup in which an unreachable peer is not logged: it may still be starting.
 const START_TOGETHER: Duration = Duration::from_secs(3);
 
 const UNREACHABLE: &str = "unreachable";
@@ -24,7 +24,7 @@ enum State<P> {
     /// The first connection attempt, or the first reconnect after a stable connection.
     Connecting,
     Up(Arc<P>),
-    /// The last attempt failed for this reason. Another one follows.
+    /// The last connection attempt failed for this reason, and will be retried.
     Down(Arc<str>),
 }
 
@@ -42,7 +42,6 @@ impl<P: OutboundProtocol> Reconnecting<P> {
         }
     }
 
-    /// Returns the connection, if it is up now.
     pub(in crate::peer) fn current(&self) -> Option<Arc<P>> {
         match &*self.state.borrow() {
             State::Up(protocol) => Some(protocol.clone()),

@@ -20,15 +20,15 @@ use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::limits::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_CHUNKS_IN_FLIGHT_MAX};
 use crate::peer::purpose::Purpose;
 
-/// Capacity of the reply queue, which is never reached.
+/// Capacity of the queue of snapshot replies. Far above the number of chunks in flight.
 const REPLIES_MAX: usize = 64;
 
 /// A snapshot that can be sent.
 pub trait SnapshotSource: Send + Sync + 'static {
     /// Returns the size of the snapshot in bytes, which never changes.
     fn byte_len(&self) -> u64;
-    /// Reads up to `max` bytes at an offset without blocking the thread. Returns an empty buffer
-    /// only at the end.
+    /// Reads up to `max` bytes at the byte `offset`, without blocking the thread. Returns an empty
+    /// buffer only at the end of the snapshot. Fails on an I/O error.
     fn read(&self, offset: u64, max: usize) -> BoxFuture<'_, io::Result<Bytes>>;
 }
 
@@ -82,8 +82,8 @@ impl OutboundProtocol for Snapshots {
     fn on_close(&self) {}
 }
 
-/// Sends a snapshot and waits until it is installed. Returns the vote of the receiver. If this is
-/// dropped, the connection is closed and the receiver discards the snapshot.
+/// Sends a snapshot, waits until it is installed, and returns the receiver's Raft vote. Dropping
+/// the future closes the connection, and the receiver discards the snapshot.
 pub(in crate::peer) async fn send<S: SnapshotSource>(
     endpoint: &PeerEndpoint,
     node: NodeId,

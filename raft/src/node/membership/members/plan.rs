@@ -21,11 +21,11 @@ pub(super) struct View {
     pub(super) live: BTreeSet<NodeId>,
     /// Nodes that have kept up with the log for long enough to be promoted.
     pub(super) ready: BTreeSet<NodeId>,
-    /// Nodes silent for so long that a new node at their address may replace them.
+    /// Nodes unresponsive for long enough to be replaced by a new node at the same address.
     pub(super) lost: BTreeSet<NodeId>,
-    /// Nodes silent for so long that a learner may replace them.
+    /// Nodes unresponsive for long enough to be replaced automatically by a learner.
     pub(super) dead: BTreeSet<NodeId>,
-    /// Nodes that still have waiting clients.
+    /// Nodes whose clients are still queued for a lock.
     pub(super) busy: BTreeSet<NodeId>,
 }
 
@@ -38,7 +38,7 @@ pub(super) enum Step {
     /// Transfer leadership, because this node is leaving.
     HandOver(NodeId),
     RemoveNodes(BTreeSet<NodeId>),
-    /// Record that a member is leaving, because another replaces it.
+    /// Change a member's target role, to start or cancel a replacement.
     Change(ChangeMember),
     /// Remove a new member, because its address is in use.
     Refuse(NodeId),
@@ -54,7 +54,7 @@ pub(super) fn leave(node: NodeId) -> ChangeMember {
 }
 
 impl View {
-    /// Returns the next step. `None` if there is nothing to do, or nothing can be done yet.
+    /// Returns the next membership change; `None` if none is needed or none is possible yet.
     pub(super) fn next(&self) -> Option<Step> {
         if self.is_joint {
             return Some(Step::FinishJoint);
@@ -171,13 +171,13 @@ impl View {
         member.role == Role::Voter && !self.voters.contains(&member.node)
     }
 
-    /// Returns the members that replace `node`. There are several if a replacement failed.
+    /// Returns the joining members that are to replace `node`; several if an earlier one failed.
     fn successors(&self, node: NodeId) -> BTreeSet<NodeId> {
         self.wanted(|member| member.replaces == Some(node) && self.is_joining(member))
     }
 
-    /// Returns the active members whose address `member` took over. There are several after
-    /// repeated disk losses.
+    /// Returns the old members that `member` is to replace, usually because it joined at their peer
+    /// address, and that are not yet marked as leaving.
     fn predecessors(&self, member: &Member) -> impl Iterator<Item = NodeId> {
         let is_joining = self.is_joining(member);
         let others = self.members.values().filter(move |old| {
@@ -199,8 +199,8 @@ impl View {
         old.find(|old| self.lost.contains(old))
     }
 
-    /// Returns a voter whose removal should be cancelled: its replacement failed, and the voter
-    /// itself does not count as lost (unreachable for long).
+    /// Returns a departing voter that should stay after all: its replacement was removed before
+    /// being promoted, and the voter itself has not been unreachable for long.
     fn deserted(&self) -> Option<NodeId> {
         let leaving = self.wanted(|member| member.role == Role::Leaving);
         let failed = leaving.difference(&self.voters);
@@ -213,8 +213,8 @@ impl View {
         })
     }
 
-    /// Returns `true` if the member that `new` should replace is responding at their shared
-    /// address.
+    /// Returns `true` if the joining member `new` shares its peer address with an old member that
+    /// is still running.
     fn is_address_in_use(&self, new: &Member) -> bool {
         let is_new = self.is_joining(new) || (new.role == Role::Learner && new.replaces.is_some());
         if !is_new || self.voters.contains(&new.node) || self.live.contains(&new.node) {
@@ -227,15 +227,14 @@ impl View {
         })
     }
 
-    /// Returns the highest cluster version that all members support, if it is above the current
-    /// one.
+    /// Returns the cluster version to upgrade to, if all members support a newer one.
     pub(super) fn next_cluster_version(&self) -> Option<u8> {
         let known = self.members.values().map(|member| member.info.level).min();
         known.filter(|known| *known > self.level)
     }
 
-    /// Returns a dead voter and a learner to replace it. Only one replacement runs at a time, and
-    /// none for a voter that a new node at its address is replacing.
+    /// Returns a dead voter and an up-to-date learner to promote in its place. `None` if there is
+    /// no such pair, or another replacement is in progress.
     fn vacancy(&self) -> Option<(NodeId, NodeId)> {
         let voters = self.wanted(|member| member.role == Role::Voter);
         let is_vacant = |node: &&NodeId| {

@@ -6,14 +6,14 @@ use tokio::time::Instant;
 
 use super::plan::View;
 
-/// The cluster version that all members support, and when this leader first observed that.
+/// A newer cluster version that all members support, and the time since which they have.
 #[derive(Debug, Default)]
 pub(super) struct Probation(Option<(u8, Instant)>);
 
 impl Probation {
-    /// Returns the new cluster version once all members have supported it for `time`. A lost member
-    /// restarts the period: the new binary may be the cause, and the operator may need to roll
-    /// back.
+    /// Returns the new cluster version once all members are up and have supported it for `time`. A
+    /// member that stays unreachable restarts the period: the new binary may be the cause, and the
+    /// operator may need to roll back.
     pub(super) fn passed(&mut self, view: &View, time: Duration, now: Instant) -> Option<u8> {
         let before = self.0.take();
         let level = view

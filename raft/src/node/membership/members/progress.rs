@@ -15,15 +15,15 @@ const RECENT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Recent samples of the last log index.
+    /// Samples (time, last log index) of the leader's log, covering the last [`RECENT`].
     log: VecDeque<(Instant, u64)>,
     keeping_up_since: BTreeMap<NodeId, Instant>,
     silences: BTreeMap<NodeId, Duration>,
 }
 
 impl Progress {
-    /// Records the status of all nodes and the leader's last log index. `leading` is the time since
-    /// its election, and `silence_max` the longest allowed gap between two responses.
+    /// Records which followers keep up with the leader's log, whose last index is `last`. `leading`
+    /// is the time since the election; `silence_max` is the longest allowed gap between responses.
     pub(super) fn observe(
         &mut self,
         now: Instant,

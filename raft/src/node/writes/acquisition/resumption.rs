@@ -1,4 +1,4 @@
-//! Resumes a wait that the cluster dropped although its client is still connected.
+//! Requeues an acquire that was dropped from a lock's queue while its client was still connected.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Answers callers as their entries are applied.
+//! Delivers results to waiting requests as their log entries are applied.
 
 use evermind_lock::command::{Attachment, KeyId, OpId};
 use evermind_lock::names::Resource;
@@ -133,7 +133,7 @@ impl Operations {
         }
     }
 
-    /// Marks every outcome as possibly missed, after a snapshot replaced the lock table.
+    /// Marks all pending operations for rechecking: a received snapshot may hold their results.
     pub(crate) fn mark_all_unconfirmed(&mut self) {
         for wait in self.waits.values_mut() {
             wait.is_unconfirmed = true;
@@ -161,7 +161,7 @@ impl Operations {
         self.waits.values_mut().filter_map(take).collect()
     }
 
-    /// Responds to a queued acquire whose result this node missed when it was decided.
+    /// Sends `answer` to the caller of a queued acquire, and stops tracking the acquire.
     pub(crate) fn resolve(&mut self, sequence: u64, answer: Answer) {
         if let Some(wait) = self.waits.remove(&sequence) {
             // If the caller has disconnected, its acquisition has abandoned the wait already.
