@@ -33,7 +33,7 @@ const OVERTIME_MAX: Duration = Duration::from_secs(20);
 
 /// Minimum duration of a run. A shorter run would measure only the warm-up.
 const DURATION_MIN: Duration = Duration::from_millis(100);
-/// Maximum duration of a run. The leases of `hold` and `extend` must outlast it.
+/// Maximum duration of a benchmark. Some workloads acquire leases that must last for the whole run.
 const DURATION_MAX: Duration = Duration::from_hours(1);
 
 /// Measure the throughput and latency of a cluster
@@ -42,14 +42,14 @@ const DURATION_MAX: Duration = Duration::from_hours(1);
 /// response arrives. The results include the overhead of the benchmark client.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-#[allow(clippy::struct_excessive_bools, reason = "they are flags")]
+#[allow(clippy::struct_excessive_bools, reason = "each bool is a CLI flag")]
 pub(crate) struct Args {
     #[command(flatten)]
     connection: Connection,
     /// Number of concurrent clients
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
-    /// Duration of the measurement; `hold` may finish earlier
+    /// Duration of the measurement; the `hold` workload stops earlier once it holds all its locks
     #[arg(long, value_parser = parse_duration, value_name = "TIME", default_value = "10s")]
     duration: Duration,
     /// Number of locks
@@ -65,7 +65,7 @@ pub(crate) struct Args {
     /// Send requests without deduplication headers, so that a retry would be applied again
     #[arg(long)]
     raw: bool,
-    /// Deduplicate requests by Idempotency-Key instead of by operation number
+    /// Deduplicate retries by Idempotency-Key instead of by client id and operation number
     #[arg(long, conflicts_with = "raw")]
     idempotency_key: bool,
     /// Also write an SVG chart of throughput over time and latency percentiles
@@ -80,11 +80,11 @@ pub(crate) struct Args {
 pub(crate) enum Workload {
     /// Acquire and release locks without contention
     Cycle,
-    /// Like cycle, but with a new client id per cycle, as with short-lived processes
+    /// Acquire and release locks with a new client id each time, as short-lived processes do
     ShortClients,
     /// Acquire and release a few contended locks, waiting for each
     Contended,
-    /// Like contended, in FIFO order
+    /// Acquire and release a few contended locks, which are granted in FIFO order
     Fifo,
     /// Acquire many locks, each once, and let them expire
     Hold,
@@ -143,7 +143,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the error for a run that completed no cycle. `why` is the most frequent error.
+/// Returns the error for a benchmark with no successful iteration. `why` is its most common error.
 fn no_success(why: Option<&str>) -> Failure {
     let Some(why) = why else {
         return Failure::new("no request completed in time")

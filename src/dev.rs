@@ -141,7 +141,7 @@ async fn run_cluster(
     outcome
 }
 
-/// Reports each node that exits, until a signal arrives.
+/// Prints a message for each node that exits, until SIGINT, SIGTERM or SIGHUP arrives.
 async fn report_exits(
     running: &mut JoinSet<NodeExit>,
     nodes: &[(Node, u32)],

@@ -11,7 +11,6 @@ use evermind_server::tls::local_config;
 
 use crate::cli::client_error::to_failure;
 
-/// Timeout of the health check.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Check that a node is ready
@@ -32,7 +31,7 @@ pub(crate) struct Args {
     ca_file: Option<PathBuf>,
 }
 
-/// The first node of `evermind dev`.
+/// The address to check by default: node 1 of `evermind dev`.
 const DEFAULT_URL: &str = "http://127.0.0.1:7601";
 
 /// Returns the local URL of a node that was started with this `--listen`.

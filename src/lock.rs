@@ -41,7 +41,7 @@ enum Command {
     Acquire {
         #[command(flatten)]
         lock: AcquireArgs,
-        /// Attach the lock to this session instead of a lease; see `evermind session`
+        /// Hold the lock until this session ends, instead of for a lease; see `evermind session`
         #[arg(long, value_name = "ID", conflicts_with = "lease")]
         session: Option<String>,
         #[command(flatten)]
@@ -185,7 +185,7 @@ fn parse_wait(text: &str) -> Result<Duration, String> {
 }
 
 impl AcquireArgs {
-    /// Builds the request. `user` is the process id for the default owner label.
+    /// Builds the acquire request. `user` is the process id to put in the default owner label.
     fn request(&self, user: u32) -> AcquireRequest {
         let wait = match self.wait {
             Some(window) => Wait::lasting(window),

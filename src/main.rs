@@ -26,8 +26,8 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use self::admin::{audit, backup, cluster, keys, licences, tls};
 
-/// A request allocates many small objects, and most of them are freed on another thread. Measured
-/// in docs/performance.md.
+/// The global allocator. mimalloc suits the server, where most small allocations are freed on
+/// another thread. See docs/performance.md for measurements.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -87,7 +87,7 @@ fn main() -> ExitCode {
     outcome.unwrap_or_else(|failure| failure.report())
 }
 
-/// Aborts on any panic. A panic is a broken invariant, and by default would stop only one task.
+/// Makes any panic abort the process. By default, a broken invariant would stop only one task.
 fn abort_on_panic() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -56,9 +56,9 @@ pub(crate) struct Args {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Goal {
-    /// Fewer attempts for the same waiting time; cannot be used with KEY
+    /// Use less quota (fewer retries) for the same waiting time; cannot be used with KEY
     Cost,
-    /// Shorter waits and fewer refusals
+    /// Shorter waits and fewer failed acquires
     Latency,
     /// Fewer leases that expire while the holder is still working
     Safety,
@@ -129,7 +129,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Warns if --url omits nodes, because each node counts only its own clients' retries.
+/// Warns if `--url` omits some nodes, since each node has statistics only for its own clients.
+/// Fails if the nodes belong to different clusters.
 async fn check_nodes(client: &Client) -> Result<(), Failure> {
     let views = views::query_all(client, false).await;
     let members = views::known(&views).map(|info| info.members.len()).max();

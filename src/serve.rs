@@ -1,4 +1,4 @@
-//! `evermind serve`: runs the server with the client's DNS resolver and URL parser.
+//! `evermind serve`: runs a node, using the client library's DNS resolver and URL parser.
 
 use std::io;
 use std::process::ExitCode;
@@ -12,7 +12,7 @@ use evermind_raft::peer::{Connect, PeerStream, Tcp};
 use evermind_server::{Args, Environment};
 use futures_util::future::BoxFuture;
 
-/// Runs a node. `cli` is the whole command line, and `matches` its parsed arguments.
+/// Runs a node. `cli` is the clap definition of `evermind`, and `matches` the parsed arguments.
 pub(crate) fn run(
     args: &Args,
     cli: clap::Command,

@@ -84,7 +84,7 @@ async fn show(
     }
 }
 
-/// Refreshes the nodes and redraws, then refreshes the locks and redraws again.
+/// Fetches the node status and then the held locks, redrawing the screen after each step.
 async fn renew(
     picture: &Mutex<Picture>,
     args: &Args,
@@ -117,7 +117,7 @@ async fn renew(
     show()
 }
 
-/// Starts a new per-second grant counter every second, even while a slow node delays the refresh.
+/// Adds a bucket to the grants-per-second chart every second, even if a slow node delays redraws.
 async fn count_seconds(picture: Arc<Mutex<Picture>>) {
     let mut seconds = interval(Duration::from_secs(1));
     loop {

@@ -50,7 +50,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 
 async fn show(args: &Args, client: &Client) -> Result<(), Failure> {
     let mut after = args.after;
-    // The event that had no outcome yet at the last poll.
+    // An event without an outcome is delayed by one poll, in case the outcome arrives.
     let mut pending = None;
     loop {
         let reading = client.audit_events(after, args.limit);

@@ -67,7 +67,7 @@ enum Command {
         #[arg(help = FILE)]
         file: PathBuf,
     },
-    /// Save a node's scheduled backup from stdin
+    /// Internal to scheduled backups: saves the backup that a node writes to stdin
     #[command(hide = true)]
     Store { keep: usize, file: PathBuf },
 }

@@ -175,7 +175,7 @@ fn check(kind: SecretKind, key: &str) -> Result<&str, Failure> {
     }
 }
 
-/// Returns the API key of the argument, or of stdin if the argument is `-`.
+/// Returns `argument` as the API key, or reads the key from stdin if `argument` is `-`.
 fn argument_or_stdin(argument: &str, stdin: std::io::Stdin) -> Result<String, Failure> {
     if argument != "-" {
         return Ok(argument.trim().to_owned());

@@ -15,14 +15,13 @@ pub(super) struct HttpConnection<S = TcpStream> {
     response: Vec<u8>,
 }
 
-/// A response, borrowed from its connection.
 pub(super) struct HttpResponse<'a> {
     pub(super) status: u16,
     pub(super) body: &'a [u8],
     /// True if the server closes the connection after this response, because it is shutting down.
     #[allow(
         dead_code,
-        reason = "the comparison with other servers keeps its connections"
+        reason = "unused in benches/compare, which includes this file"
     )]
     pub(super) closes: bool,
 }
@@ -37,7 +36,7 @@ struct Head {
 }
 
 impl HttpConnection {
-    #[allow(dead_code, reason = "the comparison with other servers uses it")]
+    #[allow(dead_code, reason = "used only by benches/compare")]
     pub(super) async fn open(target: &str, api_key: &str) -> io::Result<Self> {
         let stream = TcpStream::connect(target).await?;
         stream.set_nodelay(true)?;
@@ -109,7 +108,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> HttpConnection<S> {
     }
 }
 
-/// Returns `None` if the head is incomplete.
+/// Parses the status line and headers of a response. Returns `None` if they are incomplete.
 fn parse(response: &[u8]) -> io::Result<Option<Head>> {
     let invalid = |why: String| io::Error::new(ErrorKind::InvalidData, why);
     let mut headers = [httparse::EMPTY_HEADER; 32];

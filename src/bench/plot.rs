@@ -20,7 +20,7 @@ const TAIL_MAX: f64 = 1e4;
 
 pub(super) struct Picture<'a> {
     pub(super) title: &'a str,
-    /// Seconds since the start, and cycles per second.
+    /// Throughput samples: (seconds since the start, workload iterations per second).
     pub(super) rates: &'a [(f64, f64)],
     /// A latency histogram in microseconds for each request type.
     pub(super) latencies: &'a [(&'static str, &'a Histogram<u64>)],
@@ -129,7 +129,7 @@ fn percentile(one_in: f64) -> String {
     format!("{} %", ((1.0 - 1.0 / one_in) * 1e4).round() / 1e2)
 }
 
-#[allow(clippy::cast_precision_loss, reason = "at most a minute")]
+#[allow(clippy::cast_precision_loss, reason = "latencies are at most 60 s")]
 fn ms(micros: u64) -> f64 {
     micros as f64 / 1e3
 }

@@ -14,7 +14,7 @@ const EVERY: Duration = Duration::from_millis(200);
 const PREPARING: &str = "{spinner} {msg}";
 const MEASURING: &str = "{elapsed_precise} [{bar:30}] {msg}";
 
-/// The progress bar. Clones share it. It is hidden if stderr is not a terminal.
+/// The benchmark's progress bar, shared by all clones. Hidden if stderr is not a terminal.
 #[derive(Clone)]
 pub(super) struct Progress {
     bar: ProgressBar,

@@ -35,7 +35,7 @@ pub(super) struct Results {
     cycles: Histogram<u64>,
     /// Time from a release to the next grant, if another client was waiting.
     hand_offs: Histogram<u64>,
-    /// The last release of each key: when it was sent, and by which client.
+    /// For each lock, the time at which its last release was sent, and the client that sent it.
     releasing: HashMap<u64, (Instant, u64)>,
     errors: BTreeMap<String, u64>,
     duration: Duration,
@@ -76,7 +76,7 @@ impl Results {
         })
     }
 
-    /// Starts the measurement: discards the latencies of the preparation, but keeps its errors.
+    /// Starts the measurement. Discards the latencies of the setup phase, but keeps its errors.
     pub(super) fn start(&mut self, now: Instant) {
         for histogram in [&mut self.acquires, &mut self.extends, &mut self.releases] {
             histogram.reset();
@@ -112,13 +112,13 @@ impl Results {
         self.timeline.add(self.last_done);
     }
 
-    /// Records that a client sends the release of a key that others may wait for.
+    /// Records when a client sent the release of a contended lock, to measure the hand-off latency.
     pub(super) fn release_sent(&mut self, key: u64, client: u64) {
         self.releasing.insert(key, (Instant::now(), client));
     }
 
-    /// Records a grant to a client that sent its acquire at `start`. Counts a hand-off if the
-    /// client was already waiting when another client released the key.
+    /// Records the hand-off latency (release to next grant) if `client` was already waiting when
+    /// another client released the lock. `start` is the time at which `client` sent its acquire.
     pub(super) fn granted(&mut self, key: u64, client: u64, start: Instant) {
         if let Some((released, by)) = self.releasing.remove(&key)
             && by != client

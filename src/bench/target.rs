@@ -19,7 +19,6 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 pub(super) type Connection = HttpConnection<Box<dyn Stream>>;
 
 pub(super) struct Target {
-    /// `host:port`
     address: String,
     tls: Option<(ServerName<'static>, TlsConnector)>,
 }

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-/// Number of buckets: enough to show a pause of 1 % of the run.
+/// Number of time buckets in the throughput chart: enough to show a pause of 1 % of the run.
 const PARTS: u32 = 100;
 
-/// Completed cycles, counted in time buckets of equal length.
+/// The number of completed workload iterations in each time bucket of a benchmark run.
 #[derive(Debug, Clone)]
 pub(super) struct Timeline {
     started: Instant,
@@ -22,7 +22,7 @@ impl Timeline {
         }
     }
 
-    /// Counts a cycle that completed at `ended`, unless that is after the run.
+    /// Counts a workload iteration that completed at `ended`. Ignores times after the run's end.
     pub(super) fn add(&mut self, ended: Instant) {
         let since = ended.saturating_duration_since(self.started);
         let part = usize::try_from(since.as_nanos() / self.part.as_nanos());

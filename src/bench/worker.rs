@@ -51,7 +51,7 @@ pub(super) struct Worker {
     body: Vec<u8>,
     headers: String,
     sent: u64,
-    /// True once a request has succeeded, which registers the client id.
+    /// True once a request has succeeded, so that the cluster has registered this client's id.
     is_known: bool,
     keep_alive: String,
 }
@@ -168,8 +168,8 @@ impl Worker {
         }
     }
 
-    /// Returns this client's share of the benchmark's keys. In the `hold` workload, the shares add
-    /// up to the total number of keys.
+    /// Returns the number of locks assigned to this client: an equal part of `--keys`, at least 1.
+    /// The `hold` workload also distributes the remainder.
     fn own_keys(&self) -> u64 {
         let (keys, clients) = (self.benchmark.keys, self.benchmark.clients);
         let more = self.benchmark.workload == Workload::Hold && self.number < keys % clients;
@@ -183,7 +183,6 @@ impl Worker {
         )
     }
 
-    /// Sends one request. Returns `true` if it succeeded.
     async fn act(&mut self, op: Op) -> bool {
         if self.connection.is_none() {
             self.connect().await;
@@ -281,7 +280,7 @@ impl Worker {
                     run % (1 << 32), self.cycles
                 )
             }
-            // One operation is in flight at a time: all before it are settled.
+            // Only one operation is in flight, so all earlier operations have finished.
             Once::Client => {
                 let open = if self.is_known { "" } else { ";open" };
                 write!(

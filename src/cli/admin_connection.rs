@@ -22,7 +22,6 @@ pub(crate) struct AdminConnection {
     token: AdminToken,
 }
 
-/// The admin token flags.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AdminToken {
     #[arg(

@@ -91,10 +91,10 @@ pub(crate) fn to_failure(error: Error) -> Failure {
     Failure::new(message).hint(hint).code(code)
 }
 
-/// The hint if a key may have been created. A key with a lost secret still counts towards limits.
+/// The hint for a request to create an API key or a licence whose outcome is unknown.
 const MAYBE_CREATED: &str = "if it was created, its secret is lost: check with `evermind licences list` and `show`, then create another";
 
-/// The hint without a quorum. A former leader may already have logged the operation.
+/// The hint when the cluster has no quorum. A former leader may already have logged the operation.
 const NO_MAJORITY: &str = "start the other nodes, or check the network between them; the requested change may still take effect once a majority is up";
 
 #[allow(clippy::too_many_lines, reason = "a table with one row for each code")]

@@ -14,7 +14,7 @@ const ANSWER_GRACE: Duration = Duration::from_secs(3);
 
 const API_KEY: &str = "EVERMIND_API_KEY";
 
-/// The nodes of `evermind dev`.
+/// The default for `--url`: the three nodes that `evermind dev` starts.
 const DEFAULT_URLS: &str = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603";
 
 /// The cluster to connect to.
@@ -72,7 +72,7 @@ impl Nodes {
     }
 }
 
-/// The flags of every command that calls the API once.
+/// The connection flags and `--json`, shared by the commands that send a single API request.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClientArgs {
     #[command(flatten)]
@@ -119,8 +119,7 @@ impl Connection {
         self.nodes.trusted_by(client)
     }
 
-    /// Returns a client with a short timeout, so that a hung node cannot stall a query of all
-    /// nodes.
+    /// Returns a client with a 3 s response timeout, for commands that query every node.
     pub(crate) fn client_of_all(&self) -> Result<Client, Failure> {
         Ok(self.client()?.with_response_timeout(ANSWER_GRACE))
     }

@@ -1,4 +1,4 @@
-//! Data on stdout.
+//! Writes command results to stdout.
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -41,8 +41,8 @@ pub(crate) struct Output {
     pub(crate) text: String,
 }
 
-/// Prints the result of a command. With `json`, prints the server's response, or its problem
-/// document if the request was rejected. `failure` adds the hint to an error.
+/// Prints the result of a command as text or, with `json`, as the server's response body (even for
+/// a rejected request). `failure` converts an error to a message, a hint and an exit code.
 pub(crate) fn print(
     json: bool,
     outcome: Result<Output, Error>,

@@ -6,7 +6,7 @@ use evermind_client::Client;
 use evermind_process::say;
 
 const FIRST_MESSAGE_AFTER: Duration = Duration::from_secs(2);
-/// Interval at which the cause of the delay is checked again.
+/// Interval at which a slow command checks the client's last error, to report why it is waiting.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 const MESSAGES_MAX: usize = 5;
 

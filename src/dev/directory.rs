@@ -19,7 +19,7 @@ use crate::cli::client_error::to_failure;
 /// The data directories of three nodes, their logs, and the files with credentials.
 pub(super) struct Directory {
     path: PathBuf,
-    /// Set if the directory is deleted on exit.
+    /// The temporary directory, which is deleted on exit. `None` with `--data-dir`.
     temporary: Option<TempDir>,
     ca_file: Option<PathBuf>,
 }
@@ -95,7 +95,7 @@ impl Directory {
         self.temporary.is_some()
     }
 
-    /// The API key file. On a command line, the key would be visible to other users.
+    /// Returns the path of the API key file. A key passed as a flag would be visible in `ps`.
     pub(super) fn key_file(&self) -> PathBuf {
         self.path.join("api-key")
     }
@@ -104,7 +104,7 @@ impl Directory {
         self.path.join("admin-token")
     }
 
-    /// The cluster secret file. Without a secret, any local user could act as a node.
+    /// Returns the path of the file with the secret by which the nodes authenticate each other.
     pub(super) fn cluster_secret_file(&self) -> PathBuf {
         self.path.join("cluster-secret")
     }

@@ -51,7 +51,7 @@ async fn is_valid(client: &Client, licence_key: &str) -> Result<bool, Failure> {
     match client.delete_api_key(licence_key, unused.text()).await {
         Ok(()) => Ok(true),
         Err(Error::Refused(problem)) if problem.code == Code::ApiKeyNotFound => Ok(true),
-        // Revoked, from a cluster whose data was deleted, or damaged in its file.
+        // The licence was revoked, the cluster's data was deleted, or the key file is corrupt.
         Err(Error::Refused(problem))
             if matches!(problem.code, Code::LicenceInactive | Code::InvalidRequest) =>
         {

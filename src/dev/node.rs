@@ -32,13 +32,13 @@ pub(super) enum Stop {
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) id: u16,
-    /// `http://host:port`
+    /// The URL of the node's HTTP API.
     pub(super) http: String,
-    /// `host:port`
+    /// The address for Raft traffic, as `host:port`.
     pub(super) peer: String,
     pub(super) data_dir: PathBuf,
     log: PathBuf,
-    /// The command that starts this node, independent of variables and the working directory.
+    /// The node's command line. It depends on no environment variable or working directory.
     pub(super) command: Vec<String>,
 }
 

@@ -10,7 +10,7 @@ use super::node::Node;
 use crate::cli::client_error::to_failure;
 
 const POLL: Duration = Duration::from_millis(25);
-/// The lock name for readiness probes. It is only read, so it uses up no fencing token.
+/// The name of the lock that readiness probes read. The lock is never acquired.
 const PROBE: &str = "evermind-dev-ready";
 
 /// Waits until every node is ready and serves a linearizable read with this API key.

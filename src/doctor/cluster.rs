@@ -17,10 +17,10 @@ use crate::admin::cluster::views::{self, View, query_all};
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
 
-/// Clock skew threshold. It allows for the 1 s resolution and the request latency.
+/// The clock skew that triggers a warning. Allows for request latency and 1 s timestamp resolution.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(5);
 
-/// Checks the cluster. With `is_node`, also checks that the peer addresses resolve.
+/// Checks the cluster. If this machine runs a node (`is_node`), also resolves the peer addresses.
 pub(super) async fn check(connection: &Connection, is_node: bool) -> Vec<Finding> {
     let client = match connection.client_of_all() {
         Ok(client) => client,

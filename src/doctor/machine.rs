@@ -18,7 +18,7 @@ const WRITE_BYTES: usize = 4_096;
 /// Number of test writes: enough to estimate the 95th percentile.
 const WRITES: usize = 100;
 const WRITES_TIME: Duration = Duration::from_secs(3);
-/// The threshold of the slow-disk alert in docs/alerts.md.
+/// The p95 fsync latency at which a disk is reported as slow, as in docs/alerts.md.
 const SLOW: Duration = Duration::from_millis(50);
 
 /// Free space below which a node logs warnings.
@@ -26,7 +26,7 @@ const LOW_BYTES: u64 = 1 << 30;
 /// Free space below which the next log segment may not fit.
 const FULL_BYTES: u64 = 32 << 20;
 
-/// The threshold of the certificate expiry alert.
+/// A certificate that expires within this time triggers a warning.
 const EXPIRES_SOON: Duration = Duration::from_hours(14 * 24);
 
 pub(super) fn check(dir: &Path) -> Vec<Finding> {

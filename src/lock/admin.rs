@@ -16,7 +16,7 @@ use crate::cli::table;
 pub(super) struct Target {
     /// Name of the lock
     key: String,
-    /// Identity that owns the lock; authenticates with the admin token instead of an API key
+    /// Identity (namespace) of the lock; authenticates with the admin token instead of an API key
     #[arg(long, value_name = "ID")]
     identity: Option<String>,
     #[command(flatten)]
@@ -73,7 +73,7 @@ pub(super) struct Break {
 pub(super) struct Evict {
     #[command(flatten)]
     pub(super) target: Target,
-    /// Ticket of the waiter to remove, as printed by `lock waiters`
+    /// Ticket number of the waiter to remove, as printed by `lock waiters`
     #[arg(long, value_name = "N")]
     ticket: u64,
 }

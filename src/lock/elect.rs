@@ -64,7 +64,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode, Failure> {
         keys: vec![args.name],
         lease: args.lease,
         wait: None,
-        // Spend only one attempt per minute, because a candidate may wait for months.
+        // Retry only once per minute: retries use quota, and a candidate may wait for months.
         retry_attempts: 30,
         retry_delay: Duration::from_mins(1),
         retry_jitter: Duration::ZERO,
@@ -96,7 +96,7 @@ async fn observe(args: &Args) -> Result<ExitCode, Failure> {
 /// Tracks the leader from the lock's events.
 #[derive(Debug, Default)]
 struct Observer {
-    /// The newest leader's fencing token. The election event may be repeated after a reconnect.
+    /// The latest leader's fencing token, used to ignore events that are repeated on reconnect.
     newest: u64,
     leads: Option<bool>,
     /// True if a leader was seen since the event stream started or restarted.

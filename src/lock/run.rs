@@ -30,11 +30,11 @@ use crate::cli::help;
 
 /// Minimum lease. Round trips to the cluster would use up too much of a shorter lease.
 const LEASE_MIN: Duration = Duration::from_secs(1);
-/// Minimum response timeout of an extension.
+/// Minimum response timeout of a request to extend the lease.
 const EXTEND_GRACE_MIN: Duration = Duration::from_millis(250);
 /// Delay before an election candidate retries after a failure, on top of the client's back-off.
 const CANDIDATE_PAUSE: Duration = Duration::from_secs(1);
-/// Variables that would give the command access to the cluster.
+/// The environment variables with credentials, hidden from the command unless `--pass-api-key`.
 const CREDENTIALS: &[&str] = &[
     "EVERMIND_API_KEY",
     "EVERMIND_LICENCE_KEY",
@@ -191,7 +191,7 @@ async fn acquire(
     }
 }
 
-/// Returns `true` if the error is transient. A candidate retries, as nothing else would restart it.
+/// Returns `true` if an acquire error is transient, so that an election candidate should retry.
 fn may_pass(error: &Error) -> bool {
     match error {
         Error::Unreachable { .. } | Error::Unavailable { .. } | Error::NoMajority { .. } => true,
@@ -203,7 +203,7 @@ fn may_pass(error: &Error) -> bool {
     }
 }
 
-/// Truncates a command line to fit into metadata, even if every character becomes `\uXXXX`.
+/// Truncates a command line to 160 characters, so that it fits in lock metadata when JSON-escaped.
 fn shortened(mut line: String) -> String {
     const CHARS_MAX: usize = 160;
     if let Some((end, _)) = line.char_indices().nth(CHARS_MAX) {
@@ -224,7 +224,7 @@ fn unique(uuid: &str) -> Result<String, Failure> {
     Err(Failure::usage(format!(
         "--uuid is limited to {most} characters here, because a unique suffix is added"
     ))
-    .hint("--adopt uses it unchanged"))
+    .hint("use --adopt to add no suffix"))
 }
 
 /// Waits for a signal whose default action is to terminate. Ctrl-Z still stops this process.
@@ -276,7 +276,8 @@ async fn run_command(
     Guard::new(lock, held, signals, watchdog).run().await
 }
 
-/// Prints warnings and exits as the command did. Runs after the release, because stderr may block.
+/// Prints warnings, then exits with the command's status, or fails if the lock was lost. Call this
+/// after releasing the lock, because writing to stderr may block.
 fn conclude(
     key: &str,
     outcome: RunOutcome,

@@ -22,8 +22,8 @@ pub(super) struct Args {
     #[arg(long, default_value = "", hide_default_value = true)]
     #[arg(conflicts_with = "key")]
     prefix: String,
-    /// Event types to show [default: the current holders, then all but `extended` and
-    /// `session_ended`]
+    /// Event types to show [default: list the current holders, then show all events except
+    /// `extended` and `session_ended`]
     #[arg(long, value_delimiter = ',', value_name = "TYPE,...")]
     #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "extended", "session_ended"])]
     types: Vec<String>,

@@ -1,4 +1,4 @@
-//! Retry settings that cost fewer attempts.
+//! Recommends retry settings that use less of a licence's quota.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use crate::cli::{duration, table};
 
-/// Minimum sample size for a recommendation.
+/// Minimum number of waiting acquires that must be observed before retry settings are recommended.
 const WAITS_MIN: u64 = 200;
-/// Minimum saving for a recommendation, in percent.
+/// Minimum quota saving, in percent, for which other retry settings are recommended.
 const SAVING_MIN: u64 = 10;
 
 /// The quota usage of all acquires with the same retry settings, summed over all nodes.

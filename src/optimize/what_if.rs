@@ -105,7 +105,7 @@ pub(super) async fn compare(
             lasted_ms: arrival.lasted,
             repeats: arrival.repeats,
             pause_ms: arrival.pause,
-            // If this lock's clients poll by configuration, the new window replaces the polling.
+            // Clients configured not to wait have to poll; the simulated wait replaces that.
             has_polled: arrival.polled && now.window_ms > 0,
         })
     });

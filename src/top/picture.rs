@@ -9,7 +9,7 @@ use crate::admin::cluster::views::View;
 
 /// Number of samples kept for grants per second and for read latency.
 const HISTORY: usize = 240;
-/// Above this many tracked locks, locks that are not held are dropped.
+/// Maximum number of locks that `top` tracks before it forgets the locks that are not held.
 const SEEN_MAX: usize = 10_000;
 
 /// The last grant of a lock, and how often it was granted.
@@ -26,7 +26,7 @@ pub(super) struct Picture {
     pub(super) nodes: Vec<View>,
     pub(super) locks: Vec<LockInfo>,
     pub(super) has_more: bool,
-    /// Grants in each second, the newest last.
+    /// The number of locks granted in each second, oldest first.
     pub(super) grants: VecDeque<u64>,
     /// The error of the last lock query, if it failed.
     pub(super) trouble: Option<String>,

@@ -23,7 +23,7 @@ const NEW: &str = "new";
 const ASIDE: &str = "aside-";
 
 /// Replaces the files in `dir` with the files that `write` creates in an empty directory. Returns
-/// the directory that holds the old files. On failure, `dir` is unchanged.
+/// the directory that holds the old files. A failure before the last file is moved is rolled back.
 pub(super) fn replace(
     dir: &Path,
     write: impl FnOnce(&Path) -> Result<(), Failure>,
@@ -60,8 +60,8 @@ fn moves(dir: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     Ok(out.chain(up).collect())
 }
 
-/// Completes a committed replacement and returns the directory that holds the old files, or rolls
-/// back an uncommitted one. Safe to interrupt and repeat.
+/// Cleans up after `replace`, even after a crash. If all new files are in place, returns the
+/// directory with the old files; otherwise moves the old files back. Safe to interrupt and repeat.
 pub(super) fn settle(dir: &Path) -> Result<Option<PathBuf>, Failure> {
     let work = dir.join(IN_PLACE_DIR);
     let settle = || {

@@ -29,7 +29,7 @@ pub(super) struct Report {
     token_floor: u64,
     hold_off_ms: u64,
     data_dir: PathBuf,
-    /// The directory that the old files were moved to.
+    /// The directory to which an in-place restore moved the node's old files.
     pub(super) kept: Option<PathBuf>,
 }
 

@@ -30,8 +30,8 @@ pub(crate) struct Args {
     /// Empty data directory to write; created if missing
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Restore from the state in --data-dir, after all disks of the cluster were rolled back to an
-    /// earlier time; the current files are moved to a subdirectory
+    /// Restore from the state in --data-dir instead of a backup. Use this after all disks of the
+    /// cluster were rolled back. The current files are moved to a subdirectory
     #[arg(long, conflicts_with = "from", verbatim_doc_comment)]
     in_place: bool,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         last,
         table: table.freeze(),
     };
-    // The frozen view does not depend on the table.
+    // Free the table's memory: the frozen copy does not need it.
     drop(table);
     let new = args.terms.new_cluster(&old.table, header.wall_ms)?;
     let report = Report::new(&old, &new, header.wall_ms, &args.data_dir);

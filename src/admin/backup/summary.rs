@@ -27,7 +27,7 @@ pub(super) fn date(wall_ms: u64) -> String {
 }
 
 impl Summary {
-    /// Summarises only the header. Loading the locks would take as much memory as a node uses.
+    /// Summarises a backup from its header alone: loading its locks would need a node's memory.
     pub(super) fn of_header(path: &Path, backup: &BackupFile) -> Result<Self, Failure> {
         let bytes = backup.bytes().map_err(|error| damaged(path, &error))?;
         let header = backup.header();

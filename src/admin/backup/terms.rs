@@ -1,4 +1,4 @@
-//! The parameters of a restore: the first fencing token and the hold-off period.
+//! The parameters of a restore: the first fencing token, and the delay before locks are granted.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,11 +11,12 @@ use evermind_storage::restore::NewCluster;
 use super::summary::date;
 use crate::cli::duration::as_ms;
 
-/// Lower bound of the default hold-off: the time after a restore in which no new lock is granted.
+/// Minimum default for `--hold-off`, the time after a restore in which no new lock is granted.
 const HOLD_OFF_MS_MIN: u64 = 30_000;
 /// Upper bound on the fencing tokens that a cluster can grant per second.
 const TOKENS_PER_SECOND: u64 = 1 << 20;
-/// Added to the clock-derived first fencing token, to tolerate a clock that is one hour behind.
+/// Safety margin added to the first fencing token after a restore. That token is derived from the
+/// system clock, and the margin covers a clock that is up to one hour behind.
 const TOKENS_SKIPPED: u64 = 1 << 32;
 
 #[derive(Debug, clap::Args)]
@@ -42,8 +43,8 @@ pub(super) struct Terms {
 }
 
 impl Terms {
-    /// Generates a restored cluster's ids, first fencing token, and the time for which it grants no
-    /// new locks. `made_ms` is the Unix time of the restored state.
+    /// Chooses the parameters of a restored cluster: its ids, its first fencing token, and the
+    /// delay before it grants locks. `made_ms` is the Unix time at which the state was saved.
     pub(super) fn new_cluster(&self, old: &Frozen, made_ms: u64) -> Result<NewCluster, Failure> {
         let mut random = [0; 36];
         getrandom::fill(&mut random).map_err(no_randomness)?;
@@ -77,8 +78,8 @@ impl Terms {
         }
     }
 
-    /// Returns a warning if a lease from before the restore could still be valid after
-    /// `hold_off_ms`, when the restored cluster starts granting locks.
+    /// Returns a warning if the restored cluster may grant a lock while an old lease is still
+    /// valid. `hold_off_ms` is the time that the cluster waits before its first grant.
     pub(super) fn warning(&self, hold_off_ms: u64) -> Option<&'static str> {
         if hold_off_ms >= LEASE_MS_MAX {
             return None;
@@ -102,9 +103,9 @@ fn given_floor(floor: u64, next_token: u64) -> Result<u64, Failure> {
     .hint("fencing tokens must never decrease: use a value above every token that the old cluster granted"))
 }
 
-/// Computes the first fencing token, above any that the old cluster granted after `made_ms`. Two
-/// restores of one state get disjoint ranges if they run at least 2 s apart, because both lower
-/// bounds grow faster than a cluster can grant tokens.
+/// Computes a restored cluster's first fencing token, higher than any token of the old cluster.
+/// `made_ms` is the Unix time of the backup. The result grows with time faster than a cluster can
+/// grant tokens, so two restores of one backup at least 2 s apart use different tokens.
 fn floor(next_token: u64, made_ms: u64, now_ms: u64, random: u64) -> Result<u64, Failure> {
     let Some(age_ms) = now_ms.checked_sub(made_ms) else {
         return Err(Failure::new(format!(

@@ -22,7 +22,6 @@ use crate::cli::output::{self, Output};
 
 /// Timeout for a node to apply the new cluster version.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Response timeout when querying all nodes.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
@@ -40,7 +39,7 @@ pub(super) enum Command {
         /// Time until the token expires
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
         ttl: Duration,
-        /// Replace this member, at any address, once the new node has kept up with the log for 10 s
+        /// Member to replace, whatever its address, once the new node has been in sync for 10 s
         #[arg(long, value_name = "NODE", conflicts_with_all = ["uses", "no_replace"])]
         replaces: Option<u64>,
         /// Reject a new node that has the address of an existing member
@@ -135,7 +134,7 @@ pub(super) struct Change {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Anyway {
-    /// Proceed even if the other voters lack a quorum; the node stays a voter until they have one
+    /// Accept the change even if too few other voters are up; it completes when they form a quorum
     #[arg(long)]
     force: bool,
 }
@@ -158,7 +157,7 @@ pub(super) fn run(command: &Command) -> Result<ExitCode, Failure> {
     output::print(common.json, outcome, to_failure)
 }
 
-/// Runs the command. Server errors are returned in the inner result.
+/// Runs a `cluster` subcommand. The inner `Result` holds the error of a failed API request.
 async fn carry_out(
     command: &Command,
     client: &Client,
@@ -253,8 +252,8 @@ async fn carry_out(
     })))
 }
 
-/// Fails if the other voters would lack a quorum without `node`. Servers after version 0.1.0 check
-/// this too.
+/// Fails if removing `node` from the voters would leave no quorum of live voters. Servers newer
+/// than version 0.1.0 check this too.
 fn check_rest(views: &[View], node: u64) -> Result<(), Failure> {
     let votes = |info: &ClusterInfo| info.members.iter().any(|m| m.id == node && m.voter);
     let quorum = Quorum::of(views).filter(|_| views::known(views).any(votes));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use evermind_client::ClusterInfo;
 
-/// Describes the cluster version, and how to upgrade it if a member supports a higher one.
+/// Formats the cluster version, with upgrade instructions if a member supports a higher version.
 pub(super) fn level(cluster: &ClusterInfo) -> String {
     let level = cluster.level;
     let highest = cluster.members.iter().map(|member| member.level).max();

@@ -1,4 +1,4 @@
-//! The number of voters that are up.
+//! Determines how many voters are up and agree on a leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,7 +13,8 @@ pub(crate) const UNKNOWN: &str = "cannot determine which nodes are up: the leade
 pub(crate) const LIST_ALL: &str =
     "list every node in --url, or a load balancer that can reach the leader";
 
-/// Returns `true` if the leader has heard from `member` within `time` and it is not lagging.
+/// Returns `true` if `member` has responded to the leader within `time` (capped at `SILENCE_MAX`),
+/// and is at most `LAG_MAX` log entries behind.
 pub(super) fn follows(member: &MemberInfo, time: Duration) -> bool {
     let silence = member.silence_ms.map(Duration::from_millis);
     silence.is_some_and(|silence| silence < time.min(SILENCE_MAX))
@@ -28,7 +29,7 @@ pub(crate) struct Quorum {
     pub(crate) agree: usize,
     /// Number of voters in a majority.
     pub(crate) majority: usize,
-    /// Ids of the voters that are down or do not report that leader.
+    /// Ids of the voters that are down, or do not follow the leader that most voters report.
     pub(crate) missing: Vec<u64>,
 }
 
@@ -40,8 +41,8 @@ impl fmt::Display for Quorum {
 }
 
 impl Quorum {
-    /// Counts the voters' own responses if all were queried, and otherwise uses the leader's view.
-    /// Returns `None` if neither is available.
+    /// Determines which voters are up: from their own responses if all were queried, otherwise from
+    /// the leader's response. Returns `None` if neither is available.
     pub(crate) fn of(views: &[View]) -> Option<Self> {
         let known: Vec<_> = views::known(views).collect();
         let newest = known.iter().max_by_key(|info| info.applied_index)?;
@@ -94,8 +95,8 @@ impl Quorum {
     }
 }
 
-/// Counts the addresses that did not respond and may belong to a voter. If all responding addresses
-/// are in `advertised`, only addresses in that set are counted.
+/// Counts the unresponsive addresses that may belong to a voter. If the user evidently lists voters
+/// by their `advertised` addresses, other addresses are not counted.
 fn silent(views: &[View], advertised: &BTreeSet<String>) -> usize {
     let is_advertised = |(endpoint, _): &&View| advertised.contains(&endpoint.to_string());
     let (up, silent): (Vec<_>, Vec<_>) = views.iter().partition(|(_, view)| view.is_ok());

@@ -49,8 +49,8 @@ pub(super) fn run(connection: &Connection, json: bool) -> Result<ExitCode, Failu
     check_quorum(&views)
 }
 
-/// Fails unless the nodes' responses show a majority of one cluster's voters that agrees on a
-/// leader. Warns if a voter is down or the voters are changing.
+/// Fails if the nodes belong to different clusters, or if no majority of the voters agrees on a
+/// leader. Warns if a voter is down or a membership change is in progress.
 fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     if let Some(failure) = views::mixed(views) {
         return Err(failure);
@@ -103,7 +103,7 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Describes how much longer a restored cluster refuses to grant new locks, if it still does.
+/// Returns a message with the time until a restored cluster grants locks, or `None` if it does.
 pub(crate) fn hold_off<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<String> {
     let left_ms = known.map(|info| info.hold_off_ms).max();
     let left_ms = left_ms.filter(|left_ms| *left_ms > 0)?;

@@ -8,19 +8,19 @@ use evermind_process::exit::{Failure, UNAVAILABLE};
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
-/// Maximum queries per address. Behind a random load balancer over 5 nodes, they reach the leader
-/// with a probability above 99.9 %.
+/// Maximum status queries per address when searching for the leader. Through a load balancer that
+/// picks one of 5 nodes at random, 32 queries reach the leader with a probability above 99.9 %.
 const ATTEMPTS_MAX: usize = 32;
-/// After this many responses from only one node, an address is assumed not to be a load balancer.
+/// An address is assumed not to be a load balancer after this many responses from the same node.
 const SAME_NODE_MAX: usize = 8;
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 pub(crate) type View = (Endpoint, Result<Response<ClusterInfo>, Error>);
 
-/// Queries all addresses concurrently, so that frozen nodes delay the command only once.
+/// Fetches the cluster status from every address concurrently, so that timeouts do not add up.
 ///
 /// If there are fewer addresses than members, or no leader responds, an address may be a load
-/// balancer. It is then queried repeatedly, and each new node adds a view. Advertised addresses are
+/// balancer, and is queried repeatedly to reach more nodes. Addresses that the nodes advertise are
 /// not used, because credentials must go only to addresses that the user gave.
 pub(crate) async fn query_all(client: &Client, is_operator: bool) -> Vec<View> {
     let query = async |endpoint: &Endpoint| {

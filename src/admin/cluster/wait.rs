@@ -1,4 +1,4 @@
-//! Waits until the nodes' views show that a goal is reached.
+//! Polls the cluster status until a membership change or an upgrade is complete.
 
 use std::time::Duration;
 
@@ -27,8 +27,8 @@ pub(super) enum Goal<'a> {
     Upgraded,
 }
 
-/// Polls until the cluster reaches the state `goal`, printing progress on stderr. Returns the
-/// cluster status at that point.
+/// Polls until the cluster reaches `goal`, printing progress on stderr, and returns the cluster
+/// status. Fails after `timeout`, or if the nodes belong to different clusters.
 pub(super) async fn wait(
     client: &Client,
     timeout: Duration,
@@ -100,7 +100,7 @@ impl Goal<'_> {
 
     fn pending(self, info: &ClusterInfo) -> Option<String> {
         let member = |id| info.members.iter().find(|member| member.id == id);
-        // A view may be older than the change, so a settled member is not enough.
+        // A response may predate the change, so check that it reports the new target role.
         let lacks = |id, role: &WantedRole| match member(id) {
             None if role == &WantedRole::Leaving => None,
             Some(member) if member.wanted == *role => {

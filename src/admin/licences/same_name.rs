@@ -23,7 +23,7 @@ pub(super) async fn warn(client: &Client, id: &str, name: &str) {
     }
 }
 
-/// Builds the warning. Ignores revoked licences, because a replacement often reuses the name.
+/// Returns a warning if another licence, not counting revoked licences, is also named `name`.
 fn warning(id: &str, name: &str, licences: &[LicenceInfo]) -> Option<String> {
     let mut others = licences.iter().filter(|licence| {
         licence.name == name && licence.id != id && licence.status != LicenceStatus::Revoked

@@ -10,7 +10,7 @@ use super::signals;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::lock) struct Args {
-    /// Process id of the watchdog
+    /// Process id of the parent; the command is killed if the parent dies
     #[arg(long)]
     parent: i32,
     /// Signal numbers to block in the command

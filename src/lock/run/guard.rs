@@ -1,4 +1,4 @@
-//! Extends a lock for as long as the command under it runs.
+//! Extends the lease of a lock while the command of `lock run` is running.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use super::watchdog::{
 };
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// Maximum sleep. The runtime's timers stop while the machine is suspended, but leases do not.
+/// Maximum sleep between lease checks. Timers stop while the machine is suspended; leases do not.
 const TICK: Duration = Duration::from_millis(200);
-/// The watchdog process counts as hung this long after it should have sent SIGKILL to the command.
-/// It may itself wait 2 s for killed processes to exit.
+/// Time to wait for the watchdog (the child process that kills the command) after SIGKILL was due,
+/// before assuming that the watchdog is hung. Exceeds the watchdog's own 2 s timeout.
 const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(3);
 const NO_RESPONSE: &str = "no response in time";
 
@@ -33,14 +33,14 @@ pub(super) enum Exit {
     Signal(Signal),
 }
 
-/// The result of a run, after the command and its descendants have exited.
+/// The result of `lock run`, after the command and its descendants have exited.
 #[derive(Debug, Default)]
 pub(super) struct RunOutcome {
-    /// `None` if the command could not be terminated.
+    /// The command's exit status, or `None` if the command could not be terminated.
     pub(super) exit: Option<Exit>,
     /// The time until which the lock was certainly held, if the run finished normally.
     pub(super) held_until: Option<Moment>,
-    /// The reason, if the lock was lost while the command ran.
+    /// The reason why the lock was lost while the command ran, or `None` if it was not lost.
     pub(super) lost: Option<String>,
     pub(super) leftovers: Leftovers,
 }
@@ -50,12 +50,12 @@ pub(super) struct Guard<'a> {
     lease: HeldLease,
     signals: &'a mut Signals,
     watchdog: Watchdog,
-    /// A helper process that detects signals sent to the whole process group. The command has
-    /// already received those, so they must not be forwarded.
+    /// A helper process that detects signals sent to the whole process group. Such signals reach
+    /// the command directly, so they must not be forwarded.
     canary: Option<Canary>,
     command: Option<Pid>,
-    /// True if a shell with job control may be waiting. The shell must see that the command was
-    /// stopped.
+    /// True if this process has a controlling terminal. It then suspends itself whenever the
+    /// command is suspended, so that the shell's job control works.
     at_terminal: bool,
     extend_at: Moment,
     /// The error to report if the lock is not extended in time.
@@ -196,9 +196,8 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// Stops this process because the command was stopped, so that the shell takes over the
-    /// terminal. Meanwhile the lock is not extended, and the watchdog terminates the command on
-    /// schedule.
+    /// Suspends this process after the command was suspended (Ctrl-Z), so that the shell regains
+    /// the terminal. The lease is not extended meanwhile; the command is killed before it expires.
     fn stop_with_command(&mut self, signal: i32) {
         let Ok(signal) = Signal::try_from(signal) else {
             return;
@@ -218,7 +217,7 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// Kills the command after the watchdog has died or hung.
+    /// Kills the command if the watchdog, the child process that supervises it, has died or hung.
     fn finish_without_watchdog(mut self) -> RunOutcome {
         self.canary = None;
         self.outcome.leftovers.stuck = kill_descendants();
@@ -228,7 +227,7 @@ impl<'a> Guard<'a> {
     }
 }
 
-/// Waits for the extension in flight, or forever if there is none.
+/// Waits for the response to the pending lease extension, or forever if none is pending.
 async fn pending_or_done(
     extension: &mut Option<Extension<'_>>,
 ) -> Result<Response<Extended>, Error> {

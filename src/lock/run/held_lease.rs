@@ -9,7 +9,7 @@ use crate::cli::duration;
 
 /// Maximum time between SIGTERM and SIGKILL.
 const TERM_GRACE_MAX: Duration = Duration::from_secs(5);
-/// Maximum time by which SIGKILL is sent to the command before the lease expires.
+/// Upper bound on the safety margin between sending SIGKILL to the command and the lease's expiry.
 const KILL_GRACE_MAX: Duration = Duration::from_millis(250);
 
 /// The holder's view of a lease.
@@ -18,9 +18,9 @@ pub(super) struct HeldLease {
     lease: Duration,
     /// The time until which the grant is certainly valid.
     deadline: Moment,
-    /// The remaining lease in the last response.
+    /// The remaining lease time, as reported by the last acquire or extend response.
     remaining: Duration,
-    /// Arrival time of the last response.
+    /// The time at which the last acquire or extend response arrived.
     received: Moment,
 }
 
@@ -40,13 +40,13 @@ impl HeldLease {
         self.received = extension.received;
     }
 
-    /// Returns when to extend the lease: while 2/3 of it remains, which allows two retries. After a
-    /// long wait for the lock this is immediately, because the deadline allows for clock drift.
+    /// Returns when to extend the lease: when 2/3 of it remains, which leaves time for two retries.
+    /// After a long wait for the lock, the clock drift margin can put this time in the past.
     pub(super) fn extend_at(&self) -> Moment {
         self.deadline.minus(self.lease * 2 / 3)
     }
 
-    /// Returns the extension, in ms, that restores at most one full lease at `now`.
+    /// Returns the ms to add at `now` to bring the lease back to its full length; at least 1.
     pub(super) fn extend_by_ms(&self, now: Moment) -> u64 {
         let remaining = self.remaining.saturating_sub(now.since(self.received));
         duration::as_ms(self.lease.saturating_sub(remaining)).max(1)

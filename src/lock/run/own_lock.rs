@@ -17,7 +17,7 @@ pub(super) enum Released {
 /// The lock that this process holds, or may hold.
 pub(super) struct OwnLock {
     pub(super) client: Client,
-    /// A client with a short timeout, for extensions.
+    /// A client with a short response timeout, used to extend the lease.
     pub(super) extender: Client,
     pub(super) key: String,
     pub(super) uuid: String,

@@ -54,7 +54,7 @@ impl ProcessStat {
         Self::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
     }
 
-    /// Parses `stat`, see proc(5). The name is in parentheses and may itself contain some.
+    /// Parses `/proc/PID/stat`; see proc(5). The process name may itself contain parentheses.
     fn parse(stat: &str) -> Option<Self> {
         let (pid, rest) = stat.split_once(" (")?;
         let (name, rest) = rest.rsplit_once(") ")?;
@@ -87,7 +87,7 @@ impl ProcessStat {
     }
 }
 
-/// Returns the living descendants of a process. If it is a subreaper, no descendant can escape.
+/// Returns the live descendants of `top`, including reparented orphans if `top` is a subreaper.
 pub(super) fn descendants(top: Pid) -> Vec<ProcessStat> {
     let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
     let mut children: BTreeMap<i32, Vec<ProcessStat>> = BTreeMap::new();

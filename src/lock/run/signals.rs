@@ -1,6 +1,5 @@
-//! The signals of `lock run`. They are read from a signalfd instead of handled, so that their
-//! dispositions stay as the caller set them: an ignored signal stays ignored, here and in the
-//! command.
+//! Signal handling for `lock run`. Signals are read from a signalfd, with no handlers installed, so
+//! that a signal that the caller ignores stays ignored in this process and in the command.
 
 use std::io;
 use std::process::ExitCode;

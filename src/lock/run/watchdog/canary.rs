@@ -1,6 +1,6 @@
-//! `evermind lock canary`: a member of the guard's process group that records every signal. A
-//! signal that it received was sent to the whole group, so the command received it too. Any other
-//! signal was sent to the guard alone.
+//! `evermind lock canary`: a helper in the process group of `lock run` that records every signal. A
+//! signal that reaches the helper was sent to the whole group, so the command received it too.
+//! `lock run` forwards only the other signals to the command.
 
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -16,7 +16,7 @@ use tokio::net::UnixStream;
 
 use crate::lock::run::signals;
 
-/// Time for the kernel to signal every member of the group, with an ample margin.
+/// Time to wait until a signal sent to a process group has reached all its processes.
 const DELIVERY_TIME: Duration = Duration::from_millis(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -44,7 +44,7 @@ impl Canary {
         })
     }
 
-    /// Returns `true` if the whole group has received `signal` since it was last queried.
+    /// Returns `true` if `signal` was sent to the whole process group since the last check for it.
     pub(in crate::lock) async fn received(&mut self, signal: Signal) -> bool {
         tokio::time::sleep(DELIVERY_TIME).await;
         let query = async {

@@ -1,4 +1,4 @@
-//! The guard's handle of the watchdog.
+//! Starts and controls the watchdog, the child process of `lock run` that supervises the command.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -27,7 +27,8 @@ pub(in crate::lock) struct Watchdog {
 }
 
 impl Watchdog {
-    /// Starts the watchdog and the command, setting the variables `set` and removing `unset`.
+    /// Starts the watchdog process, which runs the command `words`. The environment variables in
+    /// `set` are added, and the variables in `unset` are removed.
     pub(in crate::lock) fn start(
         words: &[OsString],
         set: &[(&str, String)],
@@ -73,7 +74,7 @@ impl Watchdog {
         self.pid
     }
 
-    /// Waits for the next event. Returns `None` if the watchdog has died.
+    /// Waits for the next message from the watchdog process. Returns `None` if it has died.
     pub(in crate::lock) async fn next(&mut self) -> Option<Event> {
         loop {
             match messages::take(&mut self.received) {
@@ -92,13 +93,13 @@ impl Watchdog {
         }
     }
 
-    /// Sends a request. A failure means that the watchdog is dead or hung; `Guard::run` detects it.
+    /// Sends a request to the watchdog process. Ignores errors: `Guard::run` detects a dead child.
     pub(in crate::lock) fn request(&self, request: &Request) {
         let _ = self.socket.try_write(&messages::line(request));
     }
 }
 
-/// Kills all descendants of this process after a watchdog failure. Returns the survivors.
+/// Sends SIGKILL to all descendants of this process. Returns the processes that survive.
 pub(in crate::lock) fn kill_descendants() -> Vec<Process> {
     let until = Moment::now().plus(KILL_TIMEOUT);
     loop {

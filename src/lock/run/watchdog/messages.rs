@@ -1,4 +1,4 @@
-//! The messages between guard and watchdog: one JSON text per line, over a socket pair.
+//! The messages between `lock run` and its watchdog process: JSON lines over a socket pair.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -17,7 +17,7 @@ use crate::lock::run::leftovers::Leftovers;
 /// The times at which the command is terminated, unless the lock is extended first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::lock) struct KillSchedule {
-    /// The time to send SIGTERM. Times count from boot, a clock that both processes share.
+    /// The time to send SIGTERM, measured from system boot so that it is valid in any process.
     term_at: Duration,
     kill_at: Duration,
 }
@@ -42,7 +42,7 @@ impl KillSchedule {
 /// A message from `lock run` to its watchdog, the child process that starts and kills the command.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::lock) enum Request {
-    /// Start the command. The first message, sent after the stdin descriptor of `lock run`.
+    /// Start the command. Always the first request; `lock run` passes its stdin just before it.
     Start {
         words: Vec<Vec<u8>>,
         /// The process group of `lock run`, if the watchdog process is in a different group.
@@ -50,7 +50,7 @@ pub(in crate::lock) enum Request {
         blocked: Vec<i32>,
         schedule: KillSchedule,
     },
-    /// The lock was extended, or it was lost and the command must be terminated sooner.
+    /// Change when the command is killed: later if the lease was extended, sooner if it was lost.
     Reschedule(KillSchedule),
     Signal(i32),
     Continue,
@@ -71,7 +71,7 @@ pub(in crate::lock) enum Event {
         code: Option<i32>,
         signal: Option<i32>,
     },
-    /// The last message: nothing is left to do.
+    /// The final event: the command has exited or cannot be killed. Lists the processes it left.
     Done(Leftovers),
 }
 
@@ -81,7 +81,7 @@ pub(in crate::lock) fn line(message: &impl Serialize) -> Vec<u8> {
     line
 }
 
-/// Removes and parses the first complete line, if there is one.
+/// Removes the first line from `buffer` and parses it as JSON. Returns `None` if it is incomplete.
 pub(in crate::lock) fn take<T: for<'de> Deserialize<'de>>(
     buffer: &mut Vec<u8>,
 ) -> io::Result<Option<T>> {
@@ -92,7 +92,7 @@ pub(in crate::lock) fn take<T: for<'de> Deserialize<'de>>(
     Ok(Some(serde_json::from_slice(&line)?))
 }
 
-/// Returns the newest schedule among the complete lines, without consuming them.
+/// Returns the kill times from the last `Reschedule` request in `buffer`, without consuming it.
 pub(in crate::lock) fn newest_schedule(buffer: &[u8]) -> Option<KillSchedule> {
     let mut lines = buffer.split_inclusive(|byte| *byte == b'\n').rev();
     lines.find_map(|line| match serde_json::from_slice(line) {
@@ -101,7 +101,7 @@ pub(in crate::lock) fn newest_schedule(buffer: &[u8]) -> Option<KillSchedule> {
     })
 }
 
-/// Sends a file descriptor, along with one byte.
+/// Sends a file descriptor over a Unix socket (`SCM_RIGHTS`), with one byte of dummy data.
 pub(in crate::lock) fn send_descriptor(socket: impl AsFd, descriptor: impl AsFd) -> io::Result<()> {
     let descriptors = [descriptor.as_fd()];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
@@ -132,7 +132,7 @@ pub(in crate::lock) fn receive_descriptor(socket: impl AsFd) -> io::Result<Owned
             RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
             _ => None,
         })
-        .ok_or_else(|| io::Error::other("no descriptor came with the first byte"))
+        .ok_or_else(|| io::Error::other("the message has no file descriptor"))
 }
 
 #[cfg(test)]

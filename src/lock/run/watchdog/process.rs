@@ -28,11 +28,11 @@ const LEFTOVER_GRACE: Duration = Duration::from_secs(2);
 /// Time for the command to exit after `lock run` has died. SIGKILL comes sooner if the lease is
 /// about to expire.
 const ORPHAN_GRACE: Duration = Duration::from_secs(5);
-/// Timeout for killed processes to disappear.
+/// Maximum time to wait for processes to exit after SIGKILL.
 pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum sleep. poll(2) does not count time while the machine is suspended, but leases do.
+/// Maximum sleep between lease checks. Unlike leases, poll(2) pauses during a system suspend.
 const TICK: Duration = Duration::from_millis(200);
-/// Poll interval while processes are exiting: no event reports the exit of the last one.
+/// Poll interval while the command's descendants are exiting; no event reports that all are gone.
 const TICK_AT_THE_END: Duration = Duration::from_millis(10);
 
 pub(in crate::lock) fn run() -> Result<ExitCode, Failure> {
@@ -59,7 +59,7 @@ struct Supervisor {
     stderr: OwnedFd,
     received: Vec<u8>,
     command: Pid,
-    /// The session of the command. A descendant in another session is a daemon.
+    /// The command's Unix session id. A descendant in another session counts as a daemon.
     session: Pid,
     schedule: KillSchedule,
     has_exited: bool,
@@ -231,7 +231,7 @@ impl Supervisor {
             || self.kill_leftovers_at.is_some_and(|at| now >= at)
     }
 
-    /// Records the processes that are still running. Always returns true.
+    /// Records the unkillable processes and daemons that are still running. Always returns `true`.
     fn finish(&mut self, stuck: Vec<ProcessStat>) -> bool {
         self.leftovers.stuck = stuck.into_iter().map(|stat| stat.process).collect();
         let stuck = &self.leftovers.stuck;
@@ -246,7 +246,7 @@ impl Supervisor {
         true
     }
 
-    /// Returns the processes to terminate: the command's session, or all if the lock is lost.
+    /// Returns the descendants to terminate. Daemons are included only if the lock is lost.
     fn targets(&self) -> Vec<ProcessStat> {
         let descendants = processes::descendants(Pid::this()).into_iter();
         descendants
@@ -267,7 +267,7 @@ impl Supervisor {
         }
     }
 
-    /// Reaps children, adopted ones too, and reports changes of the command.
+    /// Reaps all exited children, and notifies `lock run` if the command has exited or stopped.
     fn reap(&mut self) {
         let flags = WaitPidFlag::WNOHANG | WaitPidFlag::WUNTRACED | WaitPidFlag::WCONTINUED;
         while let Ok(status) = waitpid(None, Some(flags)) {
