@@ -9,14 +9,14 @@ use crate::error::{Error, Problem};
 use crate::transport::{Reply, TransportError};
 
 pub(crate) enum Attempt {
-    /// The reply is the result of the call.
+    /// A node gave a final reply (success or error), which is not retried.
     Answered(Reply),
-    /// The request was not applied, because the cluster no longer has the state to deduplicate it:
-    /// the client id has expired, or the client had reported the operation as finished.
+    /// The request was not applied, because the cluster has dropped the record that deduplicates
+    /// it: the client id expired, or the client had reported the operation as finished.
     Forgotten(Problem),
     /// The call fails, because a retry on any endpoint would get the same error.
     Fatal(Error),
-    /// Another endpoint, or the same one later, may answer.
+    /// The attempt failed, but a retry or another endpoint may succeed.
     Failed(FailedAttempt),
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
             is_uncertain: true,
             ..failure
         },
-        // An internal error of the node, which would repeat.
+        // An internal error of the node. A retry would fail in the same way.
         (_, true) => return Attempt::Answered(reply),
         // From a proxy that cannot reach its node, or that did not wait long enough.
         (status, false) => FailedAttempt {

@@ -9,7 +9,7 @@ pub(crate) const FAILING_MAX: Duration = Duration::from_secs(30);
 const DELAY_FIRST: Duration = Duration::from_millis(50);
 const DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// The retries of one call: exponential backoff with full jitter.
+/// The retry state of one call: exponential backoff with full jitter.
 #[derive(Default)]
 pub(crate) struct Backoff {
     failing_since: Option<Moment>,

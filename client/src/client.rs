@@ -65,15 +65,16 @@ impl Client {
         Self::with(endpoints, Some(bearer(api_key).ok_or(Error::ApiKey)?))
     }
 
-    /// Creates a client without an API key. It can create and delete API keys with a licence key,
-    /// and check whether nodes are ready.
+    /// Creates a client without an API key, for managing API keys with a licence key and for
+    /// readiness checks. Fails if `endpoints` is empty or an endpoint is not a valid URL.
     pub fn without_key<S: AsRef<str>>(
         endpoints: impl IntoIterator<Item = S>,
     ) -> Result<Self, Error> {
         Self::with(endpoints, None)
     }
 
-    /// Creates a client that authenticates with an admin token, for the `/admin` routes.
+    /// Creates a client for the `/admin` routes. Fails if `endpoints` is empty, an endpoint is not
+    /// a valid URL, or `admin_token` is empty or cannot be sent in an HTTP header.
     pub fn admin<S: AsRef<str>>(
         endpoints: impl IntoIterator<Item = S>,
         admin_token: &str,
@@ -102,10 +103,9 @@ impl Client {
         })
     }
 
-    /// Sets the response timeout, which excludes the wait of an acquire. The default of 12 s
-    /// exceeds the server's own timeout. A slow request is also sent to another node (hedged) after
-    /// half this time, and after at most 1 s (0.5 s for a release). The first DNS look-up of a name
-    /// has its own timeout, [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT).
+    /// Sets the response timeout (default 12 s), which excludes the time spent waiting for a lock.
+    /// After half the timeout, but at most 1 s (0.5 s for a release), a request is also sent to
+    /// another node. The first DNS look-up has its own [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT).
     #[must_use]
     pub fn with_response_timeout(mut self, timeout: Duration) -> Self {
         self.nodes.response_timeout = timeout;
@@ -154,8 +154,7 @@ impl Client {
         self
     }
 
-    /// Returns a description of the latest error in the current call, or `None` if there was no
-    /// error.
+    /// Returns the latest error that the call in progress is retrying, as text, or `None`.
     pub fn last_error(&self) -> Option<String> {
         self.nodes.last_error()
     }
@@ -200,12 +199,12 @@ impl Client {
         self.operation("/lock/extend", &request).await
     }
 
-    /// Releases a lock, or cancels the wait for it.
+    /// Releases a lock, or cancels the wait of `uuid`. Internal retries take effect only once.
     ///
     /// # Errors
     ///
-    /// Fails like [`Client::extend`]. An internal retry does not fail just because an
-    /// earlier attempt already released the lock.
+    /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free,
+    /// [`Code::NotOwner`](crate::Code::NotOwner) if another uuid holds it.
     pub async fn release(&self, key: &str, uuid: &str) -> Result<Response<Released>, Error> {
         let request = ReleaseRequest {
             key: Some(key.to_owned()),
@@ -215,8 +214,7 @@ impl Client {
         self.operation(RELEASE, &request).await
     }
 
-    /// Reads a held lock. `stale` allows an answer from the node's local state, which may be
-    /// outdated.
+    /// Reads a held lock. The read is linearizable unless `stale` is set.
     ///
     /// # Errors
     ///
@@ -227,9 +225,10 @@ impl Client {
             .await
     }
 
-    /// Lists the held locks whose keys start with `prefix`, one page at a time. `cursor` comes from
-    /// the previous page. `limit` is 1 to 1000, and 100 by default. `stale` is as in
-    /// [`Client::show`].
+    /// Returns a page of the held locks whose keys start with `prefix`. `cursor` comes from the
+    /// previous page. `limit` is 1 to 1000 (default 100). The read is linearizable unless `stale`
+    /// is set. Fails if a parameter is invalid, the API key is rejected, or no node answers in
+    /// 30 s.
     pub async fn list(
         &self,
         prefix: &str,
@@ -251,14 +250,15 @@ impl Client {
             .await
     }
 
-    /// Returns the cluster status from one node. Does not retry.
+    /// Returns the cluster's members and leader as one node sees them. Fails without retrying if
+    /// the node is unreachable or rejects the API key.
     pub async fn cluster(&self, endpoint: &Endpoint) -> Result<Response<ClusterInfo>, Error> {
         parse(self.get_once(endpoint, "/v1/cluster").await?)
     }
 
-    /// Returns one node's report of how much licence quota acquires used while waiting for locks,
-    /// with retry settings that would use less. Covers the keys that start with `prefix`. Does not
-    /// retry.
+    /// Returns one node's report of the licence quota used by waiting acquires, with cheaper retry
+    /// settings, for keys that start with `prefix`. Fails without retrying if the node is
+    /// unreachable or rejects the API key.
     pub async fn retry_costs(
         &self,
         endpoint: &Endpoint,
@@ -268,8 +268,8 @@ impl Client {
         parse(self.get_once(endpoint, &path).await?)
     }
 
-    /// Returns one node's usage statistics for up to 1,000 of the busiest locks whose keys start
-    /// with `prefix`. Does not retry.
+    /// Returns one node's usage statistics for the 1,000 busiest locks whose keys start with
+    /// `prefix`. Fails without retrying if the node is unreachable or rejects the API key.
     pub async fn lock_statistics(
         &self,
         endpoint: &Endpoint,
@@ -279,8 +279,8 @@ impl Client {
         parse(self.get_once(endpoint, &path).await?)
     }
 
-    /// Returns one node's record of the latest acquires of a lock, for replay with other settings.
-    /// Does not retry.
+    /// Returns one node's trace of a lock's recent acquires, for simulating other retry settings.
+    /// Fails without retrying if the node is unreachable or refuses the request.
     pub async fn arrivals(
         &self,
         endpoint: &Endpoint,
@@ -291,7 +291,7 @@ impl Client {
     }
 
     /// Returns `true` if the node is ready: it has a leader and has applied all committed entries.
-    /// Does not retry.
+    /// Fails without retrying if the node is unreachable.
     pub async fn is_ready(&self, endpoint: &Endpoint) -> Result<bool, Error> {
         match self.get_once(endpoint, "/readyz").await {
             Ok(reply) => Ok(reply.status == 200),
@@ -300,7 +300,8 @@ impl Client {
         }
     }
 
-    /// Returns one node's wall-clock time, with a resolution of 1 s. Does not retry.
+    /// Returns one node's wall-clock time from its `Date` header (resolution 1 s), or `None` if the
+    /// header is missing. Fails without retrying if the node is unreachable.
     pub async fn clock(&self, endpoint: &Endpoint) -> Result<Option<SystemTime>, Error> {
         Ok(self.get_once(endpoint, "/livez").await?.date)
     }
@@ -341,7 +342,7 @@ impl Client {
         parse(self.send(call, None).await?)
     }
 
-    /// Sends a call to one endpoint after the other until a node answers it.
+    /// Sends a call, with retries and failover, until a node answers it.
     async fn send(&self, call: Call, queued: Option<QueuedAcquire>) -> Result<Reply, Error> {
         self.nodes.set_last_error(None);
         self.nodes.measure();
@@ -350,13 +351,13 @@ impl Client {
             majority::until_ready(&self.nodes).await?;
         }
         if is_creation && self.endpoints().len() > 1 {
-            // A creation goes to one node only. This makes the pool prefer a node that answers.
+            // Creating a key or licence is never hedged, so first find a node that answers.
             HedgedCall::new(&self.nodes, Call::get("/livez"), None)
                 .reply()
                 .await?;
         }
         let reply = HedgedCall::new(&self.nodes, call, queued).reply();
-        // A creation is never abandoned: its secret would be lost.
+        // Never cancel the creation of a key or licence: its secret would be lost.
         if is_creation || !self.fails_fast {
             return reply.await;
         }

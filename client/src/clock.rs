@@ -26,8 +26,8 @@ impl Moment {
         Self(Duration::from(now))
     }
 
-    /// Returns the time since boot. Another process on this machine can convert it back with
-    /// [`Moment::at_since_boot`].
+    /// Returns this moment as the time since boot. Another process on this machine can convert the
+    /// value back with [`Moment::at_since_boot`].
     pub fn since_boot(self) -> Duration {
         self.0
     }
@@ -62,9 +62,9 @@ impl Moment {
 
 /// Returns the time until which a lock is guaranteed to be held.
 ///
-/// The cluster counts the wait (`waited`) and then the lease (`expires_in`). Both start after the
-/// request was sent, so counting from `sent` is conservative. The result is shortened by 1 %,
-/// because the cluster's clock may run that much faster than the local clock.
+/// `sent` is the time just before the request was sent, `waited` the time spent in the lock's
+/// queue, and `expires_in` the remaining lease. The result is `sent` plus 99 % of both durations,
+/// because the cluster's clock may run up to 1 % faster than the local clock.
 ///
 /// ```
 /// use std::time::Duration;

@@ -8,8 +8,7 @@ use http::uri::{Authority, Scheme};
 
 use crate::error::Error;
 
-/// The address of a node, written `http://host:port` or `https://host:port`. The default port is 80
-/// or 443.
+/// The address of a node: `http://host:port` (default port 80) or `https://host:port` (443).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     scheme: Scheme,
@@ -34,7 +33,7 @@ impl Endpoint {
         self.scheme == Scheme::HTTPS
     }
 
-    /// Returns the address of a percent-encoded path, which starts with `/`.
+    /// Returns the URL of `path` on this node. `path` must be percent-encoded and start with `/`.
     pub(crate) fn uri(&self, path: &str) -> Result<Uri, Error> {
         Uri::builder()
             .scheme(self.scheme.clone())

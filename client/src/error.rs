@@ -21,7 +21,7 @@ pub enum Error {
     /// The list of endpoints is empty.
     #[error("no endpoint given")]
     NoEndpoint,
-    /// The API key is empty or cannot be sent in an HTTP header.
+    /// The API key or licence key is empty or cannot be sent in an HTTP header.
     #[error("the API key is empty or has characters that are not allowed in an HTTP header")]
     ApiKey,
     /// The admin token is empty or cannot be sent in an HTTP header.
@@ -33,12 +33,12 @@ pub enum Error {
     /// The HTTP request could not be built.
     #[error("the request cannot be sent: {0}")]
     Request(String),
-    /// No node responded within 30 s. A write may or may not have been applied.
+    /// No node responded, despite any retries (up to 30 s). A write may have been applied.
     #[error("no node answered: {endpoint}: {why}")]
     Unreachable {
-        /// The last endpoint that was tried.
+        /// The endpoint whose failure is reported.
         endpoint: String,
-        /// The error from that endpoint.
+        /// The connection error or timeout, followed by the failures of other endpoints.
         why: String,
         /// The DNS or TLS failure at any of the endpoints, if there was one.
         connect_error: Option<ConnectError>,
@@ -49,7 +49,7 @@ pub enum Error {
         "no node answered: {endpoint} returned HTTP {status} without an Evermind error, probably from a proxy that cannot reach its node"
     )]
     Unavailable {
-        /// The last endpoint that was tried.
+        /// The endpoint that returned the HTTP error.
         endpoint: String,
         /// The HTTP status.
         status: u16,
@@ -65,8 +65,8 @@ pub enum Error {
         /// The DNS or TLS failure at any of the endpoints, if there was one.
         connect_error: Option<ConnectError>,
     },
-    /// An endpoint redirects. The client does not follow, because a redirected POST may become a
-    /// GET, and the API key would be sent to another host.
+    /// An endpoint returned an HTTP redirect. Redirects are not followed, because a POST may become
+    /// a GET, and the API key would be sent to another host.
     #[error("{endpoint} redirects to {location:?} (HTTP {status}); redirects are not followed")]
     Redirected {
         /// The endpoint that redirects.
@@ -76,15 +76,14 @@ pub enum Error {
         /// The target of the redirect. Empty if the response has none.
         location: String,
     },
-    /// A request to create an API key or a licence has an unknown result. A retry could create a
-    /// duplicate.
+    /// Creating an API key or a licence has an unknown outcome. A retry could create a duplicate.
     #[error("{what} may or may not have been created: {endpoint}: {why}")]
     MaybeCreated {
         /// The object being created: `an API key` or `a licence`.
         what: &'static str,
         /// The endpoint that got the request.
         endpoint: String,
-        /// The error from that endpoint.
+        /// The failure that left the outcome unknown, such as a timeout.
         why: String,
     },
     /// The cluster refused the operation.
@@ -142,7 +141,7 @@ impl Error {
         }
     }
 
-    /// Appends the failures of the other endpoints, which may be the actual cause.
+    /// Adds the failures of the other endpoints to this error, since they may be the root cause.
     pub(crate) fn with_others(mut self, others: &[String], theirs: Option<ConnectError>) -> Self {
         let (message, connect_error) = match &mut self {
             Error::Refused(problem) => (&mut problem.message, &mut problem.connect_error),
@@ -186,8 +185,8 @@ pub struct Problem {
     pub status: u16,
     /// The error code.
     pub code: Code,
-    /// The error code as text, which identifies [`Code::Other`]. For a response that is not JSON it
-    /// is `http_` followed by the status.
+    /// The error code as text, also for codes that map to [`Code::Other`]. If the response is not
+    /// JSON, it is `http_` followed by the status, such as `http_502`.
     pub code_text: String,
     /// A human-readable explanation.
     pub message: String,
@@ -199,14 +198,14 @@ pub struct Problem {
     pub holder: Option<LockHolder>,
     /// Set for [`Code::MaxHold`]: the largest extension that is still allowed, in ms.
     pub max_hold_left_ms: Option<u64>,
-    /// Set for [`Code::LockHeld`] if the holder's lease has expired: the remaining lock delay in
-    /// ms.
+    /// Set for [`Code::LockHeld`] if the lease has expired but the lock delay still blocks new
+    /// grants: the remaining delay in ms.
     pub delay_ms: Option<u64>,
     /// The body as the server sent it.
     pub body: String,
     /// True if the request went to an admin route, which requires the admin token.
     pub is_admin_route: bool,
-    /// The DNS or TLS failure at another endpoint, if there was one.
+    /// The DNS or TLS failure, if any, at another endpoint that the call tried.
     connect_error: Option<ConnectError>,
 }
 

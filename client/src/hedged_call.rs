@@ -1,4 +1,4 @@
-//! Sends a call to one endpoint after the other until one answers.
+//! Sends a call with retries, failover and hedging until a node answers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,13 +18,14 @@ use crate::operations::Operation;
 use crate::queued_acquire::{QUEUED_MIN, QueuedAcquire};
 use crate::transport::{Call, Reply, TransportError};
 
-/// The time for which an informative error takes precedence over newer, less informative errors.
+/// The time for which a call keeps reporting a specific error, such as "no leader", in preference
+/// to newer but vaguer errors, such as "connection refused".
 const RECENT: Duration = Duration::from_secs(10);
 /// The age after which a node's failure is no longer reported, because it may have recovered.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(40);
 
-/// The time without a reply after which a request must be in the lock's queue. A node without a
-/// leader would have refused it by then.
+/// An acquire with no reply after this long is assumed to be waiting in the lock's queue. A node
+/// without a leader would have rejected it sooner.
 const CERTAINLY_QUEUED: Duration = Duration::from_secs(6);
 
 struct Finished {
@@ -44,8 +45,7 @@ impl InFlight {
         now.since(self.sent)
     }
 
-    /// Records a reply, which shows that the cluster has registered the client id that it uses to
-    /// deduplicate retries.
+    /// Marks this request's client id (used to deduplicate retries) as registered by the cluster.
     fn answered(&self, reply: &Reply) {
         if let Some(operation) = &self.operation {
             operation.answered(reply.received);
@@ -68,14 +68,13 @@ pub(crate) struct HedgedCall<'a> {
     requests: JoinSet<Finished>,
     in_flight: Vec<InFlight>,
     sent_count: u64,
-    /// The number of requests (retries and hedges) sent with the current deduplication sequence
-    /// number.
+    /// The number of requests (retries and hedges) sent with the operation's sequence number.
     tries: u64,
-    /// True if the cluster may have applied the call and since dropped its record of it.
+    /// True if an earlier attempt may have been applied, but its deduplication record is gone.
     may_be_applied: bool,
     /// The time at which to send the next request.
     next_at: Option<Moment>,
-    /// The failure to report if the call fails for good, with its time and endpoint.
+    /// The failure to report if all retries fail, with its time and endpoint index.
     failure: Option<(Moment, usize, FailedAttempt)>,
     /// The last failure at each endpoint.
     node_failures: BTreeMap<usize, (Moment, String, Option<ConnectError>)>,
@@ -149,7 +148,7 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    /// Makes `call` the current call, and assigns it a sequence number if it must be deduplicated.
+    /// Switches to sending `call`. A write gets a new sequence number for deduplicating retries.
     fn begin(&mut self, mut call: Call) -> Result<(), Error> {
         if call.is_operation {
             let operation = self.nodes.counters.begin(Moment::now())?;
@@ -160,8 +159,8 @@ impl<'a> HedgedCall<'a> {
         Ok(())
     }
 
-    /// Handles a reply that the cluster can no longer deduplicate the operation. Retries it with a
-    /// new sequence number if applying it twice is safe, and fails otherwise.
+    /// Handles a reply saying that the operation's deduplication record is gone. Retries with a new
+    /// sequence number if the operation is safe to apply twice, and fails otherwise.
     fn on_forgotten(&mut self, request: &InFlight, mut problem: Problem) -> Result<(), Error> {
         let is_expired = problem.code == Code::ClientExpired;
         if let Some(operation) = request.operation.as_ref().filter(|_| is_expired) {
@@ -169,7 +168,7 @@ impl<'a> HedgedCall<'a> {
         }
         let current = self.call.operation.as_ref().map(Arc::as_ptr);
         if request.operation.as_ref().map(Arc::as_ptr) != current {
-            // It has a new number already.
+            // The reply is for an old sequence number, which has already been replaced.
             return Ok(());
         }
         let may_be_applied = !is_expired || self.tries > 1;
@@ -187,8 +186,8 @@ impl<'a> HedgedCall<'a> {
         self.on_failure(request, FailedAttempt::refused(problem))
     }
 
-    /// Returns the reply for the caller. If an earlier attempt may have released the lock, "not
-    /// held" counts as a successful release.
+    /// Returns the final reply. Turns a "lock not held" error of a release into success if an
+    /// earlier attempt may have released the lock.
     fn result(&self, mut reply: Reply, problem: &Problem) -> Reply {
         let is_gone = matches!(problem.code, Code::LockNotFound | Code::NotOwner);
         if self.may_be_applied && self.call.path == RELEASE && is_gone {
@@ -198,7 +197,7 @@ impl<'a> HedgedCall<'a> {
         reply
     }
 
-    /// Sends the call to the next endpoint, and schedules the one after it.
+    /// Sends the call to the next endpoint, and schedules the next hedged request.
     fn send(&mut self) -> Result<(), Error> {
         let now = Moment::now();
         self.next_at = None;
@@ -254,9 +253,8 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    /// Selects the next endpoint that has no request of this call in flight, starting with the last
-    /// one that responded. A waiting acquire may have two requests on one endpoint while one
-    /// replaces the other.
+    /// Selects the next endpoint that has no request of this call in flight. If there is none, a
+    /// waiting acquire reuses an endpoint, because its requests must overlap. Others get `None`.
     fn next_endpoint(&self) -> Option<usize> {
         let is_free = |endpoint| self.in_flight.iter().all(|r| r.endpoint != endpoint);
         self.nodes.route.next(is_free).or_else(|| {
@@ -279,7 +277,7 @@ impl<'a> HedgedCall<'a> {
 
     fn on_failure(&mut self, request: &InFlight, failure: FailedAttempt) -> Result<(), Error> {
         let now = Moment::now();
-        // 1. A creation that may have happened must not be repeated.
+        // 1. Never retry if a key or licence may already have been created.
         if let (Some(what), true) = (self.call.creates, failure.is_uncertain) {
             return Err(Error::MaybeCreated {
                 what,
@@ -287,12 +285,11 @@ impl<'a> HedgedCall<'a> {
                 why: failure.error.cause(),
             });
         }
-        // 2. A waiting request gets no response until it is decided, so silence is not a failure.
+        // 2. An acquire gets no response while it waits for the lock, so a timeout is no failure.
         let mut failing_since = request.sent;
         if let Some(queued) = (self.queued.as_mut()).filter(|queued| queued.may_be_silent(now)) {
             if failure.timed_out {
-                // The request reached its time limit. Usually another request has already replaced
-                // it.
+                // The request timed out. Usually a newer request has already replaced it.
                 if self.in_flight.is_empty() {
                     self.backoff.reset();
                     self.next_at = Some(now);

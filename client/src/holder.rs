@@ -2,8 +2,8 @@
 
 use uuid::{NoContext, Timestamp, Uuid};
 
-/// Generates a `uuid` for an acquire: a `UUIDv7` with 74 random bits. It must be unguessable,
-/// because it allows releasing the lock, so it shares no counter with other ids of this process.
+/// Generates a holder `uuid` for an acquire: a `UUIDv7` with 74 random bits and no counter. It must
+/// be unguessable, because anyone who knows it can release the lock.
 pub fn new_uuid() -> String {
     Uuid::new_v7(Timestamp::now(NoContext)).to_string()
 }

@@ -17,16 +17,15 @@ use crate::transport::{Call, Transport};
 
 /// The default response timeout, excluding any wait: the server's 10 s, plus 2 s for the network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
-/// The delay before a request is hedged to another node. It is about 100 times the latency of a
-/// healthy node, and 10 % of the default lease, so that an extend gets past two frozen nodes in
-/// time.
+/// The time without a response after which a request is also sent to another node (hedged). At 10 %
+/// of the default lease, an extend still succeeds in time if two nodes hang.
 const HEDGE_AFTER: Duration = Duration::from_secs(1);
-/// The hedging delay for a release, which is safe to repeat and which other clients may be waiting
-/// for.
+/// The time after which an unanswered release is also sent to another node. It is short, because
+/// other clients may be waiting for the lock.
 const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(500);
 pub(crate) const RELEASE: &str = "/lock/release";
 
-/// The minimum interval between two endpoint switches by [`NodePool::move_on`].
+/// The minimum interval between two switches from a busy node to the next endpoint.
 const MOVE_EVERY: Duration = Duration::from_mins(1);
 
 /// The endpoints and connections of a client, and its sequence counters for deduplicating retries.

@@ -1,9 +1,8 @@
 //! Numbers operations, so that the cluster applies each only once, however often it is sent.
 //!
 //! Each sequence counter has a random 128-bit client id, which the cluster stores until it is
-//! unused for a minute. Every request also lists the settled operations (those that the client will
-//! not retry), so that the cluster can drop their outcomes. This is the client session of Ongaro's
-//! Raft thesis, section 6.3.
+//! unused for a minute. Every request also lists the operations that the client will not retry, so
+//! that the cluster can drop their results. See Ongaro's Raft thesis, section 6.3.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -15,8 +14,8 @@ use parking_lot::Mutex;
 use crate::clock::Moment;
 use crate::error::Error;
 
-/// The maximum number of operations in flight per client id. It ensures that the sequence numbers
-/// of finished operations fit into the 16 ranges that the `Evermind-Operation` header allows.
+/// The maximum number of operations in flight per client id. The `Evermind-Operation` header lists
+/// the finished sequence numbers between them, and allows at most 16 ranges.
 const IN_FLIGHT_MAX: usize = 16;
 /// The idle time after which a client id is not reused, because the cluster may have expired it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -35,8 +34,7 @@ struct Counter {
 struct State {
     next: u64,
     in_flight: BTreeSet<u64>,
-    /// True once the cluster has responded to a request with this client id, and so has registered
-    /// it.
+    /// True once a response has shown that the cluster has registered this client id.
     is_known: bool,
     heard: Moment,
     /// True if the cluster has expired this client id, and dropped its deduplication state.
@@ -105,13 +103,13 @@ impl Operation {
         &self.counter.id
     }
 
-    /// The value of `Evermind-Operation` for a request that is sent now.
+    /// Returns the `Evermind-Operation` header: this sequence number, and the finished numbers.
     pub(crate) fn header(&self) -> String {
         let state = self.counter.state.lock();
         let mut open = state.in_flight.iter();
         let mark = open.next().map_or(self.sequence, |first| *first);
         let mut header = format!("{}/{mark}", self.sequence);
-        // Between two operations in flight, and after the last, all are settled.
+        // Every number between two operations in flight, or after the last, is finished.
         let mut before = mark;
         let mut separator = ';';
         for next in open.copied().chain([state.next]) {

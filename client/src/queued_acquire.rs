@@ -1,4 +1,4 @@
-//! An acquire that waits in the queue, as a series of requests of limited length.
+//! Waiting for a lock, split into several HTTP requests so that idle timeouts do not end the wait.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub const WAIT_MAX: Duration = Duration::from_mins(30);
 const RENEW_BEFORE: Duration = Duration::from_secs(40);
 /// The maximum duration of one request. Proxies often close idle connections after 30 or 60 s.
 const REQUEST_MAX: Duration = Duration::from_secs(25);
-/// The lower bound for the request timeout, when a proxy closes idle connections early.
+/// The lower bound to which the request timeout shrinks if a proxy closes idle connections early.
 const REQUEST_MAX_MIN: Duration = Duration::from_secs(3);
 /// An acquire that is disconnected after this long is assumed to have been waiting for the lock.
 /// The disconnect does not count as a failure.
@@ -25,12 +25,11 @@ pub(crate) const QUEUED_MIN: Duration = Duration::from_secs(1);
 /// An acquire counts as failed if it has no response this long after its server-side timeout.
 const OVERDUE: Duration = Duration::from_secs(3);
 
-/// An acquire that may wait in the queue.
+/// An acquire that may wait in the lock's queue, over several HTTP requests.
 ///
-/// The server identifies the requests of one wait by uuid and operation number. It attaches them
-/// all to the same queue position, and responds to each. A request can therefore replace an earlier
-/// one, or wait in parallel on another node. A disconnect detaches only that request, and the
-/// server takes back a grant only if no other request is attached.
+/// Requests with the same uuid and operation number share one queue position, and each gets the
+/// response. A request can therefore replace an earlier request, or wait in parallel on another
+/// node. The server revokes an undelivered grant only if all these requests have disconnected.
 pub(crate) struct QueuedAcquire {
     acquire: AcquireRequest,
     /// The time at which the caller stops waiting for the lock.
@@ -67,8 +66,7 @@ impl QueuedAcquire {
         self.acquire.wait().duration_max() > Duration::ZERO
     }
 
-    /// Returns `true` if the lack of a reply at `now` may just mean that the request is still
-    /// queued.
+    /// Returns `true` if the acquire may still be waiting for the lock, so no reply is due yet.
     pub(crate) fn may_be_silent(&self, now: Moment) -> bool {
         self.may_wait() && now <= self.server_until.plus(OVERDUE)
     }
@@ -103,15 +101,14 @@ impl QueuedAcquire {
         to_call(&self.acquire.clone().with_wait(Wait::lasting(wait)))
     }
 
-    /// Returns the timeout of one request: the remaining wait plus `response_timeout`, capped.
+    /// Returns one request's timeout: the remaining wait plus `response_timeout`, at most 25 s.
     pub(crate) fn timeout(&self, now: Moment, response_timeout: Duration) -> Duration {
         let whole = self.server_until.since(now);
         self.request_max.min(whole.saturating_add(response_timeout))
     }
 
-    /// Returns the delay before the next request replaces the latest one. With several endpoints,
-    /// two requests always overlap, so that the queue position is kept if one node freezes or loses
-    /// power.
+    /// Returns the delay before a waiting acquire sends its next request. With several endpoints,
+    /// two requests always overlap, so that the queue position survives the failure of one node.
     pub(crate) fn replace_after(&self, endpoints: usize) -> Duration {
         if endpoints > 1 {
             self.request_max * 23 / 50
@@ -120,7 +117,7 @@ impl QueuedAcquire {
         }
     }
 
-    /// Shortens later requests, because a connection was closed after `age`, probably by a proxy.
+    /// Lowers the request timeout after a connection was closed at `age`, probably by a proxy.
     pub(crate) fn shorten_requests(&mut self, age: Duration) {
         let shorter = (self.request_max / 2).min(age * 3 / 4);
         self.request_max = shorter.max(REQUEST_MAX_MIN);

@@ -1,11 +1,11 @@
 //! Protects `serde_json::Value` from responses that would overflow the stack.
 //!
-//! That type parses the string under a reserved name as JSON again, with a new recursion limit.
-//! Nodes never send such a name, but a proxy or another server at the same address can.
+//! If an object key starts with `$serde_json::private::`, `Value` parses its string value as JSON
+//! with a new recursion limit. Nodes never send such a key, but another server could.
 
 const PREFIX: &str = "$serde_json::private::";
 
-/// Fails if an object in this JSON text has a reserved name. Takes linear time and no stack.
+/// Fails if an object key in `json` starts with `$serde_json::private::`. Does not recurse.
 pub(crate) fn check(json: &[u8]) -> Result<(), String> {
     let mut rest = json;
     while let Some(start) = rest.iter().position(|byte| *byte == b'"') {

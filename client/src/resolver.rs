@@ -22,9 +22,9 @@ type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 
 /// Resolves host names with the system's resolver, and caches the last answer for each.
 ///
-/// `getaddrinfo` cannot be cancelled. So each name has at most one look-up at a time, on a thread
-/// that neither a runtime nor the process waits for. An answer that comes too late for its caller
-/// serves the next one. Clones share the cache.
+/// `getaddrinfo` cannot be cancelled, so each name has at most one look-up at a time, on a detached
+/// thread. A result that arrives after its caller timed out is still cached. Clones share the
+/// cache.
 #[derive(Clone)]
 pub struct Resolver {
     lookup: Arc<Lookup>,
@@ -76,8 +76,8 @@ impl Resolver {
         }
     }
 
-    /// Returns the IP addresses of `host:port`. Waits until the look-up has run for `within`, or
-    /// for 100 ms if cached addresses are available.
+    /// Resolves `address` (`host:port`) to socket addresses. The timeout, counted from the start of
+    /// the look-up, is `within`, or 100 ms if cached addresses are available.
     ///
     /// # Errors
     ///
@@ -129,7 +129,7 @@ impl Resolver {
         (names.get(host)).is_some_and(|name| !name.borrow().addresses.is_empty())
     }
 
-    /// Starts a look-up, unless one is running or has just succeeded.
+    /// Starts a DNS look-up of `host`, unless a look-up is running or succeeded in the last 1 s.
     fn refresh(&self, host: &str) -> watch::Receiver<Name> {
         let mut names = self.names.lock();
         if names.len() >= NAMES_MAX && !names.contains_key(host) {

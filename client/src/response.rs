@@ -13,8 +13,7 @@ pub struct Response<T> {
     pub value: T,
     /// The body as the server sent it.
     pub body: String,
-    /// The time just before the request was sent. After retries, this refers to the attempt that
-    /// was answered.
+    /// The time just before the request was sent. After retries, the time of the answered attempt.
     pub sent: Moment,
     /// The time just after the response arrived.
     pub received: Moment,

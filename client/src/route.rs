@@ -24,7 +24,7 @@ struct Order {
     endpoints: Vec<usize>,
     /// The position in `endpoints` that the next call tries first.
     first: usize,
-    /// The time at which the endpoints were last sorted or advanced.
+    /// The time of the last sort by latency, or of the last switch away from a busy node.
     sorted: Option<Moment>,
 }
 
@@ -44,7 +44,7 @@ impl Distance {
 }
 
 impl Route {
-    /// Keeps the configured order, and starts at the endpoint `first`.
+    /// Creates a round-robin order of `endpoints` indices that starts at the index `first`.
     pub(crate) fn new(endpoints: usize, first: usize) -> Self {
         Self(Arc::new(Mutex::new(Order {
             endpoints: (0..endpoints).collect(),
@@ -72,7 +72,7 @@ impl Route {
         order.first = at.unwrap_or(order.first);
     }
 
-    /// Makes later calls skip this failed endpoint. Repeated reports of one failure have no effect.
+    /// Moves the start of later calls past the failed `endpoint`, if they would start there.
     pub(crate) fn avoid(&self, endpoint: usize) {
         let mut order = self.0.lock();
         if order.endpoints[order.first] == endpoint {
@@ -80,8 +80,8 @@ impl Route {
         }
     }
 
-    /// Makes later calls start at the next endpoint, even if the current one still responds to
-    /// earlier calls.
+    /// Makes later calls start at the next endpoint. Responses to requests that are already in
+    /// flight do not undo the switch.
     pub(crate) fn advance(&self) {
         let mut order = self.0.lock();
         order.first = (order.first + 1) % order.endpoints.len();

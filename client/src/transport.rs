@@ -33,7 +33,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum size of a reply. It fits a page of 1000 locks with escaped keys of 512 bytes.
 const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// A call, which may be sent several times.
+/// An API request, which may be sent several times as retries or hedged requests.
 #[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) method: Method,
@@ -41,7 +41,7 @@ pub(crate) struct Call {
     pub(crate) body: Option<Bytes>,
     /// True if the call needs a sequence number, so that the cluster can deduplicate its retries.
     pub(crate) is_operation: bool,
-    /// The operation number, by which the cluster detects retries.
+    /// The client id and sequence number, by which the cluster deduplicates retries.
     pub(crate) operation: Option<Arc<Operation>>,
     /// The object that the call creates, if a retry would create a duplicate.
     pub(crate) creates: Option<&'static str>,
@@ -74,8 +74,7 @@ impl Call {
         self
     }
 
-    /// Marks the call as needing a sequence number, so that the cluster can deduplicate its
-    /// retries.
+    /// Marks the call as a write that needs a sequence number for deduplicating retries.
     pub(crate) fn operation(mut self) -> Self {
         self.is_operation = true;
         self
@@ -111,7 +110,7 @@ pub(crate) struct Probe {
 pub(crate) enum TransportError {
     /// No connection was made, so nothing was sent.
     NotConnected(String, Option<ConnectError>),
-    /// The connection broke later.
+    /// The connection broke after it was established, so the request may have been sent.
     Broken(String),
     TimedOut,
 }
@@ -191,8 +190,8 @@ impl Transport {
         Self::new(self.authorization.clone(), tls, self.resolver.clone())
     }
 
-    /// Waits for the first DNS look-up of an endpoint. It has its own timeout, so that slow DNS is
-    /// not mistaken for an unresponsive node. Later look-ups fall back on its result.
+    /// Waits until the endpoint's host name has been resolved once. This has its own timeout, so
+    /// that slow DNS is not mistaken for an unresponsive node.
     pub(crate) async fn resolve(&self, endpoint: &Endpoint) -> Result<(), TransportError> {
         let host = endpoint.host();
         if host.parse::<IpAddr>().is_ok() || self.resolver.has_answer(host) {
@@ -258,7 +257,7 @@ impl Transport {
         })
     }
 
-    /// Probes a node. Returns `None` if it is not ready. The caller must apply a timeout.
+    /// Measures a node's latency and reads its region. `None` if it is not ready. Has no timeout.
     pub(crate) async fn probe(&self, endpoint: &Endpoint) -> Option<Probe> {
         let request = self.request(endpoint, &Call::get("/readyz")).ok()?;
         let sent = Moment::now();

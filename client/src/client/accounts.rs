@@ -15,8 +15,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::MaybeCreated`] if the outcome is unknown. A retry could create a second key, so the
-    /// client does not retry then.
+    /// [`Error::MaybeCreated`] if the outcome is unknown. A retry could create a second key.
     pub async fn create_api_key(
         &self,
         request: &ApiKeyRequest,
@@ -62,7 +61,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::MaybeCreated`], as in [`Client::create_api_key`].
+    /// [`Error::MaybeCreated`] if the outcome is unknown. A retry could create a second licence.
     pub async fn create_licence(
         &self,
         licence: &CreateLicenceRequest,
@@ -74,8 +73,8 @@ impl Client {
         parse(self.send(call, None).await?)
     }
 
-    /// Lists the licences in the order of their ids, up to 1000 per page. `cursor` comes from the
-    /// previous page.
+    /// Returns a page of up to 1000 licences, ordered by id. `cursor` comes from the previous page.
+    /// Fails if the admin token is rejected, or no node answers within 30 s.
     pub async fn licences(&self, cursor: Option<&str>) -> Result<Response<LicencesPage>, Error> {
         let cursor = cursor.map(|cursor| format!("&cursor={}", encode(cursor)));
         let cursor = cursor.unwrap_or_default();
@@ -83,18 +82,18 @@ impl Client {
             .await
     }
 
-    /// Returns a licence with its API keys. `id` has the form `lic_2`.
+    /// Returns the licence `id` (such as `lic_2`) with its API keys. Fails if it does not exist.
     pub async fn licence(&self, id: &str) -> Result<Response<LicenceInfo>, Error> {
         self.read(format!("/admin/licences/{}", encode(id))).await
     }
 
-    /// Returns the usage of a licence, with a forecast for the current period.
+    /// Returns a licence's quota usage and forecast for this period. Fails if `id` is unknown.
     pub async fn usage(&self, id: &str) -> Result<Response<UsageInfo>, Error> {
         self.read(format!("/admin/licences/{}/usage", encode(id)))
             .await
     }
 
-    /// Deletes an API key by its id, such as `key_12`. Deleting it again succeeds.
+    /// Deletes an API key by its id, such as `key_12`. Idempotent. Fails if the id is unknown.
     pub async fn delete_licence_key(&self, licence: &str, key: &str) -> Result<(), Error> {
         let path = format!("/admin/licences/{}/keys/{}", encode(licence), encode(key));
         self.execute(Call::new(Method::DELETE, path)).await
@@ -116,7 +115,7 @@ impl Client {
         self.execute(call).await
     }
 
-    /// Revokes a licence permanently. Revoking it again succeeds.
+    /// Revokes a licence permanently. Idempotent. Fails if `id` is unknown.
     pub async fn revoke_licence(&self, id: &str) -> Result<(), Error> {
         let path = format!("/admin/licences/{}", encode(id));
         self.execute(Call::new(Method::DELETE, path)).await

@@ -10,7 +10,7 @@ use crate::attempt::{Attempt, classify};
 use crate::error::Error;
 use crate::transport::{Call, Download, TransportError};
 
-/// A backup that is being received.
+/// A backup download in progress. Read it with [`Backup::next`].
 pub struct Backup {
     download: Download,
     timeout: Duration,
@@ -21,7 +21,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// The error of the last endpoint.
+    /// [`Error::Refused`] if the admin token is rejected. If all endpoints fail, the last error.
     pub async fn backup(&self) -> Result<Backup, Error> {
         let timeout = self.nodes.response_timeout;
         let call = Call::get("/admin/backup");
@@ -45,8 +45,8 @@ impl Client {
 }
 
 impl Backup {
-    /// Returns the next chunk, or `None` at the end. The caller must verify that the backup is
-    /// complete.
+    /// Returns the next chunk of the backup file, or `None` at the end of the response. The caller
+    /// must verify that the file is complete.
     ///
     /// # Errors
     ///

@@ -57,7 +57,7 @@ pub struct LockEvents<'a> {
     cursor: Option<String>,
     download: Option<Download>,
     unread: BytesMut,
-    /// True if part of a snapshot has been returned, but not all of it.
+    /// True while the initial list of held locks has been only partly returned to the caller.
     is_within_snapshot: bool,
 }
 
@@ -78,9 +78,9 @@ impl Client {
 impl LockEvents<'_> {
     /// Waits for the next event. Cancel-safe.
     ///
-    /// After a `lagged` event the stream restarts: with the current locks if [`Watch::snapshot`] is
-    /// set, otherwise with the next change. One `progress` event follows each start. After it no
-    /// change is missed, and with a snapshot, any lock that was not reported as `held` is free.
+    /// A `lagged` event means that events were missed. The stream then restarts: with the held
+    /// locks if [`Watch::snapshot`] is set, otherwise with the next change. After each start, one
+    /// `progress` event marks the end of any snapshot and the beginning of live events.
     ///
     /// # Errors
     ///
@@ -99,8 +99,8 @@ impl LockEvents<'_> {
                 self.is_within_snapshot = event.value.kind == EventType::Held;
                 match event.value.kind {
                     EventType::Progress if had_cursor => {}
-                    // The node closes the stream. Another node may still have the events, or will
-                    // reject the API key.
+                    // The node closes the stream. Reconnect: the next node either has the missed
+                    // events or returns the error.
                     EventType::Lagged | EventType::Error => {
                         self.download = None;
                         if was_within_snapshot {
@@ -129,7 +129,7 @@ impl LockEvents<'_> {
                 self.download = None;
                 self.unread.clear();
                 if std::mem::take(&mut self.is_within_snapshot) {
-                    // The next snapshot may lack a lock that was returned.
+                    // Report a gap: a lock already returned as held may since have been released.
                     return self.read(LAGGED);
                 }
                 continue;

@@ -43,8 +43,8 @@ impl Client {
         self.read(lock.path()).await
     }
 
-    /// Lists the clients that wait for a lock, one page at a time. `cursor` comes from the previous
-    /// page. `limit` is 1 to 1000, and 100 by default.
+    /// Returns a page of a lock's waiters. `cursor` comes from the previous page. `limit` is 1 to
+    /// 1000 (default 100). Fails if a parameter is invalid, or the credentials are rejected.
     pub async fn waiters(
         &self,
         lock: LockOf<'_>,
@@ -86,8 +86,7 @@ impl Client {
     /// need more permits than the new limit fail with
     /// [`Code::LimitMismatch`](crate::Code::LimitMismatch).
     ///
-    /// The new limit overrides the `limit` in acquire requests until the semaphore is unused for 24
-    /// h.
+    /// The new limit overrides `limit` in acquire requests until the semaphore is idle for 24 h.
     ///
     /// # Errors
     ///
@@ -107,8 +106,8 @@ impl Client {
         parse(self.send(call, None).await?)
     }
 
-    /// Removes the waiter with this ticket from the queue. Its acquire fails with
-    /// [`Code::Evicted`](crate::Code::Evicted).
+    /// Removes a waiter from the lock's queue, given its `ticket` from [`Client::waiters`]. The
+    /// waiter's acquire fails with [`Code::Evicted`](crate::Code::Evicted).
     ///
     /// # Errors
     ///

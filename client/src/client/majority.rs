@@ -19,10 +19,10 @@ const CHECK_AFTER: Duration = Duration::from_millis(800);
 /// The age of a call at which readiness probes stop. After that, only normal retries apply.
 const CHECK_UNTIL: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
-/// The timeout for finding a ready node if a majority does not respond at all. Together with
-/// [`CHECK_AFTER`] it is less than 3 s.
+/// The time to wait for a ready node if a majority is unreachable. Chosen so that, with
+/// [`CHECK_AFTER`], a call fails within 3 s.
 const SILENT_MAX: Duration = Duration::from_millis(1_600);
-/// The timeout for finding a ready node if a majority responds, and may be electing a leader.
+/// The time to wait for a ready node if a majority responds, and so may be electing a leader.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 
 enum Health {
@@ -32,7 +32,7 @@ enum Health {
     Silent(Error),
 }
 
-/// Resolves if no node is ready during the first seconds of a call. Otherwise it never does.
+/// Resolves to an error if no node is ready in the first 3 s of a call. Otherwise never resolves.
 pub(super) async fn lost(nodes: &NodePool) -> Error {
     let start = Moment::now();
     tokio::time::sleep(CHECK_AFTER).await;
@@ -45,11 +45,7 @@ pub(super) async fn lost(nodes: &NodePool) -> Error {
     std::future::pending().await
 }
 
-/// Waits for a node that is ready.
-///
-/// # Errors
-///
-/// [`Error::NoMajority`] if there is none for some seconds.
+/// Waits for a ready node. Fails with [`Error::NoMajority`] after 1.6 s, or 5 s during an election.
 pub(super) async fn until_ready(nodes: &NodePool) -> Result<(), Error> {
     let start = Moment::now();
     match watch(nodes, start.plus(SILENT_MAX)).await {
@@ -63,7 +59,7 @@ pub(super) async fn until_ready(nodes: &NodePool) -> Result<(), Error> {
     }
 }
 
-/// Polls all endpoints until one is ready or `end` is reached.
+/// Polls `/readyz` on all endpoints until a node is ready. Fails if no node is ready by `end`.
 async fn watch(nodes: &NodePool, end: Moment) -> Result<(), Error> {
     let mut watches = JoinSet::new();
     for endpoint in nodes.endpoints() {
@@ -97,11 +93,11 @@ async fn watch(nodes: &NodePool, end: Moment) -> Result<(), Error> {
     })
 }
 
-/// Polls the endpoint's `/readyz` until it is usable or the time `end`. Returns the last result.
+/// Polls `/readyz` until the node is usable or `end` has passed. Returns the last result.
 async fn last_health(transport: &Transport, endpoint: &Endpoint, end: Moment) -> Health {
     loop {
         let health = health(transport, endpoint, end.left()).await;
-        // Another try needs some time for its reply.
+        // Stop if too little time is left for another probe.
         if matches!(health, Health::Usable) || end.left() < PAUSE * 2 {
             return health;
         }

@@ -11,7 +11,8 @@ use crate::error::Error;
 use crate::response::Response;
 
 impl Client {
-    /// Returns the cluster status from one node, using the admin token. Does not retry.
+    /// Returns the cluster's members and leader as one node sees them. Fails without retrying if
+    /// the node is unreachable or rejects the admin token.
     pub async fn cluster_as_operator(
         &self,
         endpoint: &Endpoint,
@@ -19,13 +20,12 @@ impl Client {
         parse(self.get_once(endpoint, "/admin/cluster").await?)
     }
 
-    /// Returns up to `limit` audit events after the event with the id `after`, or the newest events
-    /// if `after` is `None`.
+    /// Returns up to `limit` (1 to 1000) audit events after the event with the id `after`, or the
+    /// newest events if `after` is `None`.
     ///
     /// # Errors
     ///
-    /// [`Code::AuditDropped`](crate::Code::AuditDropped) if the audit log has dropped events after
-    /// `after`.
+    /// [`Code::AuditDropped`](crate::Code::AuditDropped) if some requested events were discarded.
     pub async fn audit_events(
         &self,
         after: Option<u64>,
@@ -37,8 +37,8 @@ impl Client {
             .await
     }
 
-    /// Creates a token that lets new nodes join the cluster. Version 0.1.0 rejects `replaces` and
-    /// `no_replace`.
+    /// Creates a token that lets new nodes join the cluster. Fails if the admin token is rejected
+    /// or the request is invalid. Servers of version 0.1.0 reject `replaces` and `no_replace`.
     pub async fn create_join_token(
         &self,
         request: &JoinTokenRequest,
@@ -47,7 +47,7 @@ impl Client {
         parse(self.send(call, None).await?)
     }
 
-    /// Sets the target role of a member. The membership changes after this call has returned.
+    /// Requests a new role for a cluster member. Returns before the membership change is complete.
     ///
     /// # Errors
     ///
@@ -58,8 +58,8 @@ impl Client {
         self.execute(call.json(request)).await
     }
 
-    /// Transfers leadership to `node`, or to the node with the longest log. Returns when the
-    /// transfer is complete.
+    /// Transfers leadership to `node`, or by default to the voter with the longest log, and waits
+    /// for the transfer. Fails if `node` is not a voter or does not become leader in time.
     pub async fn transfer_leadership(&self, node: Option<u64>) -> Result<(), Error> {
         let request = LeaderRequest {
             node,
@@ -69,8 +69,8 @@ impl Client {
         self.execute(call).await
     }
 
-    /// Raises the cluster version to the highest that all nodes support. Binaries that do not
-    /// support the new version can no longer be started.
+    /// Raises the cluster version to the highest that all nodes support. Binaries without support
+    /// for that version can then no longer start. Fails if the cluster refuses or is unreachable.
     pub async fn raise_level(&self) -> Result<(), Error> {
         let call = Call::new(Method::POST, "/admin/cluster/level");
         self.execute(call).await

@@ -45,8 +45,8 @@ impl Client {
         };
         let open = || self.operation("/v1/sessions", &request);
         match open().await {
-            // A response was lost, and its session has expired or is unknown. No client has that
-            // session's id, so it is safe to open another.
+            // An earlier response was lost, and the session that it opened is gone. Nobody received
+            // that session's id, so it is safe to open a new session.
             Err(error)
                 if matches!(
                     error.code(),
@@ -74,8 +74,8 @@ impl Client {
         Ok(kept)
     }
 
-    /// Closes a session and releases its locks. Returns `false` if the session had already expired,
-    /// was already closed, or never existed.
+    /// Closes a session and releases its locks. Returns `false` if the session is expired, closed
+    /// or unknown. Fails if the API key is rejected, or no node answers within 30 s.
     pub async fn close_session(&self, id: &str) -> Result<bool, Error> {
         let call = session_call("/v1/sessions/close", id);
         match self.execute(call).await {

@@ -8,7 +8,7 @@ import { Failure } from './exit.js';
 /** The default lease in ms. */
 const LEASE = 10_000;
 
-/** The options of an acquire, from the arguments of a command. */
+/** Builds the options of an acquire from the command-line arguments. */
 export function acquireOptions(key: string, args: Arguments): LockOptions & { lease: number } {
   args.conflict('wait', ['retry-attempts', 'retry-delay', 'retry-jitter']);
   const window = args.time('wait');
@@ -36,9 +36,7 @@ export function acquireOptions(key: string, args: Arguments): LockOptions & { le
   };
 }
 
-/**
- * Returns the default owner label, `user@host:ppid`, or undefined if the server would reject it.
- */
+/** Returns the default owner label, `user@host:ppid`; undefined if the server would reject it. */
 function thisProcess(): string | undefined {
   const user = process.env['USER'] ?? String(process.getuid?.() ?? '');
   const owner = `${user}@${hostname()}:${process.ppid}`;
@@ -58,7 +56,7 @@ function object(text: string | undefined): Record<string, unknown> | undefined {
 }
 
 /**
- * Returns retry settings that wait for at most `window` ms: one retry per 500 ms, with longer
+ * Converts a maximum wait in ms (`window`) to retry settings: one retry per 500 ms, with longer
  * delays if that would exceed the API's limit of 1000 retries.
  */
 export function retriesFor(window: number): {

@@ -75,7 +75,7 @@ export class Arguments {
     return number;
   }
 
-  /** @throws if `name` is given together with one of the others. */
+  /** Throws a usage error if the option `name` is given together with any option in `others`. */
   conflict(name: string, others: readonly string[]): void {
     const other = this.has(name) ? others.find((option) => this.has(option)) : undefined;
     if (other !== undefined) throw this.#invalid(`--${name} cannot be used with --${other}`);

@@ -3,7 +3,7 @@ import { Evermind } from '@evermind-sh/sdk';
 import type { Arguments } from './arguments.js';
 import { EXIT, Failure } from './exit.js';
 
-/** The node addresses, or undefined for the client's default. */
+/** Returns the node URLs from `--url` or `EVERMIND_BASE_URL`, or undefined if neither is set. */
 export function endpoints(args: Arguments): string[] | undefined {
   const text = args.text('url') ?? process.env['EVERMIND_BASE_URL'];
   const urls = text?.split(',').filter((url) => url.trim() !== '');
@@ -11,7 +11,7 @@ export function endpoints(args: Arguments): string[] | undefined {
   return urls;
 }
 
-/** A client for the cluster and API key in the arguments and the environment. */
+/** Creates a client from the flags and environment. Throws without an API key or a valid URL. */
 export function client(args: Arguments): Evermind {
   const apiKey = (args.text('api-key') ?? process.env['EVERMIND_API_KEY'] ?? '').trim();
   if (apiKey === '') {

@@ -3,7 +3,7 @@ import { EvermindError } from '@evermind-sh/sdk';
 import { show } from './duration.js';
 import { say } from './output.js';
 
-/** Exit codes, named as in sysexits.h where it has one. */
+/** The exit codes of the CLI. Where possible they follow sysexits.h. */
 export const EXIT = {
   other: 1,
   usage: 2,

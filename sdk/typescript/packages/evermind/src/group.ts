@@ -10,9 +10,9 @@ import { find, hasProc, MARKS, type Process, processesOf, signalAll } from './pr
 const LEFTOVER_GRACE = 2_000;
 /** Maximum time to wait for killed processes to disappear, in ms. */
 const KILLED_MAX = 2_000;
-/** The limit on the file descriptor numbers that the command inherits. */
+/** The child command inherits only file descriptors with a number below this limit. */
 const DESCRIPTORS_MAX = 256;
-/** Polling interval in ms: the system does not report the exit of the last process. */
+/** The interval in ms for polling until all of the child command's processes have exited. */
 const POLL_INTERVAL = 20;
 
 /**
@@ -80,7 +80,10 @@ export class Group {
     this.ended = ended;
   }
 
-  /** Starts a command with a unique `mark` in its environment and the signals in `ignored` ignored. */
+  /**
+   * Starts a command that ignores the signals in `ignored`. `mark` is a unique id, put in its
+   * environment to find its descendants. Throws a {@link Failure} if the command cannot start.
+   */
   static async start(
     words: readonly string[],
     env: NodeJS.ProcessEnv,
@@ -122,7 +125,7 @@ export class Group {
     return this.#id;
   }
 
-  /** Returns undefined unless the command is suspended. `handles` is true if it catches SIGTSTP. */
+  /** If the command is suspended, reports whether it catches SIGTSTP. Otherwise undefined. */
   stopped(): { handles: boolean } | undefined {
     if (!hasProc || find(this.#id)?.state !== 'T') return undefined;
     let status = '';
@@ -164,8 +167,8 @@ export class Group {
   }
 
   /**
-   * Terminates the processes that the command left running; with `all` also those in their own session.
-   * Resolves when they are gone, or 2 s after they were killed.
+   * Terminates the processes that the command left running. With `all`, also kills daemons in their
+   * own session. Resolves when the processes are gone, or 2 s after SIGKILL.
    */
   async finish(all: boolean): Promise<Leftovers> {
     // The command may have exited before it could be found, but it had this process's session.
@@ -211,8 +214,8 @@ export class Group {
 }
 
 /**
- * Closes this process's copies of stdin and stdout, so that the other end of a pipe notices when
- * the command closes its own.
+ * Closes this process's stdin and stdout, so that the other end of a pipe sees EOF or EPIPE as soon
+ * as the child command closes its copies.
  */
 export function closeStdio(): void {
   for (const descriptor of [0, 1]) {

@@ -9,20 +9,20 @@ import { find, hasProc, list } from './processes.js';
 import { restore } from './signals.js';
 import { now, type Watch } from './watch.js';
 
-/** Time between SIGTERM and SIGKILL in ms; less for a short lease. */
+/** The maximum time in ms by which the command's SIGTERM precedes the expiry of the lease. */
 const TERM_GRACE_MAX = 5_000;
-/** Time between SIGKILL and the lease's expiry in ms; less for a short lease. */
+/** The maximum time in ms by which the command's SIGKILL precedes the expiry of the lease. */
 const KILL_GRACE_MAX = 250;
 /** The maximum timer delay in ms. Timers pause during system suspend, but leases keep running. */
 const TICK = 200;
 /** The polling interval and timeout, in ms, for detecting that Ctrl-Z has suspended the command. */
 const STOP_TICK = 10;
 const STOP_MAX = 1_000;
-/** A drop in the remaining lease of more than this many ms is taken for a wall-clock jump. */
+/** A sudden drop in the remaining lease by more than this many ms indicates a wall-clock jump. */
 const STEP = 100;
 /** The minimum change of the deadline, in ms, that is sent to the watchdog. */
 const DEADLINE_STEP = 20;
-/** Time for the client to confirm with the cluster that the lock is still held, in ms. */
+/** After a wall-clock jump, the time in ms for the cluster to confirm that the lock is held. */
 const DOUBT_MAX = 1_200;
 
 /** Keeps the lock while a command runs, and terminates the command if the lock is lost. */
@@ -39,14 +39,12 @@ export class Guard {
   #sentUntil = -Infinity;
   /** After a wall-clock jump, the deadline for the cluster to confirm that the lock is held. */
   #doubtUntil: number | undefined;
-  /**
-   * The reason for losing the lock, and the time to kill the command (ms of the monotonic clock).
-   */
+  /** Set once the lock is lost: the reason, and the monotonic time in ms to send SIGKILL. */
   #lost: { why: string; killAt: number } | undefined;
   #trouble = 'no response in time';
   /** Deadline for the command to stop after a Ctrl-Z. */
   #stopsUntil = -Infinity;
-  /** End of the grace period after SIGCONT. Until then, this process ignores a stopped child. */
+  /** The time until which a still-suspended command is ignored, because SIGCONT just arrived. */
   #resumesUntil = -Infinity;
   /** Messages for stderr. They are written at the end, because a write can block or stop this process. */
   readonly #messages: string[] = [];
@@ -126,7 +124,7 @@ export class Guard {
     });
   };
 
-  /** Stops this process if the command is stopped, so that the shell notices and takes over the terminal. */
+  /** Suspends this process if the command is suspended, so that the shell regains the terminal. */
   #followStop(): void {
     const stopped = this.#group.stopped();
     // Without a shell to resume this process, it would stay stopped.
@@ -170,7 +168,7 @@ export class Guard {
     this.#timer = setTimeout(this.#check, next > 0 ? Math.max(1, Math.min(next, TICK)) : TICK);
   };
 
-  /** Terminates the command before any message is written, because a write can block. */
+  /** Marks the lock as lost, sends SIGTERM to the command, and schedules SIGKILL in `grace` ms. */
   #lose(grace: number): void {
     if (this.#lost) return;
     this.#lost = { why: this.#trouble, killAt: performance.now() + grace };
@@ -188,8 +186,8 @@ export class Guard {
    * Returns the remaining lease in ms. For a lost lock, returns the time until its last known
    * deadline, which is the time that the command has to exit.
    *
-   * After a wall-clock jump or a system suspend, also uses that deadline until the cluster confirms
-   * the lock.
+   * After a wall-clock jump or a system suspend, the last known deadline also applies for up to
+   * 1.2 s, while the cluster confirms the lock.
    */
   #remaining(): number {
     const time = performance.now();
@@ -257,10 +255,7 @@ export function killGrace(lease: number): number {
   return Math.min(KILL_GRACE_MAX, lease / 20);
 }
 
-/**
- * Returns true if the parent is in the same session: a shell, which notices when this process
- * stops.
- */
+/** Returns true if the parent process is in the same session, and so is probably a shell. */
 function hasShell(): boolean {
   const [self, parent] = [find(process.pid), find(process.ppid)];
   return self !== undefined && self.session === parent?.session;

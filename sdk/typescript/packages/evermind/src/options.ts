@@ -4,7 +4,7 @@ export interface Option {
   readonly short?: string;
   /** The placeholder of its value in the help text. */
   readonly value?: string;
-  /** The help text. An option without one is hidden. */
+  /** The option's help text. If it is missing, the option is hidden from `--help`. */
   readonly help?: string;
 }
 
@@ -92,7 +92,7 @@ const KEYS = {
     value: 'KEY',
     help: "Licence key, issued by the cluster's operator [env: EVERMIND_LICENCE_KEY]",
   },
-  // The spelling of all other options.
+  // A hidden alias in kebab case, like all other options.
   'licence-key': { type: 'string' },
   ...NODES,
   ...JSON_OUTPUT,

@@ -1,7 +1,7 @@
 /** Control characters except the newline, and characters that are invisible or change the direction of text. */
 const UNSAFE = /(?!\n)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
-/** Makes text safe for a terminal. The escapes are valid JSON, so a document keeps its value. */
+/** Replaces control and invisible characters with `\uXXXX`, for a terminal. JSON stays valid. */
 export function escape(text: string): string {
   const unit = (half: string) => `\\u${half.charCodeAt(0).toString(16).padStart(4, '0')}`;
   return text.replace(UNSAFE, (found) => found.split('').map(unit).join(''));
@@ -30,7 +30,7 @@ export function ignoreErrors(): void {
 /** Delay before a waiting command prints a notice, in ms. */
 const NOTICE_AFTER = 2_000;
 
-/** Waits for a lock, with a notice on stderr if that takes long. */
+/** Awaits `acquired`, and prints a notice to stderr if the lock is not granted within 2 s. */
 export async function withNotice<T>(key: string, acquired: Promise<T>): Promise<T> {
   const timer = setTimeout(() => {
     say(`evermind: waiting for ${key}: it is held, or there is no leader`);

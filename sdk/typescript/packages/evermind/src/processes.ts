@@ -15,7 +15,7 @@ export interface Process {
   readonly startTime: number;
 }
 
-/** True if the system has a /proc. */
+/** True on Linux, where processes can be inspected through /proc. */
 export const hasProc = process.platform === 'linux';
 
 /** Finds a running process. A zombie does not count. */
@@ -45,8 +45,8 @@ export function find(pid: number | string): Process | undefined {
 export const MARKS = 'EVERMIND_LOCK_RUNS';
 
 /**
- * The running processes that a command started: its descendants, and every process with its mark in the
- * environment. A process that lost both its parent and its environment is not found.
+ * Returns a command's running processes: its descendants, and every process whose environment
+ * contains the unique id `mark`. Misses an orphan that has cleared its environment.
  */
 export function processesOf(command: Process | undefined, mark: string): Process[] {
   const all: Process[] = [];

@@ -14,7 +14,7 @@ import { now, Watch } from './watch.js';
 
 /** The minimum lease in ms. With a shorter lease, extensions might not reach the cluster in time. */
 const LEASE_MIN = 1_000;
-/** Removed from the command's environment unless --pass-api-key is set. */
+/** The environment variables that the child command inherits only with `--pass-api-key`. */
 const CREDENTIALS = ['EVERMIND_API_KEY', 'EVERMIND_LICENCE_KEY', 'EVERMIND_ADMIN_TOKEN'];
 
 /** `evermind lock run KEY -- COMMAND`: runs a command while holding a lock. */
@@ -93,7 +93,7 @@ export async function run(words: readonly string[]): Promise<void> {
           'try again later',
         );
       }
-      // Before the command runs: this process can be killed or stopped at any moment.
+      // Arm the watchdog first, because this process can be killed or stopped at any moment.
       watch.send({ until: now() + remaining - killGrace(request.lease) });
       group = await Group.start(command, env, mark, ignored);
     } catch (error) {

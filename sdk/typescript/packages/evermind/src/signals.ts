@@ -1,6 +1,6 @@
 import { constants } from 'node:os';
 
-/** The signals that are forwarded to the command: all catchable signals that terminate a process. */
+/** The signals forwarded to the command: SIGWINCH, and catchable signals that end a process. */
 const NAMES = [
   'SIGHUP',
   'SIGINT',
@@ -43,8 +43,8 @@ export function exitCode(signal: NodeJS.Signals): number {
 }
 
 /**
- * Kills this process with the signal. After a Ctrl-C, a shell aborts a script or loop only if its
- * command was killed by SIGINT.
+ * Kills this process with `signal`, because a shell aborts a script on Ctrl-C only if its command
+ * died of SIGINT. For a signal that dumps core, only sets the exit code.
  */
 export function killBy(signal: NodeJS.Signals): void {
   process.exitCode = exitCode(signal);
@@ -53,7 +53,7 @@ export function killBy(signal: NodeJS.Signals): void {
   process.kill(process.pid, signal);
 }
 
-/** Restores the default action of a signal, also of one that Node ignores. */
+/** Restores the default action of a signal, even if Node ignores that signal by default. */
 export function restore(signal: NodeJS.Signals): void {
   process.removeAllListeners(signal);
   if (signal === 'SIGKILL') return;

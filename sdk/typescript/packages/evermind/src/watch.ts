@@ -8,7 +8,7 @@ import { FORWARDED } from './signals.js';
 
 /** The hidden command that starts the watchdog. */
 export const WATCH = 'lock-run-watch';
-/** Time for the command to exit after the guard died, in ms; never longer than its lease. */
+/** Time in ms for the command to exit after `lock run` has died. The lease also limits it. */
 const ORPHAN_GRACE = 5_000;
 /** Interval between checks for remaining processes, in ms. */
 const POLL_INTERVAL = 50;
@@ -17,21 +17,18 @@ const START_MAX = 30_000;
 const ANSWER_MAX = 1_000;
 /** Maximum number of restarts of a watchdog that died. */
 const REPLACED_MAX = 5;
-/** Stop signals, which the watchdog handles so that they do not stop it. */
+/** Job-control signals that the watchdog catches, so that it is never suspended. */
 const STOPPING: readonly NodeJS.Signals[] = ['SIGTSTP', 'SIGTTIN', 'SIGTTOU'];
 
-/**
- * A message from the guard to the watchdog. Times are ms of the monotonic clock, which all
- * processes share.
- */
+/** A message from `lock run` to its watchdog. Times are ms of the system's monotonic clock. */
 interface Order {
   /** The pid of the command. */
   readonly command?: number;
   /** The time at which the command gets SIGKILL. */
   readonly until?: number;
-  /** The time at which the command gets SIGTERM, unless the guard postpones it. */
+  /** The time at which the command gets SIGTERM, unless a later message postpones it. */
   readonly terminate?: number;
-  /** A ping, used to check whether the watchdog has received a signal too. */
+  /** A ping id. The watchdog first reports the signals it has received, then echoes the id. */
   readonly ping?: number;
 }
 
@@ -41,9 +38,9 @@ export function now(): number {
 }
 
 /**
- * The guard's handle to the watchdog: a process that terminates the command if the guard cannot,
- * because the guard was killed or stopped, or blocks in a write. The pipe to the watchdog closes
- * when the guard dies.
+ * The handle to the watchdog: a process that terminates the command if the `lock run` process (the
+ * guard) is killed, stopped or blocked in a write. The pipe to the watchdog closes when the guard
+ * dies.
  *
  * The watchdog is in the guard's process group, so it also shows which signals the whole group
  * received (Ctrl-C). Those signals must not be forwarded to the command.
@@ -57,7 +54,7 @@ export class Watch {
   #replaced = 0;
   #over = false;
   readonly #answers = new Map<number, (group: boolean) => void>();
-  /** Signals that the watchdog received and that the guard has not checked yet. */
+  /** Signals that the watchdog has reported, and that `reachedGroup` has not yet consumed. */
   readonly #seen: string[] = [];
   /** Called when the watchdog cannot be restarted any more. */
   onLost: () => void = () => undefined;
@@ -117,7 +114,7 @@ export class Watch {
     this.#child.stdin?.write(`${JSON.stringify(order)}\n`, () => undefined);
   }
 
-  /** Resolves to true if the whole process group received a signal that this process received. */
+  /** Resolves to true if `signal` was sent to the whole process group, not just this process. */
   async reachedGroup(signal: NodeJS.Signals): Promise<boolean> {
     if (!hasProc) return false;
     const ping = ++this.#pings;
@@ -195,8 +192,8 @@ export async function watch(mark: string): Promise<void> {
     isTerminated = true;
   };
   /**
-   * Returns true if the guard and all of the command's processes are suspended. They do no work
-   * then, so they are terminated only when they resume.
+   * Returns true if `lock run` and all of the command's processes are suspended. Suspended
+   * processes do no work, so they are terminated only when they resume.
    */
   const isStopped = (): boolean =>
     hasProc && find(guard)?.state === 'T' && members().every(({ state }) => state === 'T');

@@ -1,6 +1,6 @@
 /**
- * A moment on both clocks of this machine, in ms. The monotonic clock cannot be set, but on some systems
- * (Linux) it stops while the machine sleeps. The wall clock continues, but can be set.
+ * A point in time on both the monotonic and the wall clock, in ms. Both are needed: the monotonic
+ * clock stops during system suspend on Linux, and the wall clock can be set.
  */
 export interface Moment {
   readonly monotonic: number;

@@ -21,9 +21,7 @@ export type Locks =
 
 type Without<T, K extends string> = Loose<Omit<T, K | 'key' | 'keys'>>;
 
-/**
- * Options of {@link Evermind.acquire}. Times are in ms. Omitted fields use the server's defaults.
- */
+/** Options of {@link Evermind.acquire}. Times are in ms. Omitted fields use server defaults. */
 export type AcquireOptions = Without<Schemas['AcquireRequest'], never> & CallOptions & Locks;
 
 /** Options of {@link Evermind.lock} and {@link Evermind.withLock}. */
@@ -38,8 +36,8 @@ export interface LockTerms
    */
   readonly uuid?: string | null | undefined;
   /**
-   * Uses `uuid` unchanged. If it already holds the lock, for example from another process, that grant is
-   * taken over. No other caller may use the uuid meanwhile; a second use in the same client is rejected.
+   * Sends `uuid` without a suffix, to take over a lock that this uuid already holds, for example in
+   * another process. No other caller may use the uuid meanwhile; this client rejects a second use.
    */
   readonly adopt?: boolean | undefined;
 }
@@ -82,10 +80,7 @@ export interface OptimizeOptions extends CallOptions {
  */
 export type LockStatistics = Schemas['LockStatistics'];
 
-/**
- * The quota that waiting acquires have used on one node, and cheaper retry settings with the same
- * maximum wait.
- */
+/** The licence quota used by waiting acquires on one node, with cheaper retry settings. */
 export type RetryCosts = Schemas['RetryCosts'];
 
 /** The local deadline of a lease or session. */
@@ -132,9 +127,7 @@ export interface WatchOptions extends CallOptions {
 
 /** Options of {@link Evermind.elect}. */
 export interface ElectOptions extends CallOptions {
-  /**
-   * The value that observers see while this candidate leads, such as its address: 1 to 128 bytes.
-   */
+  /** The value published while this candidate leads, such as its address: 1 to 128 bytes. */
   readonly value?: string | undefined;
   /**
    * The leader's lease in ms: the longest time until another candidate takes over from a failed
@@ -153,9 +146,9 @@ export interface Leader {
   readonly metadata: LockEvent['metadata'];
 }
 
-/** A held lock, as visible to every client of the identity. */
+/** A held lock, as visible to every client in the same lock namespace (identity). */
 export type LockView = Schemas['LockView'];
-/** A page of an identity's locks. `cursor` requests the next page, and is null on the last one. */
+/** A page of held locks. `cursor` requests the next page, and is null on the last page. */
 export type LocksPage = Schemas['LocksPage'];
 /** The cluster's members and leader, as reported by one node. */
 export type ClusterStatus = Schemas['ClusterStatus'];

@@ -1,15 +1,13 @@
 import type { Problem } from './contract.js';
 
-/** Identifies an error's classes across copies of this package: an application may load two. */
+/** The property that makes `instanceof` work if an application loads this package twice. */
 const KINDS = Symbol.for('evermind.error.kinds');
 
 /** The details of an error. */
 export interface ErrorDetails {
   /** The error code from the API, or a client-side code such as `lock_lost` or `unreachable`. */
   readonly code: string;
-  /**
-   * The HTTP status; with `softFail`, the status that 200 replaced. Missing if no node responded.
-   */
+  /** The error's HTTP status, even if `softFail` sent it as 200. Missing without a response. */
   readonly status?: number | undefined;
   /** Identifies the request in the server's logs. */
   readonly requestId?: string | undefined;
@@ -48,10 +46,7 @@ export class EvermindError extends Error implements ErrorDetails {
     return { name, message, code, status, requestId, retryAfter, body };
   }
 
-  /**
-   * Returns true if `value` is an instance of this class or a subclass, from any copy of this
-   * package.
-   */
+  /** Returns true if `value` is an instance of this class, from any copy of this package. */
   static is<T extends typeof EvermindError>(this: T, value: unknown): value is InstanceType<T> {
     return value instanceof this;
   }

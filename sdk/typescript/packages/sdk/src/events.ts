@@ -10,7 +10,10 @@ export type ReadEvents = (
   wait: number,
 ) => Promise<{ readonly events: readonly LockEvent[]; readonly cursor: string }>;
 
-/** Yields new events. At the start and after each gap, first yields the result of `current`. */
+/**
+ * Yields lock events by long polling. At the start and after missed events, first yields the lock's
+ * present state from `current`, if given.
+ */
 export async function* watch(
   read: ReadEvents,
   query: Record<string, string>,

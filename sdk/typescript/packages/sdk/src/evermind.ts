@@ -59,16 +59,16 @@ export interface EvermindOptions {
   readonly fetch?: Fetch | undefined;
 }
 
-/** Options without `softFail`: every failure rejects the call. */
+/** Selects the overloads without `softFail`, in which every failure rejects the call. */
 interface Hard {
   readonly softFail?: false | null | undefined;
 }
 
-/** The longest waiting window that the server allows, in ms. */
+/** The longest time in ms that the server lets an acquire wait for a lock. */
 const WINDOW_MAX = 600_000;
 /** The longest uuid that the server allows, in characters. */
 const UUID_MAX = 128;
-/** The server's defaults, for computing the longest wait. */
+/** The server's default retry count and delay (ms), used to compute an acquire's maximum wait. */
 const RETRY_ATTEMPTS = 10;
 const RETRY_DELAY = 500;
 
@@ -76,8 +76,8 @@ const RETRY_DELAY = 500;
  * A client of one Evermind cluster.
  *
  * After network errors, 429, 503 and 504, every call is retried for at most 30 s, with exponential
- * backoff and full jitter. All attempts are one operation, which takes effect at most once. After
- * 30 s, or after any other error, the call rejects with an {@link EvermindError}.
+ * backoff and full jitter. A retried call takes effect at most once. After 30 s, or after any other
+ * error, the call rejects with an {@link EvermindError}.
  */
 export class Evermind {
   readonly #transport: Transport;
@@ -106,8 +106,9 @@ export class Evermind {
    * own signal was aborted. This client cannot stop the routine, and waits for it to return. Pass the
    * `fencingToken` on to the resource that the lock protects.
    *
-   * Locks are not re-entrant. A routine that acquires the lock under which it runs is rejected with the code
-   * `reentrant` in Node, Deno and Bun. In other runtimes it waits for itself.
+   * Locks are not re-entrant. If the routine acquires its own lock again, that call rejects with
+   * the code `reentrant` in Node, Deno and Bun. In other runtimes the call waits until it times
+   * out.
    *
    * @throws the routine's own error; {@link LockLostError} if the lock was lost, even if `routine` returned;
    * the errors of {@link Evermind.acquire}, in which case `routine` did not run.
@@ -128,7 +129,7 @@ export class Evermind {
     { value, ...options }: ElectOptions,
     routine: (lock: HeldLock) => Promise<T> | T,
   ): Promise<T> {
-    // One attempt for each minute of waiting.
+    // Uses one unit of licence quota per minute of waiting.
     const asked = { ...options, key: name, owner: value, retryAttempts: 10, retryDelay: 60_000 };
     for (;;) {
       let lock: Lock;
@@ -144,8 +145,8 @@ export class Evermind {
   }
 
   /**
-   * Yields the current leader of an election and then each change, in order. Yields undefined while
-   * there is no leader.
+   * Yields the leader of an election and then each change, or undefined while there is no leader.
+   * Throws an {@link EvermindError} if a request fails.
    */
   observeLeader(
     name: string,
@@ -293,7 +294,7 @@ export class Evermind {
     return bodyOf(reply) as ReleaseResponse;
   }
 
-  /** Returns the state of a lock, or null if the lock is free. */
+  /** Returns a lock's state, or null if it is free. Throws {@link EvermindError} on failure. */
   async getLock(options: GetLockOptions): Promise<LockView | null> {
     // Not in the path: URLs remove the keys "." and "..", and proxies decode paths.
     const query: Record<string, string> = { key: this.#prefix + text('key', options.key) };
@@ -306,7 +307,10 @@ export class Evermind {
     }
   }
 
-  /** Returns a page of the held locks whose keys start with the client's prefix plus `prefix`. */
+  /**
+   * Returns a page of the held locks whose keys start with the client's prefix plus `prefix`.
+   * Throws an {@link EvermindError} if the request fails.
+   */
   async listLocks(options: ListLocksOptions = {}): Promise<LocksPage> {
     const query: Record<string, string> = {};
     const prefix = this.#prefix + text('prefix', options.prefix ?? '');
@@ -319,15 +323,15 @@ export class Evermind {
 
   /**
    * Returns usage statistics and recommended settings for the busiest locks whose keys start with
-   * the client's prefix plus `prefix`.
+   * the client's prefix plus `prefix`. Throws an {@link EvermindError} if the request fails.
    */
   optimize({ prefix, signal }: OptimizeOptions = {}): Promise<LockStatistics> {
     return this.#read('/v1/stats/keys', { prefix: this.#prefix + text('prefix', prefix ?? '') }, signal);
   }
 
   /**
-   * Returns cheaper retry settings with the same maximum wait, based on the waiting acquires that
-   * one node has served.
+   * Returns retry settings that use less licence quota for the same maximum wait, based on the
+   * acquires that one node has served. Throws an {@link EvermindError} if the request fails.
    */
   retryCosts({ prefix, signal }: OptimizeOptions = {}): Promise<RetryCosts> {
     return this.#read(
@@ -337,7 +341,7 @@ export class Evermind {
     );
   }
 
-  /** Returns the cluster's members and leader, as reported by one node. */
+  /** Returns one node's view of the members and leader. Throws {@link EvermindError} on failure. */
   cluster({ signal }: CallOptions = {}): Promise<ClusterStatus> {
     return this.#read('/v1/cluster', {}, signal);
   }
@@ -364,7 +368,10 @@ export class Evermind {
     return bodyOf(await this.#transport.call({ method: 'GET', path: url, window, signal })) as T;
   }
 
-  /** Sends an acquire. If `ours` is true, releases a grant whose response may have been lost. */
+  /**
+   * Sends an acquire. If the outcome is unknown and this client generated the uuid (`ours`),
+   * releases the lock in the background.
+   */
   async #acquire({ signal, ...options }: AcquireOptions, ours: boolean): Promise<Reply> {
     throwIfAborted(signal);
     const asked = sendable({ ...options, uuid: options.uuid ?? uuid() });
@@ -385,7 +392,7 @@ export class Evermind {
   }
 }
 
-/** Returns true if a candidate should retry after this error. An evicted candidate must not. */
+/** Returns true if an election candidate should retry its acquire after this error. */
 function mayPass(error: unknown): boolean {
   if (!EvermindError.is(error) || InvalidRequestError.is(error)) return false;
   const { code, status = 500 } = error as EvermindError;

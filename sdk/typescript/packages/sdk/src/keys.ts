@@ -20,7 +20,7 @@ export interface ApiKeyOptions extends CallOptions {
 export interface ApiKeyTerms {
   /** A display name: 1 to 128 bytes without control characters. */
   readonly name?: string | undefined;
-  /** The expiry, as a date or an RFC 3339 timestamp. */
+  /** The API key's expiry, as a date (`2030-01-31`) or an RFC 3339 timestamp. */
   readonly expires?: string | undefined;
   /** Restricts the API key to locks whose keys start with this prefix. */
   readonly prefix?: string | undefined;
@@ -29,8 +29,8 @@ export interface ApiKeyTerms {
 }
 
 /**
- * Creates an API key. The server does not store the secret, so a request that may have arrived is not
- * retried.
+ * Creates an API key. The secret is returned only once, so a request that may have reached the
+ * server is not retried.
  *
  * @throws {@link OutcomeUnknownError} if there is no response, or one with status 5xx that does not rule out
  * that a key was created. The secret of such a key is lost.
@@ -65,7 +65,7 @@ function unknown(cause: EvermindError): OutcomeUnknownError {
   return new OutcomeUnknownError(message, { code: 'outcome_unknown', cause });
 }
 
-/** Deletes an API key of this licence. If it does not exist, the error's code is `api_key_not_found`. */
+/** Deletes an API key of the licence. Throws `api_key_not_found` if the licence has no such key. */
 export async function deleteApiKey(options: ApiKeyOptions & { readonly apiKey: string }): Promise<void> {
   const { licenceKey, apiKey, endpoint, fetch, signal } = options;
   const transport = new Transport(endpoint, {}, fetch);

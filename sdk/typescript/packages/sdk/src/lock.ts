@@ -19,8 +19,8 @@ const EXTEND_AGAIN = 500;
 /** The maximum timer delay in ms. Timers pause during system suspend, but leases keep running. */
 export const TICK = 200;
 /**
- * Time in ms for the cluster to confirm the lock after only the wall clock has passed the deadline.
- * This happens if the wall clock was set, or the machine slept and the monotonic clock stopped.
+ * Time in ms for the cluster to confirm that a lock is held, if its deadline has passed on the wall
+ * clock but not on the monotonic clock (after a clock change or a system suspend).
  */
 export const DOUBT_MAX = 1_000;
 /** Hedge delay of the request that confirms a lock, in ms: short enough to try three nodes. */
@@ -32,10 +32,7 @@ const RELEASE_HEDGE = 400;
 
 /** A held lock, as passed to the routine of {@link Evermind.withLock}. */
 export interface HeldLock extends Reliance {
-  /**
-   * The lock's key, including the client's prefix. For a multi-key lock, the first key in byte
-   * order.
-   */
+  /** The lock's key, with the client's prefix. With several keys, the first in byte order. */
   readonly key: string;
   /** The keys of all locks in this grant, including the client's prefix. */
   readonly keys: readonly string[];
@@ -48,9 +45,9 @@ export interface HeldLock extends Reliance {
    */
   readonly fencingToken: number;
   /**
-   * The fencing threshold: no current holder has a lower token. For an exclusive lock it equals
-   * `fencingToken`; for a shared lock it is the token of the first shared holder. It is 0 for a
-   * semaphore, whose tokens do not order its holders.
+   * The lowest fencing token that the protected resource should still accept. For an exclusive lock
+   * it equals `fencingToken`; for a shared lock it is the token of the first shared holder. It is 0
+   * for a semaphore, whose tokens do not order its holders.
    */
   readonly fenceFrom: number;
   /**
@@ -60,9 +57,9 @@ export interface HeldLock extends Reliance {
    * - The wall clock has passed the deadline, and the cluster does not confirm the lock within 1 s.
    * - The cluster reports that the grant has ended.
    *
-   * Also aborted, with the same reason, when the caller's own signal is; the lock then stays held
-   * until it is released. The abort can be up to 200 ms late, or come when a paused process
-   * resumes. {@link Reliance.remaining} reads the clocks directly.
+   * Aborting the caller's own signal also aborts this signal, but does not release the lock. The
+   * abort can be up to 200 ms late, or later if the process is paused. {@link Reliance.remaining}
+   * reads the clocks directly.
    */
   readonly signal: AbortSignal;
 }
@@ -134,7 +131,7 @@ export class Lock implements HeldLock {
   };
 
   /**
-   * Starts extending the lease. If most of it has already passed, waits for the first extension.
+   * Starts extending the lease. If a third has already passed, waits for the first extension.
    *
    * @internal
    */
@@ -219,9 +216,8 @@ export class Lock implements HeldLock {
   }
 
   async #extend(): Promise<void> {
-    // Extends by the time used since the last extension, so that at most one lease is left. The time is
-    // counted from the arrival of the response, which is later than the cluster's time, so this is never too
-    // much.
+    // Extend by the time used since the last extension, so that at most one lease remains. Counting
+    // from the arrival of the response underestimates that time, which is safe.
     const unused = Math.max(0, this.#left - (monotonic() - this.#received));
     const extendBy = Math.max(1, Math.floor(Math.min(this.#lease, FILL_MAX) - unused));
     // A node that hangs must leave time for the other two.
@@ -320,8 +316,8 @@ export async function releaseQuietly(
       hedge: RELEASE_HEDGE,
       signal: end.signal,
     });
-    // A softened error means that an earlier attempt probably released the lock. It does not prove
-    // that the lock was held until then.
+    // `softened` means that an earlier attempt probably released the lock. It does not prove that
+    // the lock was held until then.
     return reply.softened && !doubted ? undefined : reply.error;
   } catch (error) {
     return EvermindError.is(error) ? error : unanswered();

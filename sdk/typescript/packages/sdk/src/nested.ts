@@ -22,14 +22,14 @@ function context(): Storage | null {
   return storage;
 }
 
-/** Returns the lock on one of `keys`, if any, that `owner` holds around the calling code. */
+/** Returns the lock on any of `keys` that the client `owner` holds in an enclosing `withLock`. */
 export function around(owner: object, keys: readonly unknown[]): Lock | undefined {
   return context()
     ?.getStore()
     ?.find((lock) => lock.isHeldBy(owner) && lock.keys.some((key) => keys.includes(key)));
 }
 
-/** Runs `routine` and records that it runs under `lock`. */
+/** Runs `routine` with `lock` in its async context, so that re-entrant acquires are detected. */
 export function under<T>(lock: Lock, routine: () => T): T {
   const store = context();
   return store ? store.run([...(store.getStore() ?? []), lock], routine) : routine();

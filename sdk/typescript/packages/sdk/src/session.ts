@@ -35,9 +35,7 @@ export class Session implements Reliance {
     this.#tick();
   }
 
-  /**
-   * Aborted with a {@link LockLostError} when the session and its locks may be lost, or on `close`.
-   */
+  /** Aborted with a {@link LockLostError} when the session is closed or may have expired. */
   get signal(): AbortSignal {
     return this.#end.signal;
   }

@@ -2,8 +2,8 @@
 const DEFAULT = ['http://127.0.0.1:7601', 'http://127.0.0.1:7602', 'http://127.0.0.1:7603'];
 
 /**
- * The endpoints of a cluster in round-robin order. Endpoints are identified by a counter that never
- * wraps (the index is the counter modulo their number), so a higher value is a more recent choice.
+ * The endpoints of a cluster in round-robin order. An endpoint is identified by an increasing
+ * counter, whose value modulo the number of endpoints is the index. Higher values are more recent.
  */
 export class Endpoints {
   #bases: readonly string[];
@@ -36,7 +36,7 @@ export class Endpoints {
     return this.#bases.map((base) => base + path);
   }
 
-  /** Sorts the endpoints by these distances, in the order of {@link urls}. The next call uses the nearest one. */
+  /** Sorts the endpoints by latency, given in the order of {@link urls}, and selects the first. */
   sort(distances: readonly number[]): void {
     const count = this.#bases.length;
     const order = distances.map((distance, at) => ({ distance, base: this.#bases[at] ?? '' }));
@@ -51,9 +51,7 @@ export class Endpoints {
     this.#current = Math.max(this.#current, endpoint);
   }
 
-  /**
-   * Records that an endpoint failed, so that later calls use the next one. Repeats have no effect.
-   */
+  /** Moves later calls past the failed `endpoint`, unless they have already moved on. */
   leave(endpoint: number): void {
     if (this.#current === endpoint) this.#current += 1;
   }

@@ -12,24 +12,19 @@ export interface FetchInit {
   readonly headers: Record<string, string>;
   readonly body: string | null;
   readonly signal: AbortSignal;
-  /**
-   * Prevents cached responses (Next.js caches even these requests). Missing if the runtime does not support
-   * it.
-   */
+  /** Disables the `fetch` cache, which Next.js would use. Missing if the runtime lacks support. */
   readonly cache?: 'no-store';
 }
 
-/** A response. */
+/** A parsed HTTP response from a node or a proxy, with its send and receive times. */
 export interface Reply {
   /** The parsed body, for errors too. */
   readonly body: unknown;
-  /** Set for an error, also with `softFail`. */
+  /** The error in the response, even if `softFail` sent it with HTTP 200. */
   readonly error: EvermindError | undefined;
   /** True if the response is not from Evermind but from another server, such as a proxy. */
   readonly foreign: boolean;
-  /**
-   * True if the error is not thrown: with `softFail`, or if an earlier attempt released the lock.
-   */
+  /** True if `error` is not thrown: with `softFail`, or if an earlier attempt released the lock. */
   readonly softened: boolean;
   /** The moment before the request was sent. */
   readonly sent: Moment;

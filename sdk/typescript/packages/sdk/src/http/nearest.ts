@@ -8,7 +8,7 @@ const MEASURE_EVERY = 60_000;
 /** Probe timeout in ms. A node that does not respond in time is tried last. */
 const PROBE_TIMEOUT = 2_000;
 
-/** Keeps the endpoints sorted by their distance from a region. */
+/** Keeps the endpoints sorted: the preferred region first, then by round-trip time. */
 export class Nearest {
   readonly #region: string;
   #measured = -Infinity;

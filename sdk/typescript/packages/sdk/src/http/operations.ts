@@ -2,16 +2,14 @@ import { type Moment, left, moment } from '../clock.js';
 import { randomHex } from '../uuid.js';
 
 /**
- * The maximum number of operations in flight per client id. It ensures that the settled operations
- * fit into the 16 ranges that the `Evermind-Operation` header allows.
+ * The maximum number of operations in flight per client id. The `Evermind-Operation` header lists
+ * the finished sequence numbers between them, and allows at most 16 ranges.
  */
 const IN_FLIGHT_MAX = 16;
-/**
- * Idle time in ms after which a counter is discarded, because its record in the cluster may expire.
- */
+/** Idle time in ms after which a client id is not reused, as the cluster may have expired it. */
 const SILENCE_MAX = 30_000;
 
-/** A client id and its sequence of operation numbers. */
+/** A random client id and its sequence numbers, by which the cluster deduplicates retries. */
 export class Counter {
   readonly id = randomHex();
   /** The sequence numbers of the operations in flight, in ascending order. */
@@ -22,7 +20,7 @@ export class Counter {
   heard: Moment = moment();
 }
 
-/** A numbered operation, which takes effect at most once however often it is sent. */
+/** A write with a sequence number, so that it takes effect at most once despite retries. */
 export class Operation {
   readonly #counters: Set<Counter>;
   #counter!: Counter;
@@ -48,11 +46,11 @@ export class Operation {
     free.inFlight.add(this.#sequence);
   }
 
-  /** Returns the headers for a request sent now. They also report which operations are settled. */
+  /** Returns the deduplication headers: client id, sequence number, and the finished numbers. */
   headers(): Record<string, string> {
     const { id, inFlight, next, known } = this.#counter;
     const [mark] = inFlight;
-    // Between two operations in flight, and after the last, all are settled.
+    // Every number between two operations in flight, or after the last, is finished.
     let settled = '';
     let before = Infinity;
     for (const sequence of [...inFlight, next]) {
@@ -66,7 +64,7 @@ export class Operation {
     };
   }
 
-  /** Records that the cluster has accepted the counter's id. */
+  /** Records that the cluster has registered this operation's client id. */
   answered(): void {
     this.#counter.known = true;
     this.#counter.heard = moment();

@@ -1,16 +1,14 @@
 /** Time after which a call without success fails, in ms. */
 export const TROUBLE_MAX = 30_000;
-/** Backoff ceiling in ms: its initial value, which doubles after each failure, and its maximum. */
+/** The initial and the maximum backoff limit in ms. The limit doubles after each failure. */
 const BACKOFF_FIRST = 50;
 const BACKOFF_MAX = 2_000;
-/** A connection that breaks after this many ms counts as having waited in the queue, not as a failure. */
+/** An acquire disconnected after this many ms was probably queued, so it has not failed. */
 const WAITING_MIN = 1_000;
 
 /** Decides whether and when a call is tried again. All times are ms of the monotonic clock. */
 export class RetrySchedule {
-  /**
-   * End of the waiting window. A connection that breaks earlier may have been waiting for the lock.
-   */
+  /** The time at which the call stops waiting for its lock, in ms of the monotonic clock. */
   readonly #waitsUntil: number;
   #troubleSince: number | undefined;
   #failures = 0;
@@ -20,7 +18,7 @@ export class RetrySchedule {
     this.#waitsUntil = start + window;
   }
 
-  /** Records that the call was waiting as expected, so that earlier failures no longer count. */
+  /** Resets the backoff, because the call was waiting in the lock's queue rather than failing. */
   waited(): void {
     this.#troubleSince = undefined;
     this.#failures = 0;

@@ -15,7 +15,7 @@ export class Slots {
     this.#free = count;
   }
 
-  /** Resolves when a slot is free, or `signal` is aborted. Returns a function that frees the slot, once. */
+  /** Waits for a free slot or an abort. Returns a release function, to be called exactly once. */
   async take(signal: AbortSignal): Promise<() => void> {
     if (this.#free === 0 && !signal.aborted) {
       // A freed slot goes directly to the next caller.
@@ -46,5 +46,5 @@ export class Slots {
   };
 }
 
-/** The slots for waiting calls, shared by all clients in this process. */
+/** Limits the number of calls that wait for a lock at once, across all clients in this process. */
 export const waitSlots = new Slots(WAITS_MAX);

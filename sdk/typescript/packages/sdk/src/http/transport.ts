@@ -18,21 +18,19 @@ import { follow, later, pause, throwIfAborted } from '../timers.js';
 
 /** The response timeout in ms, excluding any wait: the server's 10 s, plus 2 s for the network. */
 const GRACE = 12_000;
-/** The longest wait of one request in ms: proxies and fetch implementations close idle ones. */
+/** The maximum duration of one request in ms, because proxies and `fetch` close idle requests. */
 const SLICE = 25_000;
 /**
- * The time in ms after which a waiting acquire sends its next request, while the previous one is
- * still open. Both share one queue position, so the waiter is always connected and is never
- * skipped. With several endpoints they go to different nodes, so the position survives a node's
- * power loss.
+ * The time in ms after which a waiting acquire sends its next request while the previous request is
+ * still open. Both share one queue position, which therefore survives the failure of a node.
  */
 const OVERLAP_AFTER = 12_000;
 const OVERLAP_AFTER_ALONE = 24_000;
-/** Lower bound of the overlap delay in ms, for proxies that close waiting requests early. */
+/** The minimum interval in ms between the overlapping requests of a waiting acquire. */
 const OVERLAP_AFTER_MIN = 1_000;
 /**
- * The hedge delay in ms: a request without a response is then also sent to another node, so that a
- * frozen node delays a call by less than a third of a lease. Doubled for each further node.
+ * The time in ms without a response after which a request is also sent to another node (hedged).
+ * Doubled for each further node.
  */
 const HEDGE = 1_000;
 /** Age in ms after which a node's failure is no longer reported, because it may have recovered. */
@@ -40,18 +38,18 @@ const SETBACK = 40_000;
 /** The extra time in ms that a `fetch` gets to settle after it has been aborted. */
 const HANG = 1_000;
 
-/** Minimum interval between two moves by {@link Transport.moveOn}, in ms. */
+/** The minimum interval in ms between two switches from a busy node to the next endpoint. */
 const MOVE_EVERY = 60_000;
 
-/** One call. Every attempt sends the same request. */
+/** An API request with its timeouts and retry options. Every attempt sends the same body. */
 export interface Call {
   readonly method: 'GET' | 'POST' | 'DELETE';
-  /** The URL path. Calls under `/lock/` are numbered operations, which take effect at most once. */
+  /** The URL path. Retries of `/lock/*` and `/v1/sessions` are deduplicated by sequence number. */
   readonly path: string;
   readonly body?: object;
   /** The maximum wait for the lock, in ms. */
   readonly window?: number;
-  /** Additional time for the response, in ms, before another node is tried. */
+  /** The response timeout in ms, in addition to the wait for the lock. Default: 12,000. */
   readonly grace?: number;
   /** The time without a response after which the next node gets the same request, in ms. */
   readonly hedge?: number;
@@ -71,7 +69,7 @@ interface Try {
   readonly stop: () => void;
 }
 
-/** The first outcome of the requests in progress. */
+/** The outcome of the request that finished first among overlapping requests of one call. */
 interface First {
   readonly outcome: Outcome;
   readonly by: Try;
@@ -105,8 +103,8 @@ export class Transport {
    * network errors, 429, 503, 504 and proxy errors. After 1 s without a response, the request is
    * also sent to the next node (hedged), and the first response wins.
    *
-   * A long wait is split into several requests with the same operation number. The server attaches
-   * them all to the existing wait, without changing its timeout, cost or queue position.
+   * A long wait for a lock is split into several requests with the same operation number. The
+   * server treats them as one wait, with an unchanged timeout, cost and queue position.
    *
    * @throws the signal's reason after an abort; {@link UnavailableError} if no node responds.
    */
@@ -134,8 +132,8 @@ export class Transport {
   }
 
   /**
-   * Moves later calls to the next endpoint, because the current one is busy. Does so at most once a
-   * minute, because this client may be unable to reach the others. Does nothing if a region is set.
+   * Moves later calls to the next endpoint, because the current node is busy. Switches at most once
+   * a minute, as the other nodes may be unreachable. Does nothing if a region is set.
    */
   moveOn(): void {
     if (this.#nearest || monotonic() - this.#moved < MOVE_EVERY) return;
@@ -158,8 +156,7 @@ export class Transport {
     let overlapAfter = several ? OVERLAP_AFTER : OVERLAP_AFTER_ALONE;
     let endpoint = this.#endpoints.current;
     let older: Try | undefined;
-    // The attempts under the current operation number, and whether an unanswered one may have taken
-    // effect.
+    // The number of attempts with this operation number, and whether any may have taken effect.
     let tries = 0;
     let uncertain = false;
     // True if the call may have taken effect under a client id whose record has expired.
@@ -187,8 +184,7 @@ export class Transport {
       const stale = error?.code === 'operation_stale';
       const expired = stale || error?.code === 'client_expired';
       if (first && reply && !expired && !isTemporary(first.outcome)) {
-        // The caller receives the response of another server too, but the next call should try another
-        // endpoint.
+        // Return a proxy's response too, but make the next call try another endpoint.
         if (reply.foreign) this.#endpoints.leave(first.by.endpoint);
         else {
           this.#endpoints.stay(first.by.endpoint);
@@ -209,8 +205,7 @@ export class Transport {
       if (error) call.onTrouble?.(error);
       endpoint = this.#endpoints.after(newer.endpoint);
       if (!outcome && now - start < window + grace) {
-        // The request is waiting as expected, or its node does not respond. The next request joins
-        // it.
+        // The request is waiting for the lock, or its node hangs. Send an overlapping request.
         if (now - start < window) retries.waited();
         else {
           retries.overdue(start + window);
@@ -218,7 +213,7 @@ export class Transport {
         }
         hedges += 1;
         uncertain = true;
-        // Only after the newest request has joined the wait.
+        // Abort the older request after a delay, so that the next request is queued first.
         if (older) later(HANG, older.stop);
         older = newer;
         continue;
@@ -290,8 +285,8 @@ export class Transport {
 }
 
 /**
- * Races two overlapping requests of one wait. Resolves when either gets a response, the newer one
- * fails, or `patience` ms have passed. A failure of the older request is ignored.
+ * Races two overlapping requests of one call. Resolves when either gets a response, the newer
+ * request fails, or `patience` ms have passed. A failure of the older request is ignored.
  */
 async function firstOf(
   newer: Try,
