@@ -18,7 +18,7 @@ pub struct Access {
     pub metrics: MetricsAccess,
     /// Host-level values for `/metrics`, such as free disk space.
     pub gauges: Arc<Gauges>,
-    /// The origins that may make cross-origin (CORS) requests. The admin routes never allow CORS.
+    /// The web origins that may make cross-origin (CORS) requests, except to the admin routes.
     pub origins: Vec<Origin>,
     /// True if responses to acquires recommend a lease in the `Evermind-Advice` header.
     pub advises: bool,
@@ -30,8 +30,8 @@ pub enum MetricsAccess {
     /// Metrics are not served.
     #[default]
     Off,
-    /// No token is needed, but the request must be sent directly to `localhost` or a loopback
-    /// address.
+    /// No token is needed, but the `Host` header must be `localhost` or a loopback address, and the
+    /// request must not have proxy or `Origin` headers.
     Open,
     /// One of these bearer tokens is required. They give access to no other route.
     Tokens(AdminTokens),

@@ -14,7 +14,7 @@ pub(crate) mod unknown_keys;
 pub(crate) enum Purpose {
     /// Acquires a lock, and may wait for it.
     Acquire,
-    /// Extends or releases a lock that is held.
+    /// Extends or releases a lock, or opens, renews or closes a session.
     Keep,
     Read,
 }

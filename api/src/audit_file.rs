@@ -4,8 +4,8 @@ use std::io;
 
 use futures_util::future::BoxFuture;
 
-/// A file that receives one line of JSON before and one after each administrative change.
+/// The audit file, which gets one JSON line before and one after each administrative change.
 pub trait AuditFile: Send + Sync + 'static {
-    /// Appends a line, and returns once it is synced to disk.
+    /// Appends a line, and returns once it is synced to disk. Fails if the write or sync fails.
     fn append(&self, line: String) -> BoxFuture<'_, io::Result<()>>;
 }

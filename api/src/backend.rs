@@ -23,22 +23,26 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// An acquire in progress.
     type Pending: PendingAcquire;
 
-    /// Proposes an acquire. `identity` is the identity of the caller's API key.
+    /// Proposes an acquire to Raft. `identity` is the lock namespace of the caller's API key.
     fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Self::Pending;
 
     /// Proposes any action other than an acquire to Raft, and waits for the state machine's result.
+    /// Fails if there is no leader, the node is overloaded or stopping, the cluster version is too
+    /// low, or the outcome is unknown.
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send;
 
     /// Runs `read` on the lock table. No log entry is applied meanwhile, so `read` must be short.
-    /// With [`Consistency::Stale`] the future is ready at its first poll, and never fails.
+    /// With [`Consistency::Stale`] the future is ready at its first poll, and never fails. A
+    /// linearizable read fails if no leader confirms it within 5 s.
     fn read<T>(
         &self,
         consistency: Consistency,
         read: impl FnOnce(&LockTable) -> T + Send,
     ) -> impl Future<Output = Result<T, NodeError>> + Send;
 
-    /// Lists an identity's locks whose keys start with `prefix` and sort after `after`, on a
-    /// background thread. Also returns the event position that the page corresponds to.
+    /// Lists an identity's locks whose keys start with `prefix` and sort after `after`. Also
+    /// returns the position in the event log at which the page was read. Fails like
+    /// [`Backend::read`], or if 16 listings of this identity are already queued.
     fn list(
         &self,
         consistency: Consistency,
@@ -48,7 +52,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
         size: PageSize,
     ) -> impl Future<Output = Result<(LocksPage, EventPosition), NodeError>> + Send;
 
-    /// Returns handles to the node's lock events and statistics. They stay valid while it runs.
+    /// Returns handles to the node's lock events and statistics, valid for the node's lifetime.
     fn events(&self) -> Events;
 
     /// Returns the node's current status, without contacting other nodes.
@@ -60,7 +64,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Returns the node's readiness and load flags. Much cheaper than [`Backend::status`].
     fn readiness(&self) -> Readiness;
 
-    /// Creates a token that lets `uses` nodes join the cluster within `ttl`.
+    /// Creates a token that lets `uses` nodes join the cluster within `ttl`. Fails if the cluster
+    /// version is too low for `replaces`, or if a single-use token cannot reserve a node id.
     fn join_token(
         &self,
         uses: u32,
@@ -68,20 +73,22 @@ pub trait Backend: Clone + Send + Sync + 'static {
         replaces: Replaces,
     ) -> impl Future<Output = Result<NewJoinToken, NodeError>> + Send;
 
-    /// Transfers leadership to the node `to`, or to any other voter if `to` is `None`.
+    /// Transfers leadership to the node `to`, or to any other voter if `to` is `None`. Fails if
+    /// there is no leader, or if the transfer does not complete.
     fn hand_over(&self, to: Option<NodeId>) -> impl Future<Output = Result<(), NodeError>> + Send;
 
     /// Probes a member, and returns `true` if it responds.
     fn responds(&self, node: NodeId) -> impl Future<Output = bool> + Send;
 
-    /// Starts a backup, and returns its bytes as a stream.
+    /// Streams a backup of the lock table. Fails if no leader confirms the read within 5 s.
     fn backup(&self) -> impl Future<Output = Result<BoxStream<'static, Bytes>, NodeError>> + Send;
 }
 
 /// An acquire in progress. Dropping it before [`PendingAcquire::delivered`] cancels it: the request
 /// leaves the queue, or its lock is released.
 pub trait PendingAcquire: Send + 'static {
-    /// Waits until the acquire is granted or refused. Must not be called again after that.
+    /// Waits until the acquire is granted or refused. Must not be called again after that. Fails
+    /// for the same reasons as [`Backend::decide`].
     fn decision(&mut self) -> impl Future<Output = Result<Decision, NodeError>> + Send;
 
     /// Confirms that the response was written to the client's socket.
@@ -100,7 +107,7 @@ pub enum Clock {
 /// A node's recent lock events, and the statistics computed from them.
 #[derive(Clone)]
 pub struct Events {
-    /// The cluster that event positions refer to. Restoring a backup creates a new cluster id.
+    /// The id of the cluster that produced the events. A cluster restored from backup has a new id.
     pub cluster_id: [u8; 16],
     /// The most recent lock events.
     pub log: Arc<LockEventLog>,

@@ -1,5 +1,5 @@
-//! Converts between the HTTP API and the model: validates requests, and builds responses and
-//! errors. The JSON types themselves are in `evermind-protocol`. Nothing here blocks or keeps state.
+//! Converts between the HTTP API and the state machine's types: validates requests, and builds
+//! responses and errors. The JSON types are in `evermind-protocol`. No I/O and no state.
 
 pub(crate) mod accounts;
 pub(crate) mod admin_tokens;

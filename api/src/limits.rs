@@ -5,9 +5,8 @@ use std::time::Duration;
 
 /// The maximum size of a request body.
 pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
-/// The server reads and discards up to this much of an oversized body, so that the client receives
-/// the error response instead of a TCP reset. With a larger body, the connection is closed after
-/// the response.
+/// The maximum number of bytes of an oversized body that are read and discarded before the
+/// connection closes, so that the client receives the error response instead of a TCP reset.
 pub(crate) const DISCARD_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The maximum size of a request head (request line and headers).
 pub(crate) const HEAD_BYTES_MAX: usize = 32 * 1024;
@@ -20,11 +19,11 @@ pub(crate) const REQUEST_ID_BYTES_MAX: usize = 128;
 /// The maximum number of pipelined bytes that are buffered while a request is being served. Once
 /// the buffer is full, the request must finish within [`AHEAD_TIMEOUT`].
 pub(crate) const AHEAD_BYTES_MAX: usize = 16 * 1024;
-/// The remaining timeout of a request once [`AHEAD_BYTES_MAX`] is reached. The server stops reading
-/// then, so it can no longer detect a disconnect.
+/// The time that a request has left once [`AHEAD_BYTES_MAX`] pipelined bytes are buffered behind
+/// it. The server then stops reading the socket, so it can no longer detect a disconnect.
 pub(crate) const AHEAD_TIMEOUT: Duration = Duration::from_millis(500);
-/// The minimum average rate at which a client must read a response, after
-/// [`Limits::write_timeout`].
+/// The minimum average rate at which a client must read a response, enforced once the write has
+/// been blocked for [`Limits::write_timeout`].
 pub(crate) const READ_BYTES_PER_SECOND_MIN: u32 = 16 * 1024;
 
 /// The limits on connections and requests. [`Limits::default`] is for production; tests shorten the
@@ -46,22 +45,22 @@ pub struct Limits {
     pub idle_timeout: Duration,
     /// The keep-alive timeout of a connection that has not presented a valid key.
     pub unauthenticated_idle_timeout: Duration,
-    /// The maximum time for which a client may stop reading a response. After this time, it must
-    /// have read at least 16 KiB per second on average.
+    /// The time for which a response write may stay blocked. After this time, the client is
+    /// disconnected unless it has read at least 16 KiB for each further second.
     pub write_timeout: Duration,
-    /// The grace period of a request whose client has half-closed the connection. A half-close is
-    /// indistinguishable from a disconnect, so a fast request may still finish, but a request older
-    /// than this is cancelled immediately and stops waiting for its lock.
+    /// The time that a request may keep running after its client half-closes the connection. A
+    /// half-close looks like a disconnect, so a request that is already older than this is
+    /// cancelled immediately and stops waiting for its lock.
     pub half_close_grace: Duration,
-    /// The timeout for the node's result, in addition to the time that an acquire may wait for its
-    /// lock. On timeout the response is 504, or 503 for a read. The default is 1 s longer than the
+    /// The time that a request may wait for Raft, in addition to any time in a lock's queue. On
+    /// timeout the response is 504, or 503 for a read. The default, 11 s, is 1 s longer than the
     /// node's own timeout, so that the node normally responds first.
     pub answer_margin: Duration,
     /// The rate limit and burst size of each licence, in requests per second. Extends and releases
-    /// have a separate limit, 10 times as high. `None` disables both limits.
+    /// have a separate limit: 10 times as high, and at least 100. `None` disables both limits.
     pub licence_requests_per_second: Option<NonZeroU32>,
-    /// The rate limit of each client address, in requests per second. It applies to requests with a
-    /// licence key or an invalid admin token.
+    /// The rate limit of each client address, in requests per second. Applies to requests with a
+    /// licence key, invalid admin or metrics tokens, and uses of the `force` permission.
     pub address_requests_per_second: NonZeroU32,
     /// During shutdown, the time in which an idle connection may send one more request.
     pub last_request_timeout: Duration,

@@ -30,8 +30,8 @@ pub struct AuditEvent {
     pub action: String,
     /// The target of the change, and the new values.
     pub details: String,
-    /// `done` (followed by the id of anything created), or an error code. Null if the outcome is
-    /// unknown, in which case the change may have taken effect.
+    /// The result: `done`, followed by the id of any created object, or an error code. Null if the
+    /// outcome is unknown, in which case the change may have taken effect.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub outcome: Option<String>,
 }

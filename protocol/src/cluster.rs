@@ -72,7 +72,7 @@ pub struct ClusterInfo {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::timing, required = true))]
     pub timing: String,
-    /// The time in ms until a cluster restored from a backup grants locks again; 0 if it does now.
+    /// The remaining time in ms for which a cluster restored from a backup grants no locks, else 0.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub hold_off_ms: u64,
@@ -144,13 +144,13 @@ pub struct JoinTokenRequest {
     #[serde(rename = "ttl", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1000, maximum = 315360000000_u64, default = 3600000))]
     pub ttl_ms: Option<u64>,
-    /// The member that the new node replaces once it has caught up. Requires `uses` to be 1. By
-    /// default, a new node replaces a lost member that had the same address.
+    /// The id of the member that the new node replaces once it has caught up. Requires `uses` to be
+    /// 1. By default, a new node replaces a failed member that had the same address.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 9007199254740991_u64))]
     pub replaces: Option<u64>,
-    /// If true, a node with the address of an existing member is rejected. Cannot be combined with
-    /// `replaces`.
+    /// If true, a joining node is rejected if an existing member has its address. Cannot be
+    /// combined with `replaces`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
     pub no_replace: bool,
@@ -169,8 +169,8 @@ pub struct JoinToken {
     pub token: String,
     /// The token's expiry time, in UTC.
     pub expires_at: String,
-    /// The id that the new node will get, needed for its certificate. Absent if several nodes can
-    /// join with the token.
+    /// The id reserved for the new node, needed for its TLS certificate. Absent if the token has
+    /// several uses, or if the cluster version is too low for reservations.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<u64>,
 }
@@ -205,7 +205,7 @@ pub struct MemberRequest {
 #[cfg_attr(feature = "openapi", schema(examples(json!({ "node": 2 }))))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct LeaderRequest {
-    /// The new leader. The default is the node with the longest log.
+    /// The node id of the new leader. The default is the voter with the longest log.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 9007199254740991_u64))]
     pub node: Option<u64>,

@@ -9,7 +9,7 @@ pub struct CodeInfo {
     pub uri: &'static str,
     /// The HTTP status.
     pub status: u16,
-    /// True if `softFail` changes the HTTP status to 200.
+    /// True if this error gets HTTP status 200 when the request has `softFail: true`.
     pub is_soft: bool,
     /// The `title` field of the error response.
     pub title: &'static str,
@@ -29,7 +29,7 @@ macro_rules! codes {
             /// All codes except [`Code::Other`], in the order of their declaration.
             pub const ALL: &[Code] = &[$(Code::$name,)*];
 
-            /// Returns the code's properties, such as its HTTP status and title.
+            /// Returns the code's status, title and other properties. `Other` maps to `Internal`.
             pub fn row(self) -> CodeInfo {
                 match self {
                     $(Code::$name => CodeInfo {
@@ -46,8 +46,8 @@ macro_rules! codes {
     };
 }
 
-// Columns: code, HTTP status, `is_soft`, title. An error that occurs before `softFail` can be read
-// is never soft.
+// Columns: code, HTTP status, `is_soft`, title. `is_soft` is false for every error that occurs
+// before the request's `softFail` field can be read.
 codes! {
     LockHeld = "lock_held" 423 true "Another client holds the lock",
     NotOwner = "not_owner" 409 true "Another uuid holds the lock",
@@ -67,8 +67,8 @@ codes! {
     InvalidRequest = "invalid_request" 400 true "The request is invalid",
     IdempotencyMismatch = "idempotency_mismatch" 422 true "The Idempotency-Key was used for another request",
     ClientExpired = "client_expired" 409 true "The client id is unknown or has expired; this request was not applied",
-    OperationStale = "operation_stale" 409 true "The client has settled this operation; this request was not applied",
-    UnsupportedMediaType = "unsupported_media_type" 415 false "The body is not plain JSON",
+    OperationStale = "operation_stale" 409 true "The client has already acknowledged or abandoned this operation; this request was not applied",
+    UnsupportedMediaType = "unsupported_media_type" 415 false "The body is not uncompressed JSON",
     BodyTooLarge = "body_too_large" 413 false "The body is too large",
     RequestTimeout = "request_timeout" 408 false "The body did not arrive in time",
     Unauthorized = "unauthorized" 401 false "The key or token is missing or invalid",

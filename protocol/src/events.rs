@@ -9,7 +9,7 @@ use crate::string_enum::string_enum;
 string_enum! {
     /// The event type.
     EventType {
-        /// The lock was already held when the stream started (part of the snapshot).
+        /// The lock was already held when the stream started. Sent only with `snapshot=true`.
         Held = "held",
         /// The lock was granted.
         Granted = "granted",
@@ -23,11 +23,11 @@ string_enum! {
         Queued = "queued",
         /// A request left the queue without getting the lock.
         WaitEnded = "wait_ended",
-        /// A lease was extended. Sent only if listed in `types`.
+        /// A lease was extended. Sent only if requested in the `types` parameter.
         Extended = "extended",
-        /// A session expired or was closed. Sent only if listed in `types`.
+        /// A session expired or was closed. Sent only if requested in the `types` parameter.
         SessionEnded = "session_ended",
-        /// All events up to `cursor` have been sent.
+        /// A heartbeat: all events up to its `cursor` have been sent.
         Progress = "progress",
         /// Events were lost because the client fell too far behind. The stream closes.
         Lagged = "lagged",
@@ -69,12 +69,12 @@ pub struct LockEvent<S = String, M = Metadata> {
     #[serde(rename = "type")]
     #[cfg_attr(feature = "openapi", schema(schema_with = EventType::schema))]
     pub kind: EventType,
-    /// The `after` parameter that resumes the stream after this event, on any node. Absent from
+    /// The position of this event. Pass it as `after` to resume the stream on any node. Absent from
     /// `held`, `lagged` and `error` events.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub cursor: Option<String>,
-    /// The identity that the lock belongs to. Set only on the admin stream.
+    /// The identity (lock namespace) that the lock belongs to. Set only on the admin stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub identity: Option<S>,
@@ -86,8 +86,8 @@ pub struct LockEvent<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub fencing_token: Option<u64>,
-    /// The waiter's queue ticket. Set on `queued` and `wait_ended` events, and on `granted` if the
-    /// request waited.
+    /// The waiter's ticket (queue sequence number). Set on `queued` and `wait_ended` events, and on
+    /// `granted` if the request waited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub ticket: Option<u64>,
@@ -115,12 +115,12 @@ pub struct LockEvent<S = String, M = Metadata> {
     /// The requested mode or permits.
     #[serde(flatten)]
     pub share: Share,
-    /// The time of the event in ms of cluster time. This is not a wall-clock time: only differences
-    /// are meaningful.
+    /// The time of the event on the cluster's replicated clock, in ms. This is not a wall-clock
+    /// time: only differences are meaningful.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub cluster_ms: Option<u64>,
-    /// The HTTP status that a new request would get, 401 or 403. Set on `error` events.
+    /// Set on `error` events: the HTTP status of the authentication failure, 401 or 403.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub status: Option<u16>,

@@ -9,7 +9,7 @@ use crate::share::Share;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Waiter, bound = ""))]
 pub struct WaiterInfo<S = String, M = Metadata> {
-    /// The waiter's queue ticket, needed to evict it. Tickets are unique in the cluster and
+    /// The waiter's sequence number, needed to evict it. Tickets are unique in the cluster and
     /// increase in queue order.
     pub ticket: u64,
     /// The time spent in the queue so far, in ms.

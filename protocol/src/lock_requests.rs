@@ -13,20 +13,20 @@ use crate::wait::Wait;
 
 /// A request to acquire a lock. Either `key` or `keys` is required. Any other field can be null,
 /// which selects its default. `retryAttempts` x (`retryDelay` + `retryJitter`) must not exceed
-/// 600000 ms.
+/// 600000 ms, or 60000 ms with `keys`.
 #[derive(Debug, Clone, Default, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(examples(json!({ "key": "nightly-report", "lease": 30000 }))))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AcquireRequest {
-    /// The lock key: 1 to 512 bytes of UTF-8 without control characters. Each identity has its own
-    /// key space.
+    /// The lock key: 1 to 512 bytes of UTF-8 without control characters. Each identity (tenant) has
+    /// its own key space.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
     pub key: Option<String>,
     /// Instead of `key`: 2 to 64 distinct keys, at most 4096 bytes in total. The locks are granted
-    /// atomically, with one uuid, one fencing token and one lease. Each key is charged like a
-    /// separate acquire.
+    /// atomically, with one uuid, one fencing token and one lease. Each key counts against the
+    /// quota like a separate acquire.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 2, max_items = 64))]
     pub keys: Option<Vec<String>>,
@@ -34,8 +34,8 @@ pub struct AcquireRequest {
     #[serde(rename = "lease", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 86400000, default = 10000))]
     pub lease_ms: Option<u64>,
-    /// The number of retries, up to 1000. With `retryDelay` it sets the maximum wait in the queue.
-    /// With 0 the request fails immediately if the lock is held.
+    /// The number of retries, up to 1000. The request waits in the queue for up to `retryAttempts`
+    /// x `retryDelay` ms, plus jitter. With 0 it fails immediately if the lock is held.
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 1000, default = 10))]
     pub retry_attempts: u32,
     /// The delay before each retry, up to 60000 ms.
@@ -82,8 +82,8 @@ pub struct AcquireRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u32>, minimum = 1, maximum = 1000000))]
     pub permits: Option<u32>,
-    /// The maximum time that the lock can be held, including extensions, in ms. Must be at least
-    /// `lease`.
+    /// The maximum time that the lock can be held, including extensions, in ms: at least `lease`,
+    /// and at most 24 h.
     #[serde(rename = "maxHold", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 86400000))]
     pub max_hold_ms: Option<u64>,
@@ -100,7 +100,7 @@ pub struct AcquireRequest {
 }
 
 impl AcquireRequest {
-    /// Creates a request for an exclusive lock, with the default wait of 5 s.
+    /// Creates a request for an exclusive lock that waits up to 5 s. `lease` must be 1 ms to 24 h.
     pub fn new(key: impl Into<String>, lease: Duration) -> Self {
         let request = Self {
             key: Some(key.into()),
@@ -167,7 +167,7 @@ pub struct ExtendRequest {
     /// The uuid that holds the lock.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$"))]
     pub uuid: String,
-    /// The time to add to the remaining lease, in ms. The result must not exceed 24 h.
+    /// The time to add to the remaining lease, in ms. The new remaining lease must not exceed 24 h.
     #[serde(rename = "extendBy")]
     #[cfg_attr(feature = "openapi", schema(minimum = 1, maximum = 86400000))]
     pub extend_by_ms: u64,

@@ -21,7 +21,7 @@ pub struct GrantConfig<K = String, Keys = Vec<String>, U = String, O = String> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64, minimum = 1, maximum = 86400000))]
     pub lease: Option<u64>,
-    /// The number of retries. With `retryDelay` it sets the maximum wait in the queue.
+    /// The number of retries. The maximum wait is `retryAttempts` x `retryDelay` ms, plus jitter.
     #[cfg_attr(feature = "openapi", schema(value_type = u64, maximum = 1000))]
     pub retry_attempts: u32,
     /// The delay before each retry, in ms.
@@ -60,8 +60,8 @@ pub struct Grant<C = GrantConfig> {
     /// Always true.
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::always_true))]
     pub acquired: bool,
-    /// The attempts charged to the licence's quota: 1 if the lock was free, otherwise the number
-    /// that a polling client would have made. A multi-key lock is charged for each key.
+    /// The attempts charged to the licence's quota: 1 for the request, plus 1 for each retry
+    /// interval that the request waited. A multi-key lock is charged for each key.
     #[cfg_attr(feature = "openapi", schema(value_type = u64, maximum = 64064))]
     pub lock_acquisition_attempts: u32,
     /// The parameters of the request, with defaults filled in.
@@ -176,7 +176,7 @@ pub struct LockInfo<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub holder_count: Option<u64>,
-    /// Set for a shared lock: the `fenceFrom` value of its holders.
+    /// Set for a shared lock: the lowest fencing token that the protected resource should accept.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub fence_from: Option<u64>,

@@ -25,7 +25,7 @@ pub struct ProblemBody<S = String, C = GrantConfig, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::false_or_null))]
     pub released: Option<Option<bool>>,
-    /// Set for an acquire: the attempts charged to the licence, or null if the outcome is unknown.
+    /// Set for an acquire: the attempts charged to the quota, or null if the outcome is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 64064))]
     pub lock_acquisition_attempts: Option<Option<u32>>,
@@ -75,11 +75,11 @@ pub struct ProblemBody<S = String, C = GrantConfig, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub delay: Option<u64>,
-    /// Set for `cursor_gone`: the oldest cursor from which this node can resume.
+    /// Set for `cursor_gone`: the oldest cursor from which this node can resume an event stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub oldest: Option<S>,
-    /// Set together with `oldest`: the newest cursor on this node.
+    /// Set for `cursor_gone`: the cursor of the newest lock event on this node.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub newest: Option<S>,

@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::statistics::LockStatistics;
 
-/// The quota that waiting requests used on one node, and the locks that have tuning advice.
+/// The quota used by waiting acquires on one node, and the locks that have tuning advice.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct RetryCosts {
     /// The period covered, in ms: the node's uptime, at most 2 h.
     pub since_ms: u64,
-    /// The costs, grouped by retry settings. Empty if the query has a `goal` other than `cost`.
+    /// The quota usage, grouped by retry settings. Empty if the query's `goal` is not `cost`.
     pub settings: Vec<RetryCost>,
     /// The locks that have tuning advice.
     #[serde(default)]
@@ -34,16 +34,16 @@ pub struct RetryCost {
     pub waits: u64,
     /// The number of waits that timed out.
     pub refused: u64,
-    /// The attempts charged for these waits.
+    /// The number of acquire attempts that these waits charged to the licence's quota.
     pub attempts: u64,
     /// One of the keys that the requests waited for.
     pub last_key: String,
-    /// The cheapest settings with the same maximum wait.
+    /// The retry settings that would wait equally long and use the least quota.
     pub advised: AdvisedRetries,
 }
 
-/// The retry settings that give the same maximum wait for the fewest attempts. `evermind optimize`
-/// recommends them only after at least 200 waits.
+/// The retry settings that keep the maximum wait unchanged and use the least quota. `evermind
+/// optimize` recommends them only after at least 200 waits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = AdvisedSettings))]
 #[serde(rename_all = "camelCase")]
@@ -54,6 +54,6 @@ pub struct AdvisedRetries {
     pub retry_delay: u64,
     /// The recommended `retryJitter`, in ms.
     pub retry_jitter: u64,
-    /// The attempts that would have been charged with these settings.
+    /// The number of acquire attempts that the quota would have been charged with these settings.
     pub attempts: u64,
 }

@@ -57,7 +57,7 @@ pub struct Session {
     #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
     pub expires_in_ms: u64,
     /// True if the client should send its next keep-alive to another node, because this node is the
-    /// leader and is busy with keep-alives. This keep-alive was still applied.
+    /// leader and is overloaded. This keep-alive was still applied.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub prefer_other_node: bool,

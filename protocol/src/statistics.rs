@@ -53,13 +53,13 @@ pub struct KeyStatistics {
     pub shared: bool,
     /// The hold times of the grants that were never extended.
     pub holds: Times,
-    /// The wait times of acquires; 0 if the lock was free. The time of a failed acquire is treated
-    /// as a lower bound (a censored sample).
+    /// The wait times of acquires; 0 if the lock was free. For a failed acquire, the time until it
+    /// failed counts as a lower bound (a censored sample).
     pub waits: Times,
-    /// The intervals between a grant, its extensions and its release.
+    /// The intervals between a holder's consecutive requests: acquire, extends and release.
     pub extensions: Times,
-    /// The assumed failover time in ms: the longest recent failover, and at least the timing
-    /// profile's estimate. Recommended leases cover twice this time.
+    /// The leader failover time that lease advice assumes, in ms: the longest recent failover, or
+    /// the `lan` or `wan` estimate if that is higher. Recommended leases cover twice this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64, required = true))]
     pub failover: Option<u64>,
@@ -95,12 +95,12 @@ pub struct LockAdvice {
     pub why: String,
     /// The property that the change improves: `latency` or `safety`.
     pub goal: String,
-    /// `high` with at least 2,000 grants, enough to estimate the 99.9th percentile; otherwise
-    /// `low`.
+    /// The confidence in the advice: `high` if it is based on at least 2,000 grants, enough to
+    /// estimate the 99.9th percentile; otherwise `low`.
     pub confidence: String,
 }
 
-/// The latest consecutive acquires of one lock, for replay with other settings.
+/// A trace of the latest acquires of one lock, used to simulate other lease and wait settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Arrivals {
@@ -120,7 +120,7 @@ pub struct Arrival {
     /// The hold time in ms, or the wait time if the lock was never granted.
     pub lasted: u64,
     /// The number of times that the client retried after a refusal, with the same owner or uuid.
-    /// `end` describes the last attempt.
+    /// The field `end` has the outcome of the last attempt.
     #[cfg_attr(feature = "openapi", schema(value_type = u32))]
     pub repeats: u8,
     /// The mean time between a refusal and the next attempt, in ms.

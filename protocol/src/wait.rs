@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-/// The maximum time that an acquire waits in the queue. The HTTP API expresses it as retries,
-/// although clients do not poll: the wait lasts `retry_attempts` × (`retry_delay_ms` + a random
-/// part of `retry_jitter_ms`).
+/// The maximum time that an acquire waits in the queue: `retry_attempts` × (`retry_delay_ms` + a
+/// random 0 to `retry_jitter_ms`). The HTTP API expresses the wait as retries, but the client sends
+/// only one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wait {
     /// The number of retries, 0 to 1000. With 0 the acquire fails immediately if the lock is held.
@@ -27,8 +27,8 @@ impl Default for Wait {
 }
 
 impl Wait {
-    /// Returns a wait of at most this duration. With zero, the acquire fails immediately
-    /// if the lock is held.
+    /// Returns a wait of at most `duration`. With zero, the acquire fails immediately if the lock
+    /// is held. The server rejects waits above 10 min, or above 1 min for a multi-key lock.
     ///
     /// ```
     /// use std::time::Duration;

@@ -19,10 +19,10 @@ use crate::contract::secrets::hash;
 pub(crate) const FROM_CONSOLE: HeaderName = HeaderName::from_static("x-evermind-console");
 
 pub(crate) const LOGIN_LIFETIME: Duration = Duration::from_hours(8);
-/// The maximum number of logins of one team, or of all operators together. A new login evicts the
-/// oldest.
+/// The maximum number of console logins per identity, and for all admin tokens together. At the
+/// limit, a new login evicts the oldest.
 const OWN_BROWSERS_MAX: usize = 64;
-/// The maximum number of logins of all teams together. A team's login never evicts an operator's.
+/// The maximum number of console logins with API keys. Admin token logins do not count.
 const BROWSERS_MAX: usize = 1_024;
 /// The cookie name prefix that makes browsers accept the cookie only from this host over HTTPS, so
 /// that another site of the domain cannot replace it (RFC 6265bis, section 4.1.3.2).
@@ -38,12 +38,12 @@ pub(crate) struct Browsers {
 
 struct LogIn {
     authorization: HeaderValue,
-    /// The team; `None` for an operator.
+    /// The identity (tenant) of the API key; `None` for an admin token.
     team: Option<String>,
     since: Instant,
 }
 
-/// Identifies a login. Attached to the browser's requests as an extension.
+/// The id of a console login, stored as an extension in the browser's requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Browser(KeyHash);
 
@@ -126,7 +126,7 @@ impl Browsers {
         ids.max_by_key(|(_, is_secure)| *is_secure)
     }
 
-    /// Adds the login's `Authorization` header to a request from the console.
+    /// Authenticates a console request: copies the secret of its login cookie to `Authorization`.
     pub(crate) fn authorize(&self, headers: &mut HeaderMap) -> Option<Browser> {
         if !headers.contains_key(&FROM_CONSOLE) || headers.contains_key(AUTHORIZATION) {
             return None;
@@ -150,7 +150,7 @@ impl LogIn {
     }
 }
 
-/// Evicts the oldest matching login if there are already `max` of them.
+/// Evicts the oldest login that matches `is_one`, if at least `max` logins match.
 fn evict_one(known: &mut HashMap<KeyHash, LogIn>, max: usize, is_one: impl Fn(&LogIn) -> bool) {
     let these = || known.iter().filter(|(_, log_in)| is_one(log_in));
     if these().count() >= max

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 
 use crate::contract::problem::Problem;
 
-/// The maximum number of listing pages per identity that are being built or sent. A page holds
-/// about 1 MiB, and the snapshot of an event stream about 4 MiB.
+/// The maximum number of list responses per identity that are being built or sent. A response takes
+/// up to about 1 MiB, and the snapshot of an event stream about 4 MiB.
 const PER_IDENTITY_MAX: usize = 16;
 /// The maximum number of buffered listing pages on this node, across all identities.
 const ALL_MAX: usize = 128;

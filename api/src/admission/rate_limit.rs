@@ -81,10 +81,10 @@ impl<K: Hash + Eq + Clone> Rate<K> {
     }
 }
 
-/// The ratio of the extend and release limit to the acquire limit. Each acquired lock needs three
-/// extends per lease period, and a release.
+/// The rate limit for extends and releases, as a multiple of the rate limit for acquires. Each
+/// acquired lock needs 3 extends per lease period, and a release.
 const KEEP_FACTOR: NonZeroU32 = NonZeroU32::new(10).expect("10 is not 0");
-/// The minimum extend and release limit, so that a few short leases can always be renewed.
+/// The lowest rate limit for extends and releases, so that a few short leases can be renewed.
 const KEEP_PER_SECOND_MIN: NonZeroU32 = NonZeroU32::new(100).expect("100 is not 0");
 
 /// The two rate limits of each licence: one for acquires and reads, and one for extends and
@@ -110,13 +110,12 @@ impl LicenceRate {
             Purpose::Acquire | Purpose::Read => &self.requests,
             Purpose::Keep => &self.keeping,
         };
-        // Only to drop full buckets: the number of licences is bounded.
+        // Called only to drop idle buckets. The number of licences is already bounded.
         rate.is_crowded();
         rate.check(&licence)
     }
 }
 
-/// A rate limiter for each client address.
 pub(crate) struct AddressRate(Rate<IpAddr>);
 
 impl AddressRate {

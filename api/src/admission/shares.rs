@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 use super::Purpose;
 use crate::contract::problem::Problem;
 
-/// The requests being served, by licence.
+/// Counts the concurrent requests of each licence.
 ///
 /// A connection cannot be evicted while it serves an authenticated request. One licence may
 /// therefore occupy at most 90 % of the connections with acquires, which can wait for minutes, and
-/// 95 % in total. The difference lets it release locks while its acquires wait.
+/// 95 % in total. The other 5 % let it release locks while acquires wait.
 pub(crate) struct Shares {
     acquires_max: usize,
     requests_max: usize,
@@ -44,7 +44,7 @@ impl Shares {
         }
     }
 
-    /// Counts one more request, or refuses it with 429.
+    /// Admits a request, or refuses it with 429 if its licence is at the concurrency limit.
     pub(crate) fn take(
         self: &Arc<Self>,
         licence: LicenceId,

@@ -22,9 +22,9 @@ pub const HEALTH_CONNECTIONS_MAX: usize = 64;
 /// stops accepting connections until some have closed.
 pub const CLOSING_CONNECTIONS_MAX: usize = 32;
 
-/// One in 50 slots is reserved for unauthenticated connections. While fewer are in use, a new
-/// connection evicts an idle authenticated connection. Otherwise all new connections would compete
-/// for one slot, and an address that reconnects in a loop would always win it.
+/// 1 in 50 connection slots is reserved for unauthenticated connections. Without this reserve, all
+/// new connections would compete for a single slot on a full node, and a client that reconnects in
+/// a loop would always win it.
 const UNAUTHENTICATED_SHARE: usize = 50;
 
 /// The connection slots of one node.
@@ -53,12 +53,12 @@ struct State {
     /// Unauthenticated connections, ordered by their last activity.
     unauthenticated: Unauthenticated,
     authenticated: Authenticated,
-    /// Connections for health checks, ordered by age.
+    /// Connections beyond the limit, which may only make health checks, ordered by age.
     health: Unauthenticated,
     last_order: u64,
 }
 
-/// Connection phase: unauthenticated. Only entered and left under the lock of [`Slots`].
+/// Connection phase: unauthenticated. Changes to and from this phase hold the [`Slots`] mutex.
 const NO_KEY: u8 = 0;
 /// Connection phase: authenticated, and not serving an authenticated request.
 const IDLE: u8 = 1;
@@ -69,7 +69,7 @@ const EVICTED: u8 = 3;
 
 struct Connection {
     network: IpAddr,
-    /// The key of this connection in the map that currently holds it.
+    /// A sequence number that is this connection's key in the eviction maps. Lower means older.
     order: AtomicU64,
     phase: AtomicU8,
     /// The value of [`Slots::answers`] when this authenticated connection last became idle.
@@ -93,8 +93,8 @@ impl Slots {
         }
     }
 
-    /// Gives a slot to a new connection, and evicts another if all are in use. If none can be
-    /// evicted, the slot is for health checks only.
+    /// Assigns a slot to a new connection, evicting another connection if all slots are in use. If
+    /// none can be evicted, the new connection may only make health checks.
     pub(crate) fn take(self: &Arc<Self>, from: IpAddr) -> Slot {
         let network = network(from);
         let mut state = self.state.lock();
@@ -116,8 +116,8 @@ impl Slots {
             evicted: Notify::new(),
         });
         if is_health {
-            // Also evicted by address, so that one address cannot block the health checks of
-            // another.
+            // Health check connections are evicted by address too, so that one address cannot block
+            // the health checks of another.
             if state.health.count >= HEALTH_CONNECTIONS_MAX
                 && let Some(oldest) = state.health.evict_one(network)
             {
@@ -200,8 +200,8 @@ impl Slot {
         matches!(self.connection.phase(), IDLE | BUSY)
     }
 
-    /// Records the start of a request. Until [`Slot::accept_key`], the connection can still be
-    /// evicted. Returns `false` if it already was; the request must then not be executed.
+    /// Records the start of a request. The connection can be evicted until [`Slot::accept_key`].
+    /// Returns `false` if it is already evicted; the request must then not be executed.
     pub(crate) fn begin_request(&self) -> bool {
         let phase = self.connection.phase();
         if phase == NO_KEY {
@@ -243,7 +243,6 @@ impl Slot {
         }
     }
 
-    /// Marks the connection as unauthenticated again.
     fn drop_key(&self) {
         let mut state = self.slots.state.lock();
         if state.authenticated.remove(&self.connection) {

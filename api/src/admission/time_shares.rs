@@ -1,8 +1,8 @@
 //! Limits the time that a node spends on large reads: event streams, listings and statistics.
 //!
 //! Their responses are built on the threads that also serve lock operations and heartbeats. The
-//! work is split into short steps. Identities take turns, one step each, however many requests they
-//! have open, and all of them pause when the steps exceed their share of the time.
+//! work is split into short steps, scheduled round-robin between identities (tenants). All steps
+//! pause when their total time exceeds the budget.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use evermind_lock::names::IdentityId;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// Large reads, such as listings, run in short steps. All steps together may use 1/4 of one
-/// thread's time. Sending their results takes about another 1/4.
+/// Large reads, such as listings and event streams, may use 1/4 of one thread's time. Sending their
+/// results takes about another 1/4.
 const DIVISOR: u32 = 4;
 /// The time by which large reads may exceed their budget before they pause. Timers have a
 /// resolution of 1 ms, so a pause after every step would waste most of the budget.
 const AHEAD_MAX: Duration = Duration::from_millis(8);
 /// The estimated time to write one step of a large read to a socket. Added to its measured time.
 const WRITE_COST: Duration = Duration::from_micros(20);
-/// Replaces `WRITE_COST` for the first step of a request. It covers accepting the connection and
-/// reading the request head.
+/// The estimated time to accept a connection and read the request head. Charged to the time budget
+/// for large reads, instead of `WRITE_COST`, on the first step of a request.
 const REQUEST_COST: Duration = Duration::from_micros(250);
-/// The most time that one step of a large read is charged to the time budget. A longer step was
-/// interrupted, for example by a process pause.
+/// The maximum time that one step of a large read is charged to the time budget. A step that takes
+/// longer is assumed to have been interrupted, for example by a process pause.
 const STEP_COST_MAX: Duration = Duration::from_millis(50);
 
 /// Divides a node's time budget for large reads fairly between identities.
@@ -75,7 +75,7 @@ impl TimeShares {
         if *paid_at > Instant::now() + AHEAD_MAX {
             sleep_until(*paid_at - AHEAD_MAX).await;
         }
-        // The runtime's clock, which stands still during a step in the simulator.
+        // Use the runtime's clock: in the simulator, it does not advance during a step.
         let began = Instant::now();
         let result = step();
         let cost = began.elapsed().min(STEP_COST_MAX) + fixed_cost;

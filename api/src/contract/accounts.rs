@@ -1,4 +1,4 @@
-//! Converts licences and API keys between their JSON form and the model.
+//! Converts licences and API keys between JSON and the state machine's types.
 
 use evermind_lock::command::{CreateLicence, KeyHash, LicenceId, UpdateLicence};
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
@@ -22,7 +22,7 @@ const PERMISSION_WORDS: [(&str, Permission); 3] = [
     ("force", Permission::Force),
 ];
 
-/// The minimum observation time for a usage forecast. Less would be dominated by noise.
+/// The minimum elapsed time that a usage forecast assumes, so that early noise is not extrapolated.
 const FORECAST_FROM_MS: u64 = 3_600_000;
 
 /// Checks the syntax of the secret in the field `name`.
@@ -66,7 +66,6 @@ pub(crate) fn new_licence(
     })
 }
 
-/// Validates a request to update a licence.
 pub(crate) fn licence_update(
     request: &UpdateLicenceRequest,
     licence: LicenceId,

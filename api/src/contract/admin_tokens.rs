@@ -22,9 +22,9 @@ pub struct AdminTokens(Vec<(Arc<str>, KeyHash)>);
 /// The reason why a list of admin tokens is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InvalidTokens {
-    /// A token is too short or too simple.
+    /// A token is missing, is not 32 to 256 visible ASCII characters, or has fewer than 8 distinct.
     Weak,
-    /// A line is neither a token nor a name and a token.
+    /// A line is not of the form `TOKEN` or `NAME TOKEN`, with a name of up to 64 characters.
     Line,
     /// Two lines have the same name or the same token.
     Duplicate,
@@ -35,11 +35,11 @@ impl fmt::Display for InvalidTokens {
         match self {
             Self::Weak => write!(
                 f,
-                "a token is {CHARS_MIN} to 256 visible ASCII characters, at least {SYMBOLS_MIN} of them different: 128 random bits or more"
+                "a token must be {CHARS_MIN} to 256 visible ASCII characters, at least {SYMBOLS_MIN} of them different: use 128 random bits or more"
             ),
             Self::Line => write!(
                 f,
-                "each line is a token, or a name of up to {NAME_CHARS_MAX} characters, a space and a token"
+                "each line must be `TOKEN` or `NAME TOKEN`, with a name of up to {NAME_CHARS_MAX} characters"
             ),
             Self::Duplicate => f.write_str("names and tokens must be unique"),
         }

@@ -52,7 +52,7 @@ pub(crate) fn count<const N: usize>(
     Ok(count.map(|count| u32::try_from(count).expect("the count is at most PERMITS_MAX")))
 }
 
-/// Rejects options that contradict each other.
+/// Rejects conflicting acquire options, such as `permits` without `limit`.
 pub(crate) fn check(
     (mode, has_several): (Option<&Mode>, bool),
     (limit, permits): (Option<u32>, Option<u32>),

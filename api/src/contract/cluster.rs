@@ -1,4 +1,4 @@
-//! Converts the cluster status, membership changes and the audit log between JSON and the model.
+//! Converts the cluster status, membership changes and audit events to and from their JSON types.
 
 use data_encoding::HEXLOWER;
 use evermind_lock::audit;
@@ -13,16 +13,15 @@ use super::dates;
 use super::decode::in_range;
 use super::problem::Problem;
 
-/// The maximum number of uses of a join token.
 const USES_MAX: u32 = 1000;
-/// The default lifetime of a join token: 1 h.
+/// The default time to live of a join token: 1 h.
 const TTL_MS_DEFAULT: u64 = 3_600_000;
 /// The maximum lifetime of a join token: 10 years, for tokens that are built into machine images.
 const TTL_MS_MAX: u64 = 315_360_000_000;
 /// The largest node id that a request may contain.
 const NODE_MAX: u64 = (1 << 53) - 1;
 
-/// Checks the node id in the optional field `name`.
+/// Fails unless the node id in the field `name` is absent or 1 to 2^53 - 1.
 pub(crate) fn check_node(name: &str, node: Option<NodeId>) -> Result<(), Problem> {
     in_range(name, node.unwrap_or(1), 1..=NODE_MAX).map(drop)
 }

@@ -5,7 +5,7 @@ use jiff::{Timestamp, tz::Offset};
 
 /// Describes the date formats that [`parse`] accepts, for error messages.
 pub(crate) const DATE_FORMS: &str =
-    "a date (2027-01-31, which is its first moment in UTC) or a timestamp (2027-01-31T12:00:00Z)";
+    "a date (2027-01-31, meaning midnight UTC) or a timestamp (2027-01-31T12:00:00Z)";
 
 /// Parses a date or an RFC 3339 timestamp into Unix time, in ms.
 pub(crate) fn parse(text: &str) -> Option<u64> {

@@ -138,8 +138,8 @@ fn must_be(expected: &str) -> Error {
     Error::Invalid(format!("must be {expected}"))
 }
 
-/// The maximum number of stored entries of a body. No body has this many fields, so one of these
-/// entries is unknown or a duplicate, and the request fails.
+/// The maximum number of JSON fields that are read from a body. No request type has this many, so a
+/// body that reaches the limit has an unknown or duplicate field, and is rejected.
 const ENTRIES_MAX: usize = 32;
 
 /// Splits a JSON object into names and unparsed values, and keeps duplicates.
@@ -168,7 +168,7 @@ impl<'de> Visitor<'de> for Entries {
     }
 }
 
-/// Passes entries to a derived `Deserialize`, and prefixes the errors in values with their names.
+/// Feeds name-value pairs to a derived `Deserialize`, and adds the field name to each error.
 struct Object<'a, I> {
     entries: I,
     source: Source,
@@ -198,7 +198,7 @@ impl<'de, I: Iterator<Item = (String, &'de str)>> MapAccess<'de> for Object<'de,
     }
 }
 
-/// An unparsed value: JSON, or else a percent-encoded query parameter.
+/// An unparsed field value: JSON text, or a percent-encoded query parameter.
 struct Value<'a> {
     text: &'a str,
     is_json: bool,

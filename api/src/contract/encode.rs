@@ -6,7 +6,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue, Response};
 use serde::Serialize;
 
-/// The header with the index of the log entry that decided a response.
+/// The header with the index of the Raft log entry that produced a response.
 pub(crate) const LOG_INDEX: HeaderName = HeaderName::from_static("evermind-log-index");
 
 pub(crate) fn json_bytes(body: &impl Serialize) -> Bytes {

@@ -22,7 +22,7 @@ pub(crate) const WAIT_MAX: Duration = Duration::from_mins(1);
 /// The event types that are sent only to clients that list them in `types`.
 pub(crate) const OPTIONAL_TYPES: [EventType; 2] = [EventType::Extended, EventType::SessionEnded];
 
-/// An event that borrows from the model.
+/// The JSON form of a lock event, with borrowed strings.
 pub(crate) type EventReply<'a> = evermind_protocol::LockEvent<&'a str, &'a RawValue>;
 
 pub(crate) fn change(
@@ -105,7 +105,7 @@ pub(crate) fn kind(change: LockChange) -> EventType {
         LockChange::WaitEnded(..) => EventType::WaitEnded,
         LockChange::Extended(_) => EventType::Extended,
         LockChange::SessionEnded { .. } => EventType::SessionEnded,
-        // The event log does not store these, and no query matches this type.
+        // The event log does not store usage events, and no query matches the default type.
         LockChange::Used(_) => EventType::default(),
     }
 }

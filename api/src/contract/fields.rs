@@ -17,7 +17,7 @@ use super::problem::Problem;
 /// The maximum number of characters of client input that an error quotes.
 const ECHO_CHARS_MAX: usize = 40;
 
-/// The field that requests errors with HTTP status 200.
+/// The name of the request field that makes the server return errors with HTTP status 200.
 pub(crate) const SOFT_FAIL: &str = "softFail";
 
 /// Parses a body with `read`. If it sets `softFail`, errors from `read` get HTTP status 200.
@@ -75,7 +75,7 @@ impl<'a, const N: usize> Fields<'a, N> {
         Ok(fields)
     }
 
-    /// Returns the value of `softFail`. An invalid value always fails with HTTP status 400.
+    /// Returns the value of `softFail`. Fails with HTTP status 400 if it is invalid or duplicated.
     pub(crate) fn soft_fail(&self) -> Result<bool, Problem> {
         if self
             .names
@@ -175,7 +175,7 @@ impl<'a, const N: usize> Fields<'a, N> {
         given.map(|raw| number(name, raw, &range)).transpose()
     }
 
-    /// An optional flag, false by default.
+    /// Reads an optional boolean, false by default.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, Problem> {
         match self.given(name).map(RawValue::get) {
             None | Some("false") => Ok(false),

@@ -14,7 +14,7 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const CLIENT: HeaderName = HeaderName::from_static("evermind-client");
 const OPERATION: HeaderName = HeaderName::from_static("evermind-operation");
 
-/// Returns the request's deduplication key and fingerprint, or `None` if it has no idempotency
+/// Returns the request's deduplication key and body hash, or `None` if it has no idempotency
 /// headers. `received_ms` is the cluster time at which the request arrived.
 pub(crate) fn idempotency(
     headers: &HeaderMap,
@@ -54,11 +54,11 @@ fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a st
     if values.next().is_some() {
         return Err(Problem::invalid(format!("duplicate header {name}")));
     }
-    // Not text: refused as an invalid name.
+    // A non-ASCII value becomes an empty string, which the caller rejects.
     Ok(Some(value.to_str().unwrap_or_default()))
 }
 
-/// A digest of a request, with defaults filled in and before any random value is generated. Each
+/// A hash of a request's fields, used to check that a retry matches the original request. Each
 /// string is prefixed with its length, so that different requests never produce the same input.
 pub(crate) struct Fingerprint(Sha256);
 

@@ -1,4 +1,4 @@
-//! Converts locks and waiters to their JSON form. The results borrow from the model.
+//! Converts locks and waiters to their JSON types, without copying strings.
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{Description, KeySet};

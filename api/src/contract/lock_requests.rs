@@ -113,7 +113,7 @@ impl AcquireBody {
             (body.limit, body.permits),
             body.lock_delay_ms,
         )?;
-        // Check the longest possible window, so that validity does not depend on the random jitter.
+        // Check the longest possible wait, so that validity does not depend on the random jitter.
         let window_ms = retry_attempts * (body.retry_delay_ms + body.retry_jitter_ms);
         let (window_ms_max, about) = if has_several {
             (
@@ -141,7 +141,7 @@ impl AcquireBody {
         }
     }
 
-    /// Converts the request's options to the [`Claim`] that the lock table takes.
+    /// Returns the keys, mode, lease and other lock options as the state machine's [`Claim`].
     pub(crate) fn claim(&self) -> Claim {
         Claim {
             keys: LockKeys::new(self.key.clone(), self.keys.clone()),
@@ -281,8 +281,8 @@ fn key_or_keys<const N: usize>(fields: &Fields<'_, N>) -> Result<(Key, Option<Ke
     Ok((keys.first().clone(), Some(keys)))
 }
 
-/// Formats the options of an acquire for its fingerprint. Fingerprints are replicated, so this text
-/// must never change: a retry across a rolling upgrade would be rejected as a different request.
+/// Formats the options of an acquire for the request hash that detects retries. The text must never
+/// change: a retry across a rolling upgrade would be rejected as a different request.
 fn terms_text(claim: &Claim) -> String {
     let mode = match claim.mode {
         LockMode::Exclusive => "Exclusive".to_owned(),

@@ -66,7 +66,6 @@ fn sort<'de, D: Deserializer<'de>>(input: D) -> Result<Sort, D::Error> {
     })
 }
 
-/// The query of `GET /v1/stats/arrivals`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ArrivalsQuery {
@@ -217,7 +216,6 @@ pub(crate) fn arrivals_reply(arrivals: &[Arrival]) -> Arrivals {
     }
 }
 
-/// The query of `GET /v1/optimize`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct OptimizeQuery {

@@ -25,7 +25,7 @@ const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy"
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyRefused;
 
-/// The fields that only some error codes have. [`ProblemBody`] documents them.
+/// The optional fields of an error response, specific to its code. See [`ProblemBody`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Facts {
     /// For a multi-key request, the key that is held.
@@ -85,7 +85,6 @@ impl Problem {
         Self::new(Code::InvalidRequest, detail)
     }
 
-    /// Creates the error for an invalid name in `field`.
     pub(crate) fn invalid_name(field: &str, error: &NameError) -> Self {
         Self::invalid(format!("{field} {error}"))
     }

@@ -111,7 +111,6 @@ impl ForceQuery {
     }
 }
 
-/// The query of `GET /admin/licences`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LicencesQuery {
@@ -121,7 +120,6 @@ pub(crate) struct LicencesQuery {
     pub(crate) limit: usize,
 }
 
-/// The query of `GET /admin/audit`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AuditQuery {

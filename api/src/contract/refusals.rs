@@ -13,7 +13,7 @@ use evermind_raft::api::NodeError;
 use super::dates;
 use super::problem::{Facts, Problem};
 
-/// The longest `Retry-After` of a held lock: it may be released long before its lease expires.
+/// The maximum `Retry-After` for a held lock, which may be released long before its lease expires.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
 
 impl From<NodeError> for Problem {
@@ -38,7 +38,7 @@ impl From<NodeError> for Problem {
 /// Converts a failure of the system's random number generator during key generation.
 impl From<getrandom::Error> for Problem {
     fn from(error: getrandom::Error) -> Self {
-        tracing::error!(%error, "the kernel provides no random bits");
+        tracing::error!(%error, "failed to get random bytes from the kernel");
         Problem::new(
             Code::Internal,
             "this node cannot generate keys; nothing was done",
@@ -91,8 +91,8 @@ impl From<Refusal> for Problem {
                 next_period_ms,
             } => quota(limit, next_period_ms),
             Refusal::KeyRevoked { reason, attempts } => revoked(reason).attempts(attempts),
-            // A limit of this node, like `NodeError::TooManyOperations`: the client sends too much
-            // at once.
+            // This limit is per node and temporary, so report it like
+            // `NodeError::TooManyOperations`.
             Refusal::LimitReached(Limit::OpenOperations) => {
                 Problem::new(Code::RateLimited, limit(Limit::OpenOperations))
             }
@@ -107,7 +107,7 @@ impl From<Refusal> for Problem {
             ),
             Refusal::OperationStale => Problem::new(
                 Code::OperationStale,
-                "a later request has settled this operation, or the client was closed",
+                "a later request marked this operation as finished, or the client id was closed",
             ),
             Refusal::Member(refusal) => member(refusal),
             Refusal::Restoring { left_ms } => Problem::new(
@@ -248,8 +248,7 @@ fn member(refusal: MemberRefusal) -> Problem {
     }
 }
 
-/// Returns the `quota_exceeded` error. The response has no `Retry-After`, which depends on the
-/// node's clock.
+/// Returns the `quota_exceeded` error. The caller adds `Retry-After`, which needs the node's clock.
 fn quota(limit: u64, next_period_ms: Option<u64>) -> Problem {
     let next = next_period_ms.and_then(dates::format);
     let next = next.map_or_else(

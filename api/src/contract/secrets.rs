@@ -46,8 +46,8 @@ impl SecretKind {
         }
     }
 
-    /// Returns the reason why `text` cannot be a key of this kind, or `None` if it can. Text in any
-    /// other format is accepted, because operators may choose their own API keys.
+    /// Returns an error message if `text` has a wrong checksum or is a key of the other kind. Text
+    /// in any other format returns `None`, because operators may choose their own API keys.
     pub fn fault(self, text: &str) -> Option<String> {
         let name = self.name();
         let other = match self {
@@ -106,7 +106,7 @@ impl SecretKind {
 pub struct Secret(String);
 
 impl Secret {
-    /// Generates a key.
+    /// Generates a key with 256 random bits and a checksum.
     ///
     /// # Errors
     /// If the kernel provides no random bits.

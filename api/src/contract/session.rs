@@ -1,4 +1,4 @@
-//! Validates and fingerprints a request to open a session.
+//! Validates a request to open a session, and hashes it for deduplication.
 
 use evermind_lock::command::{Description, KeyId};
 use evermind_lock::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
@@ -22,8 +22,8 @@ pub(crate) fn validate(request: &SessionRequest<&RawValue>) -> Result<Descriptio
     })
 }
 
-/// Computes the fingerprint of a request to open a session. It includes the API key, so that
-/// another key of the identity cannot get the session id by reusing the `Idempotency-Key`.
+/// Hashes a request to open a session, for deduplication. The hash includes the API key's id, so
+/// that another API key cannot get the session id by reusing the `Idempotency-Key`.
 pub(crate) fn fingerprint(KeyId(key): KeyId, ttl_ms: u64, description: &Description) -> [u8; 16] {
     Fingerprint::new("session")
         .number(key)

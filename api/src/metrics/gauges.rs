@@ -31,7 +31,7 @@ impl Gauges {
     }
 
     /// Sets the time of the last scheduled backup, and the interval between backups. Before the
-    /// first backup, `saved` is the time at which waiting for it began.
+    /// first backup, `saved` is the creation time of the backup directory.
     pub fn set_backup(&self, saved: SystemTime, interval: Duration) {
         self.backup_last_s.store(seconds(saved), Ordering::Relaxed);
         self.backup_interval_s

@@ -21,7 +21,7 @@ enum Value {
 #[derive(Debug)]
 struct Sample {
     metric: Metric,
-    /// The values of the labels, in the order of the table.
+    /// The label values, in the order of the metric's label names.
     labels: Vec<String>,
     value: Value,
 }
@@ -115,7 +115,7 @@ fn write(encoder: &mut MetricEncoder<'_>, sample: &Sample) -> fmt::Result {
 
 #[allow(
     clippy::cast_precision_loss,
-    reason = "a bound is far below 2^53 µs, and a decimal fraction either way"
+    reason = "histogram bounds are far below 2^53 µs"
 )]
 fn seconds(us: u64) -> f64 {
     us as f64 / 1_000_000.0

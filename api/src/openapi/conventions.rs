@@ -1,4 +1,4 @@
-//! Completes an operation with everything that follows from the conventions of the API.
+//! Adds the parts that all `OpenAPI` operations share: security, common errors and headers.
 //!
 //! A handler's `#[utoipa::path]` only declares what is specific to it. Its own failures are listed
 //! in the extension `x-errors`, as variant names of [`Code`]. The path determines the credentials
@@ -24,7 +24,7 @@ const API_KEY_ERRORS: &str =
     "Unauthorized LicenceInactive Forbidden RateLimited LimitReached NoLeader Stopping";
 const ADMIN_ERRORS: &str = "NotFound Unauthorized RateLimited NoLeader Stopping";
 
-/// Adds the conventional parts to the operation at `path`, and their definitions to `shared`.
+/// Adds security, common errors and headers to an operation, and their definitions to `shared`.
 pub(super) fn complete(path: &str, operation: &mut Operation, shared: &mut Components) {
     let (scheme, credential_errors) = match path.split('/').nth(1) {
         Some("admin") => {
@@ -80,7 +80,7 @@ pub(super) fn complete(path: &str, operation: &mut Operation, shared: &mut Compo
     }
 }
 
-/// Adds `X-Request-Id`, and replaces each header parameter with a reference.
+/// Adds the `X-Request-Id` parameter, and moves all header parameters to the shared components.
 fn share_header_parameters(operation: &mut Operation, shared: &mut Components) {
     let parameters = operation.parameters.get_or_insert_default();
     parameters.extend(RequestId::into_params(|| None).into_iter().map(RefOr::T));

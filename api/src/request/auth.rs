@@ -24,13 +24,13 @@ use crate::backend::Backend;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{SecretKind, hash, is_secret};
 
-/// An authenticated caller. Counts towards its licence's concurrency limit until it is dropped.
+/// An authenticated request. Counts towards its licence's concurrency limit until it is dropped.
 pub(crate) struct Admitted {
     pub(crate) caller: FoundKey,
     _share: Share,
 }
 
-/// The state of a request's API key before the body is read.
+/// The result of checking a request's API key, before the body is read.
 pub(crate) enum Authentication {
     Admitted(Admitted),
     /// The key cannot be checked now, or its licence is inactive. The error is reported after the

@@ -14,7 +14,7 @@ use super::timeout::poll_or_timeout;
 use crate::contract::problem::Problem;
 use crate::limits::{BODY_BYTES_MAX, DISCARD_BYTES_MAX};
 
-/// Like [`read`], but consumes the whole request.
+/// Returns the whole body of `request`, or fails with 415, 413 or 408.
 pub(crate) async fn take(request: Request<Body>, timeout: Duration) -> Result<Bytes, Problem> {
     let (head, body) = request.into_parts();
     read(&head.headers, body, timeout).await

@@ -25,7 +25,7 @@ pub(crate) fn connection(head: &Parts) -> &ClientConnection {
     connection.expect("the server stores the connection in each request before routing")
 }
 
-/// Requires a valid admin token, and holds the token's name.
+/// An extractor that requires a valid admin token, and holds the token's name.
 pub(crate) struct Operator(pub(crate) Arc<str>);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Operator {
@@ -48,7 +48,7 @@ async fn admit<B: Backend>(
     caller.admitted()
 }
 
-/// Requires a valid API key, and counts the request as a read.
+/// An extractor that requires a valid API key, and applies the rate limit for reads.
 pub(crate) struct Reader(pub(crate) Admitted);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Reader {
@@ -62,7 +62,7 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Reader {
     }
 }
 
-/// Requires a valid API key, and applies the rate limit for extends and releases.
+/// An extractor that requires a valid API key, and applies the rate limit for extends and releases.
 pub(crate) struct Keeper(pub(crate) Admitted);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Keeper {
@@ -106,9 +106,9 @@ fn key_at(head: &Parts, segment: usize) -> Result<Key, Problem> {
 
 /// The caller of a lock administration route or an event stream.
 pub(crate) enum Principal {
-    /// An API key, restricted to its own identity.
+    /// A client with an API key, which can access only the locks of its own identity.
     Key(Box<Admitted>),
-    /// The name of an admin token.
+    /// An operator, identified by the name of the admin token.
     Operator(Arc<str>),
 }
 
@@ -140,7 +140,7 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
     }
 }
 
-/// The identity in a path like `/admin/locks/{identity}`.
+/// The identity (lock namespace) in a path like `/admin/locks/{identity}`.
 pub(crate) struct IdentityPath(pub(crate) IdentityId);
 
 impl<S: Sync> FromRequestParts<S> for IdentityPath {

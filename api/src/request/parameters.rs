@@ -39,7 +39,7 @@ parameters! {
     Prefix = query("prefix", text("Only include locks whose key starts with this prefix."));
     Identity = path("identity", name(
         "The identity that the locks belong to.", IDENTITY_BYTES_MAX, "^[A-Za-z0-9_-]+$"));
-    Ticket = path("ticket", count("The waiter's queue ticket."));
+    Ticket = path("ticket", count("The waiter's ticket (queue sequence number)."));
     SessionId = path("id", text("The session id."));
     LicenceId = path("id", text("The licence id, for example `lic_7`."));
     ApiKeyId = path("key", text("The API key id, for example `key_12`."));

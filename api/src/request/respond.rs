@@ -1,4 +1,4 @@
-//! Waits for the node, and turns its decisions into responses.
+//! Waits for reads and Raft proposals, and converts their results to responses.
 //!
 //! The node has its own timeouts. The timeouts here are a fallback.
 
@@ -32,7 +32,7 @@ pub(crate) async fn read<T>(
     }
 }
 
-/// Runs `query` on the lock table. Fails as [`read`] does.
+/// Runs `query` on the lock table. Fails with 503 if there is no leader or the read times out.
 pub(crate) async fn read_table<B: Backend, T>(
     state: &AppState<B>,
     consistency: Consistency,

@@ -116,7 +116,7 @@ impl<B: Backend> AppState<B> {
         self.backend.now_ms(Clock::Wall)
     }
 
-    /// Returns cluster time, in ms.
+    /// Returns the replicated clock that times leases, in ms.
     pub(crate) fn cluster_ms(&self) -> u64 {
         self.backend.now_ms(Clock::Cluster)
     }

@@ -38,7 +38,7 @@ use crate::request::respond;
 use crate::request::state::AppState;
 use crate::request::timeout::poll_or_timeout;
 
-/// The minimum length to which a value in an audit event's details is truncated.
+/// Values in an audit event's details are never truncated to fewer bytes than this.
 const VALUE_BYTES_MIN: usize = 96;
 
 /// The request id, attached to every routed request as an extension.
@@ -68,7 +68,7 @@ impl<S: Sync> FromRequestParts<S> for Sender {
 /// The credentials that authorised a change.
 #[derive(Debug, Clone)]
 pub(crate) enum Actor {
-    /// The name of an admin token.
+    /// An operator, identified by the name of the admin token.
     AdminToken(Arc<str>),
     Licence(LicenceId),
     ApiKey(KeyId),
@@ -174,7 +174,7 @@ impl Record {
         }
     }
 
-    /// Proposes the change, and responds as [`respond::write`] does.
+    /// Proposes an administrative change to Raft, audits it, and builds the response with `reply`.
     pub(crate) async fn decide<B: Backend>(
         self,
         state: &Arc<AppState<B>>,
@@ -347,7 +347,7 @@ fn text(full: &str) -> AuditText {
     AuditText::new(&short).expect("the text was truncated to the audit text limit")
 }
 
-/// Proposes and audits an operator's change whose response is 204.
+/// Proposes and audits an administrative change, and responds with 204 on success.
 pub(crate) async fn change<B: Backend>(
     state: &Arc<AppState<B>>,
     (operator, sender): (Operator, Sender),

@@ -46,7 +46,7 @@ pub(crate) async fn download<B: Backend>(
     };
     let (backup, permit) = record.around(&state, begin).await?;
     let bytes = backup.map(move |bytes| {
-        // Held until the body is dropped.
+        // Hold the permit until the body is dropped.
         let _ = &permit;
         Ok::<_, Infallible>(bytes)
     });

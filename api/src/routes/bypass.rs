@@ -1,4 +1,4 @@
-//! The entry to the lock routes that bypasses the router.
+//! The fast path for acquire, extend and release, which bypasses the router.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -24,10 +24,10 @@ use crate::request::state::AppState;
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Visitor {
-    /// The name of an admin token.
+    /// The name of the admin token, if the user logged in with one.
     #[serde(skip_serializing_if = "Option::is_none")]
     operator: Option<Arc<str>>,
-    /// The identity of an API key.
+    /// The identity (lock namespace) of the API key, if the user logged in with one.
     #[serde(skip_serializing_if = "Option::is_none")]
     identity: Option<String>,
 }
@@ -104,7 +104,6 @@ pub(crate) async fn log_in<B: Backend>(
     Ok(with_cookie(json(&visitor), &cookie))
 }
 
-/// Logs a browser out.
 pub(crate) async fn log_out<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     headers: HeaderMap,

@@ -1,4 +1,4 @@
-//! Reports to an acquire that its response was delivered. An undelivered grant is released.
+//! Tracks whether an acquire's response reached the socket. If it did not, the lock is released.
 
 use std::fmt;
 use std::pin::Pin;
@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 
 use crate::backend::PendingAcquire;
 
-/// Attached to a response that grants a lock after a wait. The connection takes the grant, and
-/// confirms it once the whole response is written to the socket.
+/// A response extension for a lock that was granted after a wait. The connection's task takes the
+/// grant from it, and confirms delivery once the whole response is written to the socket.
 #[derive(Debug, Clone)]
 pub(crate) struct WaitedGrant(Arc<Mutex<Option<UndeliveredGrant>>>);
 

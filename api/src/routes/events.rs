@@ -44,8 +44,8 @@ use crate::request::state::AppState;
 /// The interval between `progress` events on an idle stream. Proxies often close connections that
 /// are idle for a minute.
 const PROGRESS_EVERY: Duration = Duration::from_secs(15);
-/// The interval at which a stream checks that the node is ready, and whether the client needs a
-/// newer cursor.
+/// The interval at which an event stream checks that the node is ready, and that the client's
+/// cursor is not about to drop out of the event buffer.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A stream is closed when its node has had no leader for this long, which is longer than an
 /// election takes.
@@ -268,7 +268,7 @@ impl<B: Backend> Feed<B> {
             let is_last = tokio::select! {
                 biased;
                 () = state.streams_end.wait() => true,
-                // Stored events are searched even with `wait=0`, but not for long.
+                // Even with `wait=0`, scan the buffered events for up to `CHECK_EVERY`.
                 () = self.subscription.changed() => Instant::now() >= until + CHECK_EVERY,
                 () = sleep_until(until.min(self.check_at)) => {
                     self.check_at = Instant::now() + CHECK_EVERY;
@@ -310,7 +310,7 @@ impl<B: Backend> Feed<B> {
         now - self.led >= LEADERLESS_MAX
     }
 
-    /// Returns the next part of the stream; `None` at its end.
+    /// Returns the next chunk of the event stream, or `None` once the stream is closed.
     async fn next(&mut self) -> Option<Bytes> {
         if self.has_ended {
             return None;
@@ -349,7 +349,7 @@ impl<B: Backend> Feed<B> {
         }
     }
 
-    /// Encodes the next events, which may be none.
+    /// Encodes the pending events, and a `progress` event if one is due. The result may be empty.
     fn next_part(&mut self, is_progress_due: bool) -> Vec<u8> {
         let mut text = Vec::new();
         let Ok(batch) = self.read() else {

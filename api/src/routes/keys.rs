@@ -135,7 +135,7 @@ pub(crate) async fn delete<B: Backend>(
         .map_err(|problem| problem.soften(wanted.soft_fail))
 }
 
-/// Reads the body, and applies the per-address rate limit, because these routes take no API key.
+/// Applies the per-address rate limit, because these routes take no API key, and reads the body.
 async fn open<B: Backend>(
     state: &AppState<B>,
     connection: &ClientConnection,

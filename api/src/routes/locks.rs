@@ -42,18 +42,17 @@ use crate::request::state::AppState;
 
 const ADVICE: HeaderName = HeaderName::from_static("evermind-advice");
 
-/// An acquire that times out more than this before its own wait limit is assumed to be a hedged
-/// copy of an earlier request, and is not counted again. Clients hedge after 1 s.
+/// An acquire that times out at least this much earlier than its maximum wait is taken to be a
+/// hedged duplicate, and is left out of the retry statistics. Clients hedge after 1 s.
 const HEDGE_MIN: Duration = Duration::from_millis(500);
 
 /// Acquire a lock, or wait for it
 ///
-/// If the lock is held, the request waits in the lock's queue. The maximum wait (the waiting
-/// window) is `retryAttempts` times `retryDelay` plus a random 0 to `retryJitter` per attempt, and
-/// at most 10 minutes. The server does not poll: a release grants the lock to the next waiter in
-/// the same step. Repeating the request with the holder's uuid returns the existing grant. A client
-/// that loses its connection keeps its queue position if it repeats the request with the same uuid
-/// within 3 s.
+/// If the lock is held, the request waits in the lock's queue. The maximum wait is `retryAttempts`
+/// x (`retryDelay` + a random 0 to `retryJitter`) ms, and at most 10 minutes. The server does not
+/// poll: a release grants the lock to the next waiter in the same step. Repeating the request with
+/// the holder's uuid returns the existing grant. A client that loses its connection keeps its queue
+/// position if it repeats the request with the same uuid within 3 s.
 ///
 /// The client may rely on the lock for `waited` + `expiresIn` ms, counted from just before it sent
 /// the request, minus 1% for clock drift.
@@ -79,7 +78,7 @@ pub(crate) async fn acquire<B: Backend>(
         let idempotency = idempotency(&headers, || wanted.fingerprint(), received_ms)?;
         Ok((wanted, idempotency))
     })?;
-    // The wait may take minutes.
+    // Free the request's memory, because the wait may take minutes.
     drop((headers, bytes));
     let soft_fail = wanted.soft_fail;
     let mut config = Config {
@@ -197,7 +196,7 @@ async fn wait_for_grant<B: Backend>(
     Ok(decided(log_index, response))
 }
 
-/// Waits for the decision of an acquire, unless the server stops first.
+/// Waits until an acquire is granted or refused. Fails with 503 if the server shuts down first.
 async fn decision<B: Backend>(
     state: &AppState<B>,
     pending: &mut B::Pending,
@@ -222,8 +221,8 @@ fn resource(identity: &IdentityId, key: &Key) -> Resource {
     }
 }
 
-/// Adds a recommended lease, if it differs significantly from the lease that clients request for
-/// this lock.
+/// Adds the `Evermind-Advice` header with a recommended lease, if that lease differs significantly
+/// from the lease that clients request for this lock.
 fn advise<B: Backend>(state: &AppState<B>, resource: &Resource, headers: &mut HeaderMap) {
     let now_ms = state.cluster_ms();
     if let Some(lease_ms) = state.events.statistics.better_lease_ms(resource, now_ms)

@@ -231,7 +231,8 @@ pub(crate) async fn raise_level<B: Backend>(
         let lowest = table.members().map(|member| member.info.level).min();
         lowest.filter(|lowest| *lowest > table.level())
     });
-    // Without a higher version that all members support, the refusal names an outdated member.
+    // If no higher version is common to all members, propose `LEVEL_MAX`, so that the refusal names
+    // an outdated member.
     let level = supported.unwrap_or(LEVEL_MAX);
     audit::change(&state, (operator, sender), Action::RaiseLevel(level)).await
 }

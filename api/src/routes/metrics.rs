@@ -58,8 +58,8 @@ pub(crate) async fn show<B: Backend>(
     Ok(response)
 }
 
-/// Returns `true` if a local process addressed the request to loopback. The source address does not
-/// prove that: a web page can reach loopback by DNS rebinding, and so can the clients of a proxy.
+/// Returns `true` if `Host` is a loopback name and there are no proxy or `Origin` headers. The
+/// source address is not enough: DNS rebinding and proxies also produce loopback connections.
 fn is_local(headers: &HeaderMap) -> bool {
     let authority = headers.get(HOST).map(HeaderValue::as_bytes);
     let Ok(authority) = Authority::try_from(authority.unwrap_or_default()) else {

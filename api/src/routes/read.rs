@@ -28,7 +28,7 @@ use crate::request::parameters as param;
 use crate::request::respond;
 use crate::request::state::AppState;
 
-/// A lock with at most this many holders is as cheap to encode as any other response.
+/// Reading a lock with at most this many holders is cheap, so it skips the large-read throttle.
 const FEW_HOLDERS: usize = 8;
 
 /// Read one lock
@@ -120,7 +120,7 @@ pub(crate) async fn locks<B: Backend>(
     let size = PageSize::listing(limit);
     let read = (state.backend).list(consistency, &caller.identity, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
-    // Checked after the listing, so that a deleted key never sees later state.
+    // Check the API key again after the listing, so that it never sees state after its deletion.
     check_key(&state, caller.id)?;
     let cursor = page.next_after.as_ref().map(cursor);
     let encode = || json_bytes(&locks_page(&page, cursor));

@@ -55,7 +55,7 @@ pub(crate) async fn keys<B: Backend>(
 ///
 /// `settings` covers the waits that this node has served, and suggests retry settings that wait
 /// equally long but are charged fewer attempts. `evermind optimize` sums these over all nodes.
-/// `locks` covers the whole cluster, and lists the locks whose lease, waiting window or key should
+/// `locks` covers the whole cluster, and lists the locks whose lease, maximum wait or key should
 /// change.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/optimize", operation_id = "getRetryCosts", tag = "reads",

@@ -1,4 +1,4 @@
-//! The waiting window of an acquire.
+//! Computes the maximum time that an acquire waits for its lock.
 
 use evermind_lock::mutant;
 use fastrand::Rng;

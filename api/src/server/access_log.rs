@@ -73,7 +73,7 @@ impl<'a> AccessLog<'a> {
         routes.find(is_match).unwrap_or("unknown")
     }
 
-    /// Writes the line, and returns the id of the request.
+    /// Writes the access log line for a response, and returns the request id.
     pub(crate) fn answered<B>(mut self, response: &Response<B>) -> HeaderValue {
         self.status = Some(response.status());
         let extensions = response.extensions();

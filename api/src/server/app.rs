@@ -33,7 +33,7 @@ const REGION: HeaderName = HeaderName::from_static("evermind-region");
 /// The HTTP API of one node. Cheap to clone.
 #[derive(Clone)]
 pub struct App {
-    /// The lock operations, called without the router.
+    /// The handlers for acquire, extend and release, which bypass the router for speed.
     locks: Arc<dyn LockRoutes>,
     router: Router,
     limits: Arc<Limits>,
@@ -45,7 +45,7 @@ pub struct App {
 }
 
 impl App {
-    /// Creates the API over `backend`.
+    /// Creates the HTTP API that serves requests from the node `backend`.
     pub fn new<B: Backend>(backend: B, limits: Limits, mut access: Access) -> Self {
         let cors = Cors::new(take(&mut access.origins)).map(Arc::new);
         let state = Arc::new(AppState::new(backend, limits.clone(), access));
@@ -168,12 +168,11 @@ impl App {
 
     fn name_region(&self, headers: &mut HeaderMap) {
         if let Some(region) = &self.region {
-            // Cloning does not copy the bytes.
             headers.insert(REGION, region.clone());
         }
     }
 
-    /// Calls the handler of a request. The problem that a handler returns becomes a response here.
+    /// Calls the handler of a request, and converts a returned [`Problem`] to an error response.
     async fn route(
         &self,
         operation: LockOperation,
@@ -189,8 +188,8 @@ impl App {
             }
             extensions.insert(connection);
             extensions.insert(RequestId(id.clone()));
-            // The router is a service that is always ready. Its large future is boxed, or lock
-            // requests would copy it.
+            // The router is always ready, so `poll_ready` is skipped. Its large future is boxed to
+            // keep this function's future small for lock requests.
             let routing = Box::pin(self.router.clone().call(request));
             match routing.await {
                 Ok(response) => response,

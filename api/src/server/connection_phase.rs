@@ -22,7 +22,7 @@ struct State {
     now: Instant,
     phase: Phase,
     since: Instant,
-    /// The client has sent a part of the next request's head.
+    /// True if the client has sent part of the next request's headers.
     head_began: bool,
     /// The client half-closed the connection during this request.
     half_closed: bool,
@@ -30,8 +30,8 @@ struct State {
     give_up_at: Option<Instant>,
     /// Set while the socket's send buffer is full.
     blocked: Option<Blocked>,
-    /// The lock grant in the response being written, if the client queued for the lock. The lock is
-    /// released if the response cannot be written.
+    /// The lock that the current response grants after a wait. The lock is released if the response
+    /// cannot be written.
     grant: Option<UndeliveredGrant>,
 }
 
@@ -81,7 +81,6 @@ impl ConnectionPhase {
         }
     }
 
-    /// Reads the clock at the start of a poll.
     pub(crate) fn begin_poll(&self) {
         self.state.lock().now = Instant::now();
     }
@@ -166,7 +165,6 @@ impl ConnectionPhase {
         self.state.lock().grant.is_some()
     }
 
-    /// Records that `bytes` of the response were written.
     pub(crate) fn sent(&self, bytes: usize) {
         if let Some(blocked) = &mut self.state.lock().blocked {
             blocked.bytes += bytes;
@@ -227,7 +225,7 @@ impl State {
             Phase::Head => limits.head_timeout,
             Phase::Serving | Phase::ServingRead => return self.give_up_at,
             Phase::Stream => return None,
-            // A slow reader has a deadline of its own.
+            // `Blocked::deadline` applies instead.
             Phase::Response if self.blocked.is_some() => return None,
             Phase::Response => limits.write_timeout,
             Phase::Idle if has_key => limits.idle_timeout,
@@ -238,8 +236,8 @@ impl State {
 }
 
 impl Blocked {
-    /// Returns the time at which a slow reader is disconnected. After [`Limits::write_timeout`] it
-    /// depends on the average read rate, so reading an occasional byte does not postpone it.
+    /// Returns the time at which a slow reader is disconnected: [`Limits::write_timeout`] after the
+    /// write blocked, plus 1 s for each 16 KiB that the client has read since.
     fn deadline(&self, limits: &Limits) -> Instant {
         let bytes = u32::try_from(self.bytes).unwrap_or(u32::MAX);
         let earned = Duration::from_secs(1) * bytes / READ_BYTES_PER_SECOND_MIN;

@@ -35,7 +35,7 @@ const MAX_AGE: HeaderValue = HeaderValue::from_static("7200");
 #[serde(try_from = "String")]
 pub struct Origin(HeaderValue);
 
-/// The error for a string that is not a valid [`Origin`].
+/// The error for a string that is not a valid CORS [`Origin`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BadOrigin(String);
 

@@ -54,6 +54,7 @@ pub trait Listen: Send {
     type Opening: Future<Output = io::Result<Self::Socket>> + Send + 'static;
 
     /// Waits for the next connection, and returns it with the address of the client. Cancel-safe.
+    /// Fails if the operating system cannot accept it, for example without free file descriptors.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Opening, SocketAddr)>> + Send;
 }
 

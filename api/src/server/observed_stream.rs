@@ -13,9 +13,9 @@ use super::connection_phase::ConnectionPhase;
 use super::listen::Socket;
 use crate::limits::AHEAD_BYTES_MAX;
 
-/// Hyper stops reading while it has buffered bytes of a pipelined request, so it would miss a
-/// disconnect. While a request is being served, this wrapper reads ahead to detect EOF, and buffers
-/// a bounded amount of data for hyper.
+/// A socket wrapper that detects disconnects. Hyper stops reading while it has buffered bytes of a
+/// pipelined request, so it would miss EOF. While a request is being served, this wrapper reads
+/// ahead, and buffers a bounded amount of data for hyper.
 pub(crate) struct ObservedStream<S> {
     stream: S,
     phase: Arc<ConnectionPhase>,

@@ -36,10 +36,9 @@ use crate::limits::{HEAD_BYTES_MAX, HEADERS_MAX, Limits, READ_BUFFER_BYTES_MAX};
 use crate::request::connection::ClientConnection;
 use crate::routes::delivery::WaitedGrant;
 
-/// The pause after the first failure to accept, doubled after each further one up to
-/// [`ACCEPT_PAUSE_MAX`]. Without it, a process that has no file descriptors left would spin.
+/// The initial backoff after `accept` fails, doubled on each failure up to [`ACCEPT_PAUSE_MAX`].
+/// Without it, a process that has no file descriptors left would spin.
 const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(5);
-/// The longest pause between two failed attempts to accept a connection.
 const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The time allowed for accepting the listen backlog at the start of a shutdown.
@@ -62,7 +61,7 @@ enum Stage {
     Leaving,
     /// Close after the current request, or immediately if there is none.
     Draining,
-    /// Close at once.
+    /// Close immediately, even during a request.
     Closing,
 }
 
@@ -112,7 +111,6 @@ pub async fn serve(mut listener: impl Listen, app: App, shutdown: impl Future<Ou
     }
 }
 
-/// Accepts connections, and never returns.
 async fn accept(
     listener: &mut impl Listen,
     app: &App,
@@ -173,7 +171,7 @@ async fn connection<S: Socket>(
                 return Ok::<_, Infallible>(response);
             }
             if !slot.begin_request() {
-                // The connection is closed in this turn of the loop below.
+                // The connection was evicted, and the loop below closes it.
                 return std::future::pending().await;
             }
             let connection = ClientConnection {
@@ -262,7 +260,7 @@ fn timed_out(
         match deadline {
             Some(deadline) if deadline <= now => return Poll::Ready(()),
             Some(deadline) => timer.as_mut().reset(deadline),
-            // A request is being served. The next phase brings its own deadline.
+            // No timeout applies while a request is being served. Check again later.
             None => timer.as_mut().reset(now + limits.idle_timeout),
         }
     }

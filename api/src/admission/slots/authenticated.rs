@@ -11,9 +11,9 @@ use super::{Connection, EVICTED, IDLE};
 /// The number of eviction candidates that one scan of all connections collects.
 const CANDIDATES_MAX: usize = 64;
 
-/// The pause after a scan that found no idle connection. It bounds both the cost of scanning while
-/// all connections are busy, and the time for which new connections are refused although one has
-/// become idle.
+/// The minimum delay before the next scan for an evictable connection, after a scan found none. A
+/// shorter delay costs more CPU while all connections are busy; a longer delay refuses new
+/// connections although one has become idle.
 pub(super) const SEARCH_PAUSE: Duration = Duration::from_millis(10);
 
 /// Busy and idle authenticated connections. The longest-idle connection is evicted first; a busy
@@ -54,12 +54,12 @@ impl Authenticated {
 
     fn next_candidate(&mut self) -> Option<Arc<Connection>> {
         while let Some((idle_since, connection)) = self.candidates.pop_front() {
-            // It served another request, or was closed, after the search.
+            // Skip a candidate that has served a request or was closed since the scan.
             if connection.idle_since() != idle_since || !self.all.contains_key(&connection.order())
             {
                 continue;
             }
-            // Fails if a request has just arrived on it.
+            // Fails if a request has just arrived on the connection.
             if connection.change_phase(IDLE, EVICTED) {
                 self.remove(&connection);
                 return Some(connection);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::Connection;
 
-/// Connections ordered by [`Connection::order`], for each network.
+/// Unauthenticated connections, grouped by IPv4 address or IPv6 /64, and ordered by last activity.
 #[derive(Default)]
 pub(super) struct Unauthenticated {
     pub(super) by_network: HashMap<IpAddr, BTreeMap<u64, Arc<Connection>>>,
@@ -33,8 +33,8 @@ impl Unauthenticated {
         self.take(connection.network, connection.order()).is_some()
     }
 
-    /// Removes the connection to evict, from the network with the most connections. On a tie, the
-    /// network of `newcomer` is chosen.
+    /// Removes the longest-idle connection of the network with the most connections. On a tie, the
+    /// network of the new connection, `newcomer`, is chosen.
     pub(super) fn evict_one(&mut self, newcomer: IpAddr) -> Option<Arc<Connection>> {
         let &(most, _, largest) = self.sizes.last()?;
         let own = self.by_network.get(&newcomer).map_or(0, BTreeMap::len);

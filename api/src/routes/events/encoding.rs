@@ -9,7 +9,7 @@ use crate::admission::pages::Page;
 use crate::contract::encode::json_bytes;
 use crate::contract::events::{self, EventReply};
 
-/// The number of a snapshot's `held` events that are encoded without yielding.
+/// The number of lock holders in a stream's initial snapshot that are encoded without yielding.
 const HOLDERS_PER_STEP: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
