@@ -83,8 +83,8 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::RaiseLevel(level) => state.cluster.raise_level(level)?,
         Action::Bootstrap {
             global_prefix,
-            founders,
-        } => state.cluster.bootstrap(global_prefix, founders),
+            initial_members,
+        } => state.cluster.bootstrap(global_prefix, initial_members),
         Action::Abandon(attachment) => abandon::run(t, &attachment),
         Action::Reattach(attachment) => reattach::run(t, &attachment),
         Action::DetachNode { node, incarnation } => detach_node::run(t, node, incarnation),

@@ -299,7 +299,7 @@ pub(super) fn action(what: &What) -> Action {
         What::Expire | What::Again | What::Resume(..) => Action::Expire,
         What::Bootstrap(length) => Action::Bootstrap {
             global_prefix: "p".repeat(length.into()),
-            founders: [1, 2, 3].into(),
+            initial_members: [1, 2, 3].into(),
         },
         What::RecordMember(node, disk) => Action::RecordMember(MemberReport {
             node: u64::from(node),

@@ -142,8 +142,8 @@ impl Serialize for Action {
             }
             Self::Bootstrap {
                 global_prefix,
-                founders,
-            } => (Tag::Bootstrap, global_prefix, founders).serialize(s),
+                initial_members,
+            } => (Tag::Bootstrap, global_prefix, initial_members).serialize(s),
             Self::AddApiKey { hash, identity } => (Tag::AddApiKey, hash, identity).serialize(s),
             Self::DeleteApiKey { licence, hash } => (Tag::DeleteApiKey, licence, hash).serialize(s),
             Self::DeleteApiKeyById { licence, key } => {
@@ -285,7 +285,7 @@ impl<'de> Visitor<'de> for ActionVisitor {
             },
             Tag::Bootstrap => Action::Bootstrap {
                 global_prefix: next(f)?,
-                founders: next(f)?,
+                initial_members: next(f)?,
             },
             Tag::AddApiKey => Action::AddApiKey {
                 hash: next(f)?,

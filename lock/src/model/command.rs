@@ -93,7 +93,7 @@ pub enum Action {
         /// The prefix of displayed resource names: `<GlobalPrefix>:<IdentityId>:<Key>`.
         global_prefix: String,
         /// The initial members, up to [`crate::limits::MEMBERS_MAX`].
-        founders: BTreeSet<NodeId>,
+        initial_members: BTreeSet<NodeId>,
     },
     /// Records a member's addresses and version. The first report also sets its data directory id.
     RecordMember(MemberReport),

@@ -82,12 +82,12 @@ impl Cluster {
     }
 
     /// Stores the settings and initial members. Later bootstraps are ignored.
-    pub(crate) fn bootstrap(&mut self, global_prefix: String, founders: BTreeSet<NodeId>) {
+    pub(crate) fn bootstrap(&mut self, global_prefix: String, initial_members: BTreeSet<NodeId>) {
         if self.settings.global_prefix.is_some() {
             return;
         }
         self.settings.global_prefix = Some(global_prefix);
-        for node in founders.into_iter().take(MEMBERS_MAX) {
+        for node in initial_members.into_iter().take(MEMBERS_MAX) {
             if !self.members.contains_key(&node) {
                 let founder = Member {
                     node,

@@ -135,7 +135,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
         "expire" => Action::Expire,
         "bootstrap" => Action::Bootstrap {
             global_prefix: line.word(1)?.to_owned(),
-            founders: (2..line.words.len())
+            initial_members: (2..line.words.len())
                 .map(|at| line.number(at))
                 .collect::<Result<_, _>>()?,
         },

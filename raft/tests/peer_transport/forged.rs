@@ -65,7 +65,7 @@ fn forged() -> Vec<(&'static str, Command)> {
             "a bootstrap",
             doing(Action::Bootstrap {
                 global_prefix: "theirs".into(),
-                founders: [3].into(),
+                initial_members: [3].into(),
             }),
         ),
         (

@@ -273,11 +273,11 @@ impl Model {
             (
                 Action::Bootstrap {
                     global_prefix,
-                    founders,
+                    initial_members,
                 },
                 _,
             ) => {
-                self.found(global_prefix, &founders);
+                self.found(global_prefix, &initial_members);
                 Outcome::Done
             }
             (Action::RecordMember(report), _) => self.record_member(report),

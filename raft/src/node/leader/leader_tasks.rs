@@ -218,7 +218,7 @@ impl LeaderTasks {
     async fn record(&self, term: u64) {
         let mut reports = self.state.peers.reports();
         reports.push(self.bootstrap.report.clone());
-        let founders = {
+        let initial_members = {
             let metrics = self.raft.metrics();
             let membership = Arc::clone(&metrics.borrow_watched().membership_config);
             membership.membership().voter_ids().collect()
@@ -229,7 +229,7 @@ impl LeaderTasks {
                 self.is_new.store(true, Ordering::Relaxed);
                 actions.push(Action::Bootstrap {
                     global_prefix: self.bootstrap.global_prefix.clone(),
-                    founders,
+                    initial_members,
                 });
             }
             if let Some((hash, identity)) = &self.bootstrap.api_key

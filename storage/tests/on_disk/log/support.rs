@@ -65,7 +65,7 @@ pub(crate) fn entry(term: u64, index: u64, bytes: usize) -> Entry {
                 operation: None,
                 action: Action::Bootstrap {
                     global_prefix: "x".repeat(bytes),
-                    founders: BTreeSet::new(),
+                    initial_members: BTreeSet::new(),
                 },
             }),
         })

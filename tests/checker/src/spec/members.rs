@@ -16,10 +16,10 @@ impl Model {
         !is_free && !self.members.contains_key(&node)
     }
 
-    pub(super) fn found(&mut self, prefix: String, founders: &BTreeSet<NodeId>) {
+    pub(super) fn found(&mut self, prefix: String, initial_members: &BTreeSet<NodeId>) {
         if self.global_prefix.is_none() {
             self.global_prefix = Some(prefix);
-            for node in founders.iter().take(MEMBERS_MAX) {
+            for node in initial_members.iter().take(MEMBERS_MAX) {
                 let unmet = Member {
                     node: *node,
                     ..Member::default()

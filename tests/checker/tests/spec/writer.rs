@@ -314,7 +314,7 @@ impl Writer {
             }),
             What::Found => Action::Bootstrap {
                 global_prefix: "Evermind".to_owned(),
-                founders: [1, 2, 3].into(),
+                initial_members: [1, 2, 3].into(),
             },
             What::Join(disk, token) => Action::AddMember(AddMember {
                 disk: disk.into(),
