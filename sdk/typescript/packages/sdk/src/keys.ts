@@ -24,8 +24,11 @@ export interface ApiKeyTerms {
   readonly expires?: string | undefined;
   /** Restricts the API key to locks whose keys start with this prefix. */
   readonly prefix?: string | undefined;
-  /** The permissions: `acquire` (includes extend and release), `read`, or both. Default: both. */
-  readonly permissions?: readonly ('acquire' | 'read')[] | undefined;
+  /**
+   * The permissions: `acquire` (includes extend and release), `read`, and `force` (act on the locks of
+   * other clients). Default: `acquire` and `read`.
+   */
+  readonly permissions?: readonly ('acquire' | 'read' | 'force')[] | undefined;
 }
 
 /**
