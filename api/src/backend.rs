@@ -61,8 +61,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Reads one of the node's clocks, in ms.
     fn now_ms(&self, clock: Clock) -> u64;
 
-    /// Returns the node's readiness and load flags. Much cheaper than [`Backend::status`].
-    fn readiness(&self) -> Readiness;
+    /// Returns `true` if the node is in this condition.
+    fn is(&self, condition: Condition) -> bool;
 
     /// Creates a token that lets `uses` nodes join the cluster within `ttl`. Fails if the cluster
     /// version is too low for `replaces`, or if a single-use token cannot reserve a node id.
@@ -115,13 +115,13 @@ pub struct Events {
     pub statistics: Arc<SharedStatistics>,
 }
 
-/// A node's ability to serve requests.
-#[derive(Debug, Clone, Copy)]
-pub struct Readiness {
-    /// True if the node has a leader, has caught up since it started, and its disk is not stalled.
-    pub is_ready: bool,
-    /// True if the node is a busy leader that asks clients to send keep-alives to another node.
-    pub sheds_keep_alives: bool,
+/// The conditions that [`Backend::is`] can test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Condition {
+    /// The node has a leader, has caught up since it started, and its disk is not stalled.
+    Ready,
+    /// The node is a busy leader that asks clients to send keep-alives to another node.
+    SheddingKeepAlives,
 }
 
 /// The status of a node at one point in time.
@@ -201,10 +201,10 @@ impl Backend for Node {
         }
     }
 
-    fn readiness(&self) -> Readiness {
-        Readiness {
-            is_ready: self.is_ready(),
-            sheds_keep_alives: self.sheds_keep_alives(),
+    fn is(&self, condition: Condition) -> bool {
+        match condition {
+            Condition::Ready => self.is_ready(),
+            Condition::SheddingKeepAlives => self.sheds_keep_alives(),
         }
     }
 

@@ -27,7 +27,7 @@ mod server;
 pub use access::{Access, MetricsAccess};
 pub use admission::slots::{CLOSING_CONNECTIONS_MAX, HEALTH_CONNECTIONS_MAX};
 pub use audit_file::AuditFile;
-pub use backend::{Backend, Clock, Events, NewJoinToken, NodeStatus, PendingAcquire, Readiness};
+pub use backend::{Backend, Clock, Condition, Events, NewJoinToken, NodeStatus, PendingAcquire};
 pub use contract::admin_tokens::{AdminTokens, InvalidTokens};
 pub use contract::secrets::{Secret, SecretKind, hash};
 pub use limits::Limits;

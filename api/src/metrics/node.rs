@@ -10,7 +10,7 @@ use super::table::{
     IS_LEADER, LAST_CONTACT, LEADER_CHANGES, LEASES, LEASES_ENDED, LIMIT_USAGE, REPLICATION_LAG,
     TERM, VOTERS, WAITERS,
 };
-use crate::backend::Backend;
+use crate::backend::{Backend, Condition};
 use crate::request::state::AppState;
 
 pub(crate) fn page<B: Backend>(state: &AppState<B>) -> Page {
@@ -19,7 +19,7 @@ pub(crate) fn page<B: Backend>(state: &AppState<B>) -> Page {
     write_cluster(
         &mut page,
         &status.cluster,
-        state.backend.readiness().is_ready,
+        state.backend.is(Condition::Ready),
     );
     write_node(&mut page, status.metrics);
     state.http_metrics.write(&mut page);

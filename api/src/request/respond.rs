@@ -14,7 +14,7 @@ use http::{HeaderValue, Response, StatusCode};
 
 use super::state::AppState;
 use super::timeout::poll_or_timeout;
-use crate::backend::Backend;
+use crate::backend::{Backend, Condition};
 use crate::contract::encode::LOG_INDEX;
 use crate::contract::problem::Problem;
 
@@ -44,7 +44,7 @@ pub(crate) async fn read_table<B: Backend, T>(
 
 /// Fails with 503 unless this node is ready.
 pub(crate) fn check_ready<B: Backend>(state: &AppState<B>) -> Result<(), Problem> {
-    if state.backend.readiness().is_ready {
+    if state.backend.is(Condition::Ready) {
         return Ok(());
     }
     let status = state.backend.status();

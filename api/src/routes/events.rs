@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep_until};
 use self::encoding::{Format, Snapshot};
 use super::read::check_terms;
 use crate::admission::browsers::Browser;
-use crate::backend::Backend;
+use crate::backend::{Backend, Condition};
 use crate::contract::decode;
 use crate::contract::encode::json;
 use crate::contract::events::{self, EventCursor, EventReply, EventsQuery, OPTIONAL_TYPES, kind};
@@ -304,7 +304,7 @@ impl<B: Backend> Feed<B> {
     /// another node.
     fn is_leaderless(&mut self) -> bool {
         let now = Instant::now();
-        if self.state.backend.readiness().is_ready {
+        if self.state.backend.is(Condition::Ready) {
             self.led = now;
         }
         now - self.led >= LEADERLESS_MAX

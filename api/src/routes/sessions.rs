@@ -9,7 +9,7 @@ use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_protocol::{Session, SessionIdRequest, SessionRequest};
 use http::{HeaderMap, Request, Response};
 
-use crate::backend::Backend;
+use crate::backend::{Backend, Condition};
 use crate::contract::encode::json;
 use crate::contract::idempotency::idempotency;
 use crate::contract::ids::{parse_session, session_text};
@@ -162,7 +162,7 @@ async fn decide<B: Backend>(
         json(&Session {
             id: session_text(id),
             expires_in_ms,
-            prefer_other_node: is_keep_alive && state.backend.readiness().sheds_keep_alives,
+            prefer_other_node: is_keep_alive && state.backend.is(Condition::SheddingKeepAlives),
         })
     };
     let reply = |outcome| match outcome {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
-use evermind_api::{Backend, Clock, Events, NewJoinToken, NodeStatus, PendingAcquire, Readiness};
+use evermind_api::{Backend, Clock, Condition, Events, NewJoinToken, NodeStatus, PendingAcquire};
 use evermind_lock::command::{
     Acquire, Action, Command, KeyId, LicenceId, NodeId, OpId, Operation, SessionStep, Stamp,
 };
@@ -312,11 +312,8 @@ impl Backend for Fake {
         }
     }
 
-    fn readiness(&self) -> Readiness {
-        Readiness {
-            is_ready: self.check_available().is_ok(),
-            sheds_keep_alives: false,
-        }
+    fn is(&self, condition: Condition) -> bool {
+        condition == Condition::Ready && self.check_available().is_ok()
     }
 
     async fn join_token(
