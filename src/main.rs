@@ -96,3 +96,24 @@ fn abort_on_panic() {
         std::process::abort();
     }));
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn serve_accepts_the_variables_of_every_subcommand() {
+        let check = |name: &str| {
+            let set = [(name.into(), "x".into())];
+            evermind_server::check_variables(set.into_iter(), &Cli::command())
+        };
+        for name in [
+            "EVERMIND_CONFIG",
+            "EVERMIND_LICENCE_KEY",
+            "EVERMIND_BASE_URL",
+        ] {
+            assert!(check(name).is_ok(), "{name}");
+        }
+        assert!(check("EVERMIND_LICENSE_KEY").is_err());
+    }
+}

@@ -25,3 +25,4 @@ pub use self::disk_space::free_bytes;
 pub use self::open_files::connections_max;
 pub use self::serve::{Args, Environment, run};
 pub use self::settings::rate_limit::RateLimit;
+pub use self::settings::unknown_variables::check as check_variables;

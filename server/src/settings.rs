@@ -2,7 +2,7 @@
 
 pub(crate) mod layers;
 pub(crate) mod rate_limit;
-mod unknown_variables;
+pub(crate) mod unknown_variables;
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;

@@ -26,8 +26,8 @@ const OTHERS: [&str; 8] = [
 /// Minimum similarity for a "did you mean" suggestion. clap uses the same value.
 const SIMILARITY_MIN: f64 = 0.7;
 
-/// Fails if a non-empty `EVERMIND_` environment variable is not used by any subcommand.
-pub(crate) fn check(
+/// Fails if a non-empty variable is neither a setting nor read by another command.
+pub fn check(
     set: impl Iterator<Item = (OsString, OsString)>,
     cli: &clap::Command,
 ) -> Result<(), Failure> {
