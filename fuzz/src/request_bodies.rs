@@ -325,7 +325,8 @@ fn check(input: &Input<'_>, length: usize) {
         ContentType::Json | ContentType::JsonUtf8
     );
     let idempotency = request.headers().get("idempotency-key").cloned();
-    let sent = [body.as_slice(), request.uri().to_string().as_bytes()].concat();
+    let uri = request.uri().clone();
+    let sent = [body.as_slice(), uri.to_string().as_bytes()].concat();
     let may_repeat = String::from_utf8_lossy(&sent).into_owned();
 
     let backend = Fake::empty(Answer::Grant);
@@ -345,6 +346,9 @@ fn check(input: &Input<'_>, length: usize) {
     check_secrets(input.route, &may_repeat, &answer);
     seen.iter().for_each(calls::check_limits);
     state.listings.iter().for_each(calls::check_listing);
+    if matches!(input.route, Route::Licences(_)) && status == StatusCode::OK {
+        check_licences_page(uri.query().unwrap_or_default(), &answer);
+    }
     if !is_right && needs_key(input.route) {
         assert_eq!(status, StatusCode::UNAUTHORIZED, "{input:?}");
     }
@@ -474,6 +478,19 @@ fn check_form(status: StatusCode, headers: &HeaderMap, answer: &[u8]) {
         assert_eq!(is_challenged, status == StatusCode::UNAUTHORIZED);
         assert!(answer.len() < 4 << 10, "a message is short");
     }
+}
+
+/// Checks that an accepted `limit` is within the contract, and that the page is no longer. The
+/// node has five licences, so a smaller limit must shorten the page.
+fn check_licences_page(query: &str, answer: &[u8]) {
+    let mut pairs = query.split('&');
+    // A missing or percent-encoded limit counts as the maximum.
+    let limit = pairs.find_map(|pair| pair.strip_prefix("limit=")?.parse().ok());
+    let limit: usize = limit.unwrap_or(1000);
+    assert!((1..=1000).contains(&limit), "{query}");
+    let page: Value = serde_json::from_slice(answer).expect("JSON");
+    let licences = page["licences"].as_array().expect("an array");
+    assert!(licences.len() <= limit, "{query}");
 }
 
 /// Checks that no response contains a secret from its request. The exception is a client that puts
