@@ -33,7 +33,7 @@ const OVERTIME_MAX: Duration = Duration::from_secs(20);
 
 /// Minimum duration of a run. A shorter run would measure only the warm-up.
 const DURATION_MIN: Duration = Duration::from_millis(100);
-/// Maximum duration of a benchmark. Some workloads acquire leases that must last for the whole run.
+/// Maximum duration of a run. It is limited because some workloads need a lease for the whole run.
 const DURATION_MAX: Duration = Duration::from_hours(1);
 
 /// Measure the throughput and latency of a cluster
@@ -62,10 +62,10 @@ pub(crate) struct Args {
     /// Connect all clients to the leader instead of spreading them over the nodes
     #[arg(long)]
     leader_only: bool,
-    /// Send requests without deduplication headers, so that a retry would be applied again
+    /// Omit the request headers that let the cluster detect and deduplicate retries
     #[arg(long)]
     raw: bool,
-    /// Deduplicate retries by Idempotency-Key instead of by client id and operation number
+    /// Deduplicate retries by the `Idempotency-Key` header, not by client id and operation number
     #[arg(long, conflicts_with = "raw")]
     idempotency_key: bool,
     /// Also write an SVG chart of throughput over time and latency percentiles

@@ -133,7 +133,7 @@ struct AcquireArgs {
     #[arg(long, value_parser = parse_wait, value_name = "TIME")]
     #[arg(conflicts_with_all = ["retry_attempts", "retry_delay", "retry_jitter"])]
     wait: Option<Duration>,
-    /// Alternative to --wait, as in the HTTP API: number of retries
+    /// Number of retries, as in the HTTP API; an alternative to --wait
     #[arg(
         long,
         value_name = "N",

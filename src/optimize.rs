@@ -22,8 +22,8 @@ use crate::cli::output;
 
 /// Recommend lease and retry settings from observed lock usage
 ///
-/// Without KEY, recommends retry settings that wait equally long but use fewer attempts, based on
-/// the last 1 to 2 hours, and lists the locks whose settings should change. With KEY, shows that
+/// Without KEY, lists the locks whose settings should change, and recommends retry settings with
+/// the same maximum wait but fewer attempts, based on the last 1 to 2 hours. With KEY, shows that
 /// lock's statistics for the last 15 to 30 minutes, with recommendations.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -42,8 +42,8 @@ pub(crate) struct Args {
     /// Replay the recent acquires of KEY with other settings, such as `lease=3000,window=20000`
     ///
     /// `lease` and `window` (maximum wait) are in ms, `retries` is the number of retries within the
-    /// window, and `fifo` is true or false. Setting `window` without `retries` uses the fewest
-    /// retries that cover it. The replay applies the server's lock rules.
+    /// window, and `fifo` is true or false. With `window`, `retries` defaults to the minimum needed
+    /// to wait that long. The replay grants locks by the same rules as the server.
     #[arg(long, value_name = "SETTINGS", requires = "key")]
     what_if: Option<Changes>,
     /// Show only the advice for this goal [default: all advice]

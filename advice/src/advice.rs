@@ -16,8 +16,8 @@ const QUEUE_OF_MANY: u32 = 8;
 pub enum Advice {
     /// Leases expire while clients are still working. Contains the recommended lease, in ms.
     LongerLease(u64),
-    /// A failed client blocks others far longer than the work takes. Contains the recommended
-    /// lease, in ms.
+    /// The lease is much longer than the hold time, so a crashed holder blocks others needlessly.
+    /// Contains the recommended lease, in ms.
     ShorterLease(u64),
     /// Clients time out shortly before the lock is free. Contains the recommended wait, in ms.
     LongerWindow(u64),
@@ -28,7 +28,7 @@ pub enum Advice {
 /// The property that a piece of advice improves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
-    /// Lower quota usage. Only retry settings affect quota usage, so no [`Advice`] has this goal.
+    /// Lower quota usage. No [`Advice`] has this goal: see [`crate::retry_costs`] instead.
     Cost,
     /// Shorter waits, or fewer timeouts.
     Latency,
@@ -83,9 +83,9 @@ pub fn advise(lock: &LockSummary) -> Vec<Advice> {
     advice.into_iter().flatten().collect()
 }
 
-/// Returns a safe lease length in ms, at most [`LEASE_MS_MAX`]. It covers the hold time plus a
-/// margin, 3 intervals between lease extensions, and 2 leader failovers. Returns `None` with fewer
-/// than [`SAMPLES_MIN`] samples.
+/// Returns a safe lease length in ms, at most [`LEASE_MS_MAX`]. The lease is long enough for each
+/// of these: the hold time plus a margin, 3 intervals between extensions, and 2 leader failovers.
+/// Returns `None` with fewer than [`SAMPLES_MIN`] samples.
 pub fn sufficient_lease_ms(lock: &LockSummary) -> Option<u64> {
     let (holds, gaps) = (&lock.holds, &lock.gaps);
     let longest_ms = u64::from(lock.counts.longest_hold_ms);
@@ -122,8 +122,8 @@ fn lease(lock: &LockSummary) -> Option<Advice> {
     is_long.then_some(Advice::ShorterLease(sufficient_ms))
 }
 
-/// Recommends a wait timeout of 1.2 times the p99 wait, or twice the current timeout if too many
-/// acquires timed out to estimate the p99.
+/// Recommends a maximum wait of 1.2 times the p99 wait. If the p99 is unknown because too many
+/// acquires timed out, recommends doubling the current maximum.
 fn window(lock: &LockSummary) -> Option<Advice> {
     let window_ms = u64::from(lock.asked.window_ms);
     let enough_ms = match lock.waits.p99_ms {

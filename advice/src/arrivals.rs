@@ -40,7 +40,7 @@ pub enum ArrivalEnd {
     Released = 1,
     /// The client released the lock after extending the lease, or the lock was force-released.
     ReleasedOtherwise = 2,
-    /// The lease expired: the client may have worked for longer.
+    /// The lease expired, so the client's actual working time is unknown.
     Expired = 3,
     /// The wait timed out.
     Refused = 4,
@@ -73,7 +73,6 @@ impl ArrivalEnd {
     }
 }
 
-/// An [`Arrival`] packed into 12 bytes.
 #[derive(Debug, Clone, Copy)]
 struct Record {
     at_ms: u32,
@@ -94,7 +93,7 @@ struct Refused {
 
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
-    /// Cluster time in ms from which the records' 32-bit time offsets (up to 49 days) are measured.
+    /// Base for the records' time offsets, in ms of cluster time. A 32-bit offset covers 49 days.
     from_ms: u64,
     records: VecDeque<Record>,
     refused: VecDeque<Refused>,
@@ -102,8 +101,8 @@ pub(super) struct Arrivals {
 }
 
 impl Arrivals {
-    /// Records an acquire and its outcome, and returns the record's sequence number. A retry
-    /// updates the record of the original, refused acquire.
+    /// Records an acquire and its outcome, and returns the record's sequence number. If the acquire
+    /// is a retry after a refusal, it updates the existing record instead.
     pub(super) fn add(&mut self, asked: AcquireParams, end: ArrivalEnd, lasted_ms: u64) -> u32 {
         let number = self
             .repeat(asked)

@@ -12,7 +12,7 @@ const DAY_MS: u64 = 86_400_000;
 pub(super) struct Failovers {
     /// Expected duration of a leader failover with the configured Raft timeouts, in ms.
     pub(super) expected_ms: u64,
-    /// Day number and longest failover in ms, for the latest even day and the latest odd day.
+    /// `(day number, longest failover in ms)` for the last two days, indexed by `day % 2`.
     longest: [(u64, u64); 2],
 }
 

@@ -11,7 +11,7 @@ const GROUPS: usize = 1_024;
 struct Counter {
     hash: u64,
     count: u32,
-    /// Maximum overestimate in `count`: the count of the evicted lock whose counter was reused.
+    /// Maximum overestimate in `count`, inherited from the lock that last used this counter.
     error: u32,
 }
 
@@ -45,7 +45,6 @@ impl HotKeys {
         counter.count - counter.error
     }
 
-    /// Halves all use counts, so that recent use outweighs old use.
     pub(super) fn age(&mut self) {
         for counter in self.0.iter_mut().flatten() {
             counter.count /= 2;

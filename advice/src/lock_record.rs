@@ -15,7 +15,7 @@ use crate::period::{PERIOD_MS, Period};
 const OPEN_MAX: usize = 32;
 /// Maximum number of tracked expired grants, whose clients may still be working.
 const EXPIRED_MAX: usize = 8;
-/// Number of lease lengths after which a silent holder is assumed to have crashed.
+/// A holder that sends nothing for this many lease durations is assumed to have crashed.
 const LATE_LEASES: u64 = 10;
 
 #[derive(Debug)]
@@ -37,7 +37,6 @@ pub(super) struct LockRecord {
     current: Period,
     last: Period,
     open: Vec<Open>,
-    /// Recently expired grants, oldest first.
     expired: VecDeque<Open>,
     busy_since_ms: u64,
     queue: u32,
@@ -60,7 +59,6 @@ impl LockRecord {
         }
     }
 
-    /// Returns the number of recent waits and refusals.
     pub(super) fn contention(&self, now_ms: u64) -> u32 {
         if self.period + 1 < now_ms / PERIOD_MS {
             return 0;
@@ -69,7 +67,6 @@ impl LockRecord {
         counts.waited + counts.refused + counts.refused_at_once
     }
 
-    /// Returns the combined statistics of the current and the previous 15-minute period.
     pub(super) fn recent(&mut self, now_ms: u64) -> Period {
         self.turn(now_ms);
         self.count_busy(now_ms);
@@ -215,8 +212,8 @@ impl LockRecord {
         }
     }
 
-    /// Records an extend or release request that arrived after its lease expired. The request is
-    /// attributed to the oldest recently expired grant; a wrong match leaves total hold time equal.
+    /// Records an extend or release that arrived after its lease expired, and attributes it to the
+    /// oldest recently expired grant. A wrong guess does not change the sum of the hold times.
     fn came_too_late(&mut self, now_ms: u64) {
         let lease_ms = u64::from(self.asked.lease_ms);
         while let Some(open) = self.expired.pop_front() {

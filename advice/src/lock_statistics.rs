@@ -132,7 +132,6 @@ impl LockStatistics {
         }
     }
 
-    /// Allocates a record for a lock, evicting another lock's record if necessary.
     fn admit(&mut self, lock: u64, uses: u32, event: &LockEvent) -> Option<usize> {
         let is_full = self.records.len() == RECORDS_MAX;
         if is_full && (self.until_search > 0 || uses < 2) {
@@ -186,8 +185,8 @@ impl LockStatistics {
             .map(|(slot, _)| slot)
     }
 
-    /// Starts recording a lock's acquires for replay, if fewer than [`ARRIVALS_OF_MAX`] locks are
-    /// recorded or a less contended lock can be evicted.
+    /// Starts recording a lock's acquires for replay. If [`ARRIVALS_OF_MAX`] locks are already
+    /// being recorded, the lock can only take the place of a less contended lock.
     fn keep_arrivals(&mut self, slot: usize, now_ms: u64) {
         if self.records[slot].arrivals.is_some() {
             return;

@@ -16,13 +16,13 @@ use crate::arrivals::{Arrival, ArrivalEnd};
 
 /// Minimum number of acquires for a meaningful replay.
 pub const ARRIVALS_MIN: usize = 1_000;
-/// Step for sampling recorded acquires to fill in unobserved values, such as a refused client's
-/// hold time. A large prime, so that consecutive clients get unrelated samples.
+/// Index step for sampling recorded acquires. Samples stand in for unobserved values, such as a
+/// refused client's hold time. A large prime gives consecutive clients unrelated samples.
 const STRIDE: usize = 7_919;
-/// Number of command outcomes that the simulated lock table retains. Large enough that debug builds
-/// skip the slow invariant check that they run on small tables.
+/// Number of command outcomes that the simulated lock table retains. Debug builds run a slow
+/// invariant check on small tables; this many outcomes make the table large enough to skip it.
 const UNANSWERED: u64 = 1_024;
-/// Hold time of a crashed client, which never releases: longer than any replay.
+/// Hold time of a crashed client, which never releases its lock. Longer than any replay.
 const NEVER_MS: u64 = u64::MAX / 4;
 
 /// A simulated client request: arrival time, hold time and retry behaviour.
@@ -74,10 +74,10 @@ impl Replay {
 
 /// Converts recorded acquires to simulated requests, estimating values that were not observed.
 ///
-/// An unknown hold time is sampled from an unrelated client, because the previous holder's time is
-/// biased: a long hold often causes the refusal. A client that was never refused copies the retry
-/// behaviour of a refused client. A client that succeeded by retrying may retry up to twice the
-/// highest observed retry count.
+/// A refused client has no hold time, so it gets an unrelated client's. The hold that blocked it
+/// would be a biased sample, because long holds cause most refusals. A client that was never
+/// refused copies the retry behaviour of a refused client. A client that succeeded by retrying may
+/// retry up to twice the highest observed retry count.
 pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
     let known_ms = |arrival: &Arrival| match arrival.end {
         ArrivalEnd::Released | ArrivalEnd::ReleasedOtherwise | ArrivalEnd::ReleasedLate => {
@@ -126,7 +126,8 @@ pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
     arrivals.iter().enumerate().map(job).collect()
 }
 
-/// Simulates `jobs` (sorted by time) with the lease and wait of `asked`; reports events to `watch`.
+/// Simulates `jobs`, which must be sorted by time. Every job uses the lease and the maximum wait
+/// from `asked`. Calls `watch` for each lock event.
 pub fn run(jobs: &[Job], asked: AcquireParams, watch: &mut dyn FnMut(&LockEvent)) -> Replay {
     let mut run = Run {
         table: LockTable::new(),
@@ -168,7 +169,6 @@ struct Run<'a> {
     log_index: u64,
     now_ms: u64,
     replay: Replay,
-    /// Pending simulated actions, earliest first: due time in ms, job index and action.
     timers: BinaryHeap<Reverse<(u64, usize, Step)>>,
     sequence: u64,
     /// The job index of each waiting acquire, by operation sequence number.

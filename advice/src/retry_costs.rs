@@ -90,8 +90,8 @@ impl RetryCosts {
         known.add(wait.settings, cost);
     }
 
-    /// Returns the time span covered (up to 2 hours) and the wait costs, by retry settings, of the
-    /// locks of `identity` whose keys start with `prefix`.
+    /// Returns the time span covered (up to 2 hours) and the quota used by waiting acquires,
+    /// grouped by retry settings. Includes only the keys of `identity` that start with `prefix`.
     pub fn of(
         &self,
         identity: &IdentityId,

@@ -46,7 +46,7 @@ impl SharedStatistics {
         }
     }
 
-    /// Resets the counts after a snapshot has replaced the lock table.
+    /// Resets the statistics, except failover times. Called when a Raft snapshot is installed.
     pub fn restart(&self, since_ms: u64) {
         let mut statistics = self.statistics.lock();
         let old = std::mem::replace(&mut *statistics, LockStatistics::new(since_ms));
@@ -61,7 +61,7 @@ impl SharedStatistics {
     }
 
     /// Returns the statistics of the lock at index `slot`, if it belongs to `identity` and its key
-    /// starts with `prefix`. Reads one lock per call, so that applying the log is not delayed.
+    /// starts with `prefix`. Reads only one lock, because the Raft apply loop needs the same mutex.
     pub fn summary(
         &self,
         slot: usize,

@@ -65,7 +65,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     fn is(&self, condition: Condition) -> bool;
 
     /// Creates a token that lets `uses` nodes join the cluster within `ttl`. Fails if the cluster
-    /// version is too low for `replaces`, or if a single-use token cannot reserve a node id.
+    /// version does not support `replaces`, or if no node id can be reserved for a single-use
+    /// token.
     fn join_token(
         &self,
         uses: u32,

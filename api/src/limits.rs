@@ -19,8 +19,8 @@ pub(crate) const REQUEST_ID_BYTES_MAX: usize = 128;
 /// The maximum number of pipelined bytes that are buffered while a request is being served. Once
 /// the buffer is full, the request must finish within [`AHEAD_TIMEOUT`].
 pub(crate) const AHEAD_BYTES_MAX: usize = 16 * 1024;
-/// The time that a request has left once [`AHEAD_BYTES_MAX`] pipelined bytes are buffered behind
-/// it. The server then stops reading the socket, so it can no longer detect a disconnect.
+/// The time that a request has to finish once the client has pipelined [`AHEAD_BYTES_MAX`] more
+/// bytes. The server then stops reading the socket, so it can no longer detect a disconnect.
 pub(crate) const AHEAD_TIMEOUT: Duration = Duration::from_millis(500);
 /// The minimum average rate at which a client must read a response, enforced once the write has
 /// been blocked for [`Limits::write_timeout`].
@@ -45,16 +45,16 @@ pub struct Limits {
     pub idle_timeout: Duration,
     /// The keep-alive timeout of a connection that has not presented a valid key.
     pub unauthenticated_idle_timeout: Duration,
-    /// The time for which a response write may stay blocked. After this time, the client is
-    /// disconnected unless it has read at least 16 KiB for each further second.
+    /// The time for which a response write may stay blocked before the client is disconnected. Each
+    /// 16 KiB that the client reads in the meantime adds 1 s.
     pub write_timeout: Duration,
     /// The time that a request may keep running after its client half-closes the connection. A
-    /// half-close looks like a disconnect, so a request that is already older than this is
-    /// cancelled immediately and stops waiting for its lock.
+    /// half-close cannot be told from a disconnect, so a request that has already run for longer
+    /// than this, such as a waiting acquire, is cancelled immediately.
     pub half_close_grace: Duration,
-    /// The time that a request may wait for Raft, in addition to any time in a lock's queue. On
+    /// The time that a handler may wait for Raft, in addition to any time in a lock's queue. On
     /// timeout the response is 504, or 503 for a read. The default, 11 s, is 1 s longer than the
-    /// node's own timeout, so that the node normally responds first.
+    /// Raft layer's own timeout, which therefore normally expires first.
     pub answer_margin: Duration,
     /// The rate limit and burst size of each licence, in requests per second. Extends and releases
     /// have a separate limit: 10 times as high, and at least 100. `None` disables both limits.
@@ -62,7 +62,7 @@ pub struct Limits {
     /// The rate limit of each client address, in requests per second. Applies to requests with a
     /// licence key, invalid admin or metrics tokens, and uses of the `force` permission.
     pub address_requests_per_second: NonZeroU32,
-    /// During shutdown, the time in which an idle connection may send one more request.
+    /// During shutdown, how long an idle connection stays open for one last request.
     pub last_request_timeout: Duration,
     /// During shutdown, the time that open requests have to finish before their connections are
     /// closed.

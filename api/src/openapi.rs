@@ -89,7 +89,7 @@ fn document() -> OpenApi {
     document
 }
 
-/// Returns the `/admin` variant of a lock administration operation. One handler serves both paths.
+/// Returns the `/admin/locks` variant of a `/v1/locks` operation, if it has the tag `lock-admin`.
 fn for_operator(path: &str, operation: &Operation) -> Option<(String, Operation)> {
     if operation.tags.as_deref()? != ["lock-admin"] {
         return None;

@@ -11,8 +11,8 @@ use crate::transport::{Reply, TransportError};
 pub(crate) enum Attempt {
     /// A node gave a final reply (success or error), which is not retried.
     Answered(Reply),
-    /// The request was not applied, because the cluster has dropped the record that deduplicates
-    /// it: the client id expired, or the client had reported the operation as finished.
+    /// The request was not applied, because the cluster can no longer deduplicate it. Either the
+    /// client id expired, or the client had already reported the operation as finished.
     Forgotten(Problem),
     /// The call fails, because a retry on any endpoint would get the same error.
     Fatal(Error),

@@ -17,7 +17,7 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Resets the backoff. Called when a request was waiting in a lock's queue rather than failing.
+    /// Resets the backoff. Called when an apparent failure was only a wait in a lock's queue.
     pub(crate) fn reset(&mut self) {
         *self = Self::default();
     }

@@ -104,8 +104,9 @@ impl Client {
     }
 
     /// Sets the response timeout (default 12 s), which excludes the time spent waiting for a lock.
-    /// After half the timeout, but at most 1 s (0.5 s for a release), a request is also sent to
-    /// another node. The first DNS look-up has its own [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT).
+    /// An unanswered request is also sent to another node after 1 s (0.5 s for a release), or after
+    /// half the timeout if that is shorter. The first DNS look-up has its own
+    /// [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT).
     #[must_use]
     pub fn with_response_timeout(mut self, timeout: Duration) -> Self {
         self.nodes.response_timeout = timeout;
@@ -154,7 +155,7 @@ impl Client {
         self
     }
 
-    /// Returns the latest error that the call in progress is retrying, as text, or `None`.
+    /// Returns the text of the latest error that made the current call retry, or `None`.
     pub fn last_error(&self) -> Option<String> {
         self.nodes.last_error()
     }
@@ -256,8 +257,8 @@ impl Client {
         parse(self.get_once(endpoint, "/v1/cluster").await?)
     }
 
-    /// Returns one node's report of the licence quota used by waiting acquires, with cheaper retry
-    /// settings, for keys that start with `prefix`. Fails without retrying if the node is
+    /// Returns one node's report on the quota used by acquires that waited for keys starting with
+    /// `prefix`. The report suggests cheaper retry settings. Fails without retrying if the node is
     /// unreachable or rejects the API key.
     pub async fn retry_costs(
         &self,
@@ -324,7 +325,6 @@ impl Client {
         parse(self.send(Call::get(path), None).await?)
     }
 
-    /// Sends a call whose successful response has no body.
     async fn execute(&self, call: Call) -> Result<(), Error> {
         let reply = self.send(call, None).await?;
         match reply.status {
@@ -399,7 +399,6 @@ fn parse<T: DeserializeOwned>(reply: Reply) -> Result<Response<T>, Error> {
     })
 }
 
-/// Percent-encodes everything except the unreserved characters of RFC 3986, section 2.3.
 fn encode(text: &str) -> PercentEncode<'_> {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
         .remove(b'-')

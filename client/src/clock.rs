@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
 
-/// The divisor for the assumed clock drift between two machines: 100 means 1 %.
+/// Clocks of two machines are assumed to drift apart by at most 1 part in this many (1 %).
 pub const DRIFT_DIVISOR: u32 = 100;
 
 // A lease expires even while the machine sleeps, so the clock has to count that time. On Linux only

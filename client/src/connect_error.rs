@@ -24,7 +24,6 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
-    /// Searches `error` and its sources for a DNS or TLS failure.
     pub(crate) fn find(mut error: &(dyn Error + 'static)) -> Option<Self> {
         loop {
             if error.is::<DnsError>() {

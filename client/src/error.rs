@@ -33,7 +33,7 @@ pub enum Error {
     /// The HTTP request could not be built.
     #[error("the request cannot be sent: {0}")]
     Request(String),
-    /// No node responded, despite any retries (up to 30 s). A write may have been applied.
+    /// No node responded, even after retrying for up to 30 s. A write may have been applied.
     #[error("no node answered: {endpoint}: {why}")]
     Unreachable {
         /// The endpoint whose failure is reported.
@@ -133,7 +133,6 @@ impl Error {
         }
     }
 
-    /// Returns the message without the endpoint.
     pub(crate) fn cause(&self) -> String {
         match self {
             Error::Unreachable { why, .. } => why.clone(),
@@ -196,7 +195,7 @@ pub struct Problem {
     pub retry_after: Option<Duration>,
     /// Set for [`Code::LockHeld`] and [`Code::Evicted`]: the current holder of the lock.
     pub holder: Option<LockHolder>,
-    /// Set for [`Code::MaxHold`]: the largest extension that is still allowed, in ms.
+    /// Set for [`Code::MaxHold`]: the largest lease extension that is still allowed, in ms.
     pub max_hold_left_ms: Option<u64>,
     /// Set for [`Code::LockHeld`] if the lease has expired but the lock delay still blocks new
     /// grants: the remaining delay in ms.

@@ -18,10 +18,10 @@ use crate::operations::Operation;
 use crate::queued_acquire::{QUEUED_MIN, QueuedAcquire};
 use crate::transport::{Call, Reply, TransportError};
 
-/// The time for which a call keeps reporting a specific error, such as "no leader", in preference
-/// to newer but vaguer errors, such as "connection refused".
+/// For this long, a call reports a specific error ("no leader") instead of a newer but vaguer error
+/// ("connection refused").
 const RECENT: Duration = Duration::from_secs(10);
-/// The age after which a node's failure is no longer reported, because it may have recovered.
+/// A node's failure is not reported once it is this old, because the node may have recovered.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(40);
 
 /// An acquire with no reply after this long is assumed to be waiting in the lock's queue. A node
@@ -45,7 +45,7 @@ impl InFlight {
         now.since(self.sent)
     }
 
-    /// Marks this request's client id (used to deduplicate retries) as registered by the cluster.
+    /// Notes that the cluster replied, and so has registered this operation's client id.
     fn answered(&self, reply: &Reply) {
         if let Some(operation) = &self.operation {
             operation.answered(reply.received);
@@ -56,9 +56,9 @@ impl InFlight {
 /// A call in progress. Dropping it cancels every request in flight.
 ///
 /// If the latest request is slow, the call is also sent to the next endpoint (hedging), and the
-/// first usable reply wins. This is safe because all copies of an operation have the same number:
-/// the cluster applies it once and gives each copy the same response. A call that creates a key or
-/// a licence has no number, and is never hedged.
+/// first usable reply wins. This is safe because all copies of a write have one sequence number:
+/// the cluster applies the write once and gives each copy the same response. A call that creates an
+/// API key or a licence has no sequence number, and is never hedged.
 pub(crate) struct HedgedCall<'a> {
     nodes: &'a NodePool,
     call: Call,
@@ -70,13 +70,11 @@ pub(crate) struct HedgedCall<'a> {
     sent_count: u64,
     /// The number of requests (retries and hedges) sent with the operation's sequence number.
     tries: u64,
-    /// True if an earlier attempt may have been applied, but its deduplication record is gone.
+    /// True if the cluster may have applied an earlier attempt and can no longer deduplicate it.
     may_be_applied: bool,
-    /// The time at which to send the next request.
     next_at: Option<Moment>,
     /// The failure to report if all retries fail, with its time and endpoint index.
     failure: Option<(Moment, usize, FailedAttempt)>,
-    /// The last failure at each endpoint.
     node_failures: BTreeMap<usize, (Moment, String, Option<ConnectError>)>,
 }
 
@@ -148,7 +146,6 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    /// Switches to sending `call`. A write gets a new sequence number for deduplicating retries.
     fn begin(&mut self, mut call: Call) -> Result<(), Error> {
         if call.is_operation {
             let operation = self.nodes.counters.begin(Moment::now())?;
@@ -186,8 +183,8 @@ impl<'a> HedgedCall<'a> {
         self.on_failure(request, FailedAttempt::refused(problem))
     }
 
-    /// Returns the final reply. Turns a "lock not held" error of a release into success if an
-    /// earlier attempt may have released the lock.
+    /// Returns the reply for the caller. If a release fails because the lock is no longer held, and
+    /// an earlier attempt may have released it, the error is replaced with success.
     fn result(&self, mut reply: Reply, problem: &Problem) -> Reply {
         let is_gone = matches!(problem.code, Code::LockNotFound | Code::NotOwner);
         if self.may_be_applied && self.call.path == RELEASE && is_gone {
@@ -234,7 +231,6 @@ impl<'a> HedgedCall<'a> {
         Ok(())
     }
 
-    /// Returns the delay before the call is also sent to the next endpoint.
     fn hedge_after(&self, now: Moment) -> Option<Duration> {
         let endpoints = self.nodes.endpoints().len();
         let usual = self.nodes.hedge_after(&self.call);
@@ -253,8 +249,9 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    /// Selects the next endpoint that has no request of this call in flight. If there is none, a
-    /// waiting acquire reuses an endpoint, because its requests must overlap. Others get `None`.
+    /// Selects the next endpoint to which this call has no request in flight. If there is none,
+    /// returns `None`, except for a waiting acquire: its requests must overlap to keep its queue
+    /// position, so it reuses an endpoint.
     fn next_endpoint(&self) -> Option<usize> {
         let is_free = |endpoint| self.in_flight.iter().all(|r| r.endpoint != endpoint);
         self.nodes.route.next(is_free).or_else(|| {

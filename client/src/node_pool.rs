@@ -15,10 +15,11 @@ use crate::route::{Nearest, Route};
 use crate::tls::{Trust, tls_config};
 use crate::transport::{Call, Transport};
 
-/// The default response timeout, excluding any wait: the server's 10 s, plus 2 s for the network.
+/// The default response timeout: the server's 10 s request timeout, plus 2 s for the network. Time
+/// spent waiting for a lock is not counted.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
-/// The time without a response after which a request is also sent to another node (hedged). At 10 %
-/// of the default lease, an extend still succeeds in time if two nodes hang.
+/// The time without a response after which a request is also sent to another node (hedged). It is
+/// 10 % of the default lease, so a lease can still be extended in time if two nodes hang.
 const HEDGE_AFTER: Duration = Duration::from_secs(1);
 /// The time after which an unanswered release is also sent to another node. It is short, because
 /// other clients may be waiting for the lock.
@@ -102,7 +103,6 @@ impl NodePool {
         }
     }
 
-    /// Returns the delay before a request is hedged to the next node.
     pub(crate) fn hedge_after(&self, call: &Call) -> Duration {
         let usual = if call.path == RELEASE {
             HEDGE_RELEASE_AFTER

@@ -14,19 +14,18 @@ use parking_lot::Mutex;
 use crate::clock::Moment;
 use crate::error::Error;
 
-/// The maximum number of operations in flight per client id. The `Evermind-Operation` header lists
-/// the finished sequence numbers between them, and allows at most 16 ranges.
+/// The maximum number of operations in flight per client id. Each can add one range of finished
+/// sequence numbers to the `Evermind-Operation` header, which allows at most 16 ranges.
 const IN_FLIGHT_MAX: usize = 16;
-/// The idle time after which a client id is not reused, because the cluster may have expired it.
+/// A client id that is idle for this long is not reused, because the cluster may have expired it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// The counters that number a client's writes, so that the cluster can deduplicate retries. Several
-/// are needed only if many writes are in flight.
+/// The sequence counters that number a client's writes, so that the cluster can deduplicate
+/// retries. A counter is added whenever all others have [`IN_FLIGHT_MAX`] writes in flight.
 #[derive(Default)]
 pub(crate) struct Counters(Mutex<Vec<Arc<Counter>>>);
 
 struct Counter {
-    /// The client id: 32 hexadecimal digits.
     id: String,
     state: Mutex<State>,
 }
@@ -91,8 +90,8 @@ impl Counter {
     }
 }
 
-/// A write with a sequence number for deduplication. Once it is dropped, later requests report it
-/// as finished, so that the cluster does not apply a delayed copy.
+/// A write with a sequence number for deduplication. Dropping this value marks the write as
+/// finished. Later requests tell the cluster so, and it then rejects delayed copies of the write.
 pub(crate) struct Operation {
     counter: Arc<Counter>,
     sequence: u64,
@@ -103,7 +102,8 @@ impl Operation {
         &self.counter.id
     }
 
-    /// Returns the `Evermind-Operation` header: this sequence number, and the finished numbers.
+    /// Returns the `Evermind-Operation` header, which has this operation's sequence number and the
+    /// numbers of the client's finished operations.
     pub(crate) fn header(&self) -> String {
         let state = self.counter.state.lock();
         let mut open = state.in_flight.iter();

@@ -17,19 +17,19 @@ pub const WAIT_MAX: Duration = Duration::from_mins(30);
 const RENEW_BEFORE: Duration = Duration::from_secs(40);
 /// The maximum duration of one request. Proxies often close idle connections after 30 or 60 s.
 const REQUEST_MAX: Duration = Duration::from_secs(25);
-/// The lower bound to which the request timeout shrinks if a proxy closes idle connections early.
+/// The minimum request timeout. The timeout is lowered if a proxy closes idle connections early.
 const REQUEST_MAX_MIN: Duration = Duration::from_secs(3);
-/// An acquire that is disconnected after this long is assumed to have been waiting for the lock.
-/// The disconnect does not count as a failure.
+/// If an acquire's connection closes after at least this long, the acquire is assumed to have been
+/// waiting for the lock. The disconnect then does not count as a failure.
 pub(crate) const QUEUED_MIN: Duration = Duration::from_secs(1);
 /// An acquire counts as failed if it has no response this long after its server-side timeout.
 const OVERDUE: Duration = Duration::from_secs(3);
 
 /// An acquire that may wait in the lock's queue, over several HTTP requests.
 ///
-/// Requests with the same uuid and operation number share one queue position, and each gets the
+/// Requests with the same uuid and sequence number share one queue position, and each gets the
 /// response. A request can therefore replace an earlier request, or wait in parallel on another
-/// node. The server revokes an undelivered grant only if all these requests have disconnected.
+/// node. The server revokes a grant that it could not deliver only if all of them disconnected.
 pub(crate) struct QueuedAcquire {
     acquire: AcquireRequest,
     /// The time at which the caller stops waiting for the lock.
@@ -40,7 +40,6 @@ pub(crate) struct QueuedAcquire {
 }
 
 impl QueuedAcquire {
-    /// Starts a waiting acquire, and returns it with the first call to send.
     pub(crate) fn new(acquire: AcquireRequest, now: Moment) -> (Self, Call) {
         let wait = acquire.wait().duration_max();
         let mut queued = Self {
@@ -71,8 +70,8 @@ impl QueuedAcquire {
         self.may_wait() && now <= self.server_until.plus(OVERDUE)
     }
 
-    /// Returns a new acquire request if the current one is about to time out on the server, or its
-    /// response is overdue. The server keeps the position in the queue.
+    /// Returns a new acquire request if the current request is about to time out on the server, or
+    /// its response is overdue. The new request keeps the waiter's position in the queue.
     pub(crate) fn renew(&mut self, now: Moment) -> Option<Call> {
         let is_due = self.until > self.server_until
             && now.plus(RENEW_BEFORE) >= self.server_until
@@ -94,7 +93,7 @@ impl QueuedAcquire {
         Some(self.next_call(now))
     }
 
-    /// Returns a call that waits for the caller's remaining time, up to the server's maximum.
+    /// Builds an acquire request for the rest of the caller's wait, at most [`SERVER_WAIT_MAX`].
     pub(crate) fn next_call(&mut self, now: Moment) -> Call {
         let wait = self.until.since(now).min(SERVER_WAIT_MAX);
         self.server_until = now.plus(wait);
@@ -117,7 +116,8 @@ impl QueuedAcquire {
         }
     }
 
-    /// Lowers the request timeout after a connection was closed at `age`, probably by a proxy.
+    /// Lowers the request timeout after a request was cut off, probably by a proxy. `age` is the
+    /// time for which that request had been open.
     pub(crate) fn shorten_requests(&mut self, age: Duration) {
         let shorter = (self.request_max / 2).min(age * 3 / 4);
         self.request_max = shorter.max(REQUEST_MAX_MIN);

@@ -5,7 +5,7 @@
 
 const PREFIX: &str = "$serde_json::private::";
 
-/// Fails if an object key in `json` starts with `$serde_json::private::`. Does not recurse.
+/// Fails if an object key at any depth of `json` starts with [`PREFIX`]. Uses no recursion.
 pub(crate) fn check(json: &[u8]) -> Result<(), String> {
     let mut rest = json;
     while let Some(start) = rest.iter().position(|byte| *byte == b'"') {
@@ -22,7 +22,7 @@ pub(crate) fn check(json: &[u8]) -> Result<(), String> {
             && matches!(string[1], b'$' | b'\\')
             && serde_json::from_slice(string).is_ok_and(|name: String| name.starts_with(PREFIX))
         {
-            return Err(format!("the response has a name that starts with {PREFIX}"));
+            return Err(format!("a JSON key in the response starts with {PREFIX}"));
         }
     }
     Ok(())

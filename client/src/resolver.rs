@@ -33,7 +33,6 @@ pub struct Resolver {
 
 #[derive(Default)]
 struct Name {
-    /// The addresses from the last successful look-up.
     addresses: Vec<SocketAddr>,
     /// The time of the last look-up if it succeeded, else its error. `None` before any result.
     outcome: Option<Result<Instant, String>>,
@@ -123,7 +122,6 @@ impl Resolver {
         Err(failed(host, why, addresses))
     }
 
-    /// Returns whether a look-up of `host` has ever succeeded.
     pub(crate) fn has_answer(&self, host: &str) -> bool {
         let names = self.names.lock();
         (names.get(host)).is_some_and(|name| !name.borrow().addresses.is_empty())

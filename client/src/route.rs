@@ -20,7 +20,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Route(Arc<Mutex<Order>>);
 
 struct Order {
-    /// The endpoint indices, in round-robin order.
     endpoints: Vec<usize>,
     /// The position in `endpoints` that the next call tries first.
     first: usize,
@@ -72,7 +71,7 @@ impl Route {
         order.first = at.unwrap_or(order.first);
     }
 
-    /// Moves the start of later calls past the failed `endpoint`, if they would start there.
+    /// Makes later calls start at the next endpoint, if they would start at the failed `endpoint`.
     pub(crate) fn avoid(&self, endpoint: usize) {
         let mut order = self.0.lock();
         if order.endpoints[order.first] == endpoint {

@@ -43,10 +43,9 @@ pub(crate) struct Call {
     pub(crate) is_operation: bool,
     /// The client id and sequence number, by which the cluster deduplicates retries.
     pub(crate) operation: Option<Arc<Operation>>,
-    /// The object that the call creates, if a retry would create a duplicate.
+    /// The kind of object that the call creates. Set only if a retry would create a duplicate.
     pub(crate) creates: Option<&'static str>,
     pub(crate) authorization: Option<HeaderValue>,
-    /// True if the connection is closed after the reply.
     pub(crate) closes: bool,
 }
 
@@ -95,14 +94,12 @@ pub(crate) struct Reply {
     pub(crate) received: Moment,
 }
 
-/// A reply whose body is still to be read.
 pub(crate) struct Download {
     pub(crate) endpoint: Endpoint,
     pub(crate) body: BoxBody<Bytes, TransportError>,
 }
 
 pub(crate) struct Probe {
-    /// The node's region. Empty if it has none.
     pub(crate) region: String,
     pub(crate) round_trip: Duration,
 }

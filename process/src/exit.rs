@@ -8,7 +8,7 @@ use crate::say;
 pub const OTHER: u8 = 1;
 /// Invalid arguments; clap uses the same code.
 pub const USAGE: u8 = 2;
-/// The lock is not held, or is held by another uuid.
+/// The lock is not held, or its holder has a different `uuid`.
 pub const NOT_HELD: u8 = 3;
 /// The licence or API key does not exist.
 pub const NO_SUCH: u8 = 3;
@@ -18,7 +18,7 @@ pub const UNAVAILABLE: u8 = 69;
 pub const NOT_ACQUIRED: u8 = 75;
 /// The lock was lost while the child command that it protects was running.
 pub const LOST: u8 = 76;
-/// `EX_NOPERM`: the API key, its licence, the licence key or the admin token was rejected.
+/// `EX_NOPERM`: a credential (API key, licence key or admin token) or a licence was rejected.
 pub const REFUSED: u8 = 77;
 /// `EX_CONFIG`: restarting the node will not help. Its data directory is damaged or an outdated
 /// copy, or the node was removed from the cluster.

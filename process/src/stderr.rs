@@ -8,10 +8,10 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use crate::escape;
 
-/// `PIPE_BUF`: a pipe that is writable accepts this many bytes without blocking.
+/// Maximum bytes per write. A writable pipe accepts this many (`PIPE_BUF`) without blocking.
 const CHUNK_BYTES_MAX: usize = 4096;
 
-/// Timeout of a write to a full pipe. While the pipe stays full, later writes are dropped at once.
+/// Maximum wait for a full pipe. After a timeout, writes are dropped until the pipe has room.
 const FULL_PIPE_TIMEOUT_MS: u16 = 100;
 
 static IS_STUCK: AtomicBool = AtomicBool::new(false);

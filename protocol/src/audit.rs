@@ -17,7 +17,7 @@ pub struct AuditPage {
 pub struct AuditEvent {
     /// The event's sequence number, starting at 1.
     pub id: u64,
-    /// The time at which the change started.
+    /// The time at which the administrative action started.
     #[cfg_attr(feature = "openapi", schema(required = true, format = DateTime))]
     pub time: Option<String>,
     /// The actor: the name of an admin token, or the id of a licence or an API key.
@@ -28,7 +28,7 @@ pub struct AuditEvent {
     pub request_id: String,
     /// The type of change, for example `update-licence`.
     pub action: String,
-    /// The target of the change, and the new values.
+    /// The object that the administrative action changed, and its new values.
     pub details: String,
     /// The result: `done`, followed by the id of any created object, or an error code. Null if the
     /// outcome is unknown, in which case the change may have taken effect.

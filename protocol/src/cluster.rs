@@ -72,7 +72,7 @@ pub struct ClusterInfo {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::timing, required = true))]
     pub timing: String,
-    /// The remaining time in ms for which a cluster restored from a backup grants no locks, else 0.
+    /// The time in ms until a cluster restored from a backup starts granting locks; otherwise 0.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub hold_off_ms: u64,
@@ -144,8 +144,8 @@ pub struct JoinTokenRequest {
     #[serde(rename = "ttl", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1000, maximum = 315360000000_u64, default = 3600000))]
     pub ttl_ms: Option<u64>,
-    /// The id of the member that the new node replaces once it has caught up. Requires `uses` to be
-    /// 1. By default, a new node replaces a failed member that had the same address.
+    /// The id of an existing member to replace, once the new node has caught up with the log.
+    /// Requires `uses` to be 1. By default, a new node replaces a failed member at its address.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 9007199254740991_u64))]
     pub replaces: Option<u64>,
@@ -188,8 +188,8 @@ pub struct MemberRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 9007199254740991_u64))]
     pub replaces: Option<u64>,
-    /// If true, a voter's removal or demotion is accepted even if too few other voters are up to
-    /// form a quorum. The node keeps its vote until enough are up.
+    /// If true, a request to remove or demote a voter is accepted even if too few other voters are
+    /// up to form a quorum. The voter keeps its vote until enough of the others are up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
     pub force: bool,

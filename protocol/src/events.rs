@@ -112,7 +112,7 @@ pub struct LockEvent<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = std::collections::HashMap<String, serde_json::Value>))]
     pub metadata: Option<M>,
-    /// The requested mode or permits.
+    /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
     pub share: Share,
     /// The time of the event on the cluster's replicated clock, in ms. This is not a wall-clock

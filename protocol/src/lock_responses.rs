@@ -39,7 +39,7 @@ pub struct GrantConfig<K = String, Keys = Vec<String>, U = String, O = String> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub owner: Option<O>,
-    /// The requested mode or permits.
+    /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
     pub share: Share,
     /// The maximum hold time in ms, if the request had one.
@@ -81,9 +81,9 @@ pub struct Grant<C = GrantConfig> {
     /// The time that the request waited in the queue, in ms. 0 if the uuid already held the lock.
     #[serde(rename = "waited")]
     pub waited_ms: u64,
-    /// Set if the request had `mode`: the lowest fencing token that the resource should accept from
-    /// now on. For an exclusive lock, this grant's token. For a shared lock, the first token issued
-    /// since the lock became shared, so that shared holders do not fence each other out.
+    /// Set if the request had `mode`: the lowest fencing token that the protected resource should
+    /// now accept. For an exclusive lock, it is this grant's token. For a shared lock, it is the
+    /// first token issued since the lock became shared, so that all shared holders are accepted.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub fence_from: Option<u64>,

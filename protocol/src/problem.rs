@@ -63,7 +63,7 @@ pub struct ProblemBody<S = String, C = GrantConfig, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub expires_in: Option<u64>,
-    /// Set for `max_hold`: the largest extension that is still allowed, in ms.
+    /// Set for `max_hold`: the largest lease extension that is still allowed, in ms.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub max_hold_left: Option<u64>,

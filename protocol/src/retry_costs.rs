@@ -42,8 +42,8 @@ pub struct RetryCost {
     pub advised: AdvisedRetries,
 }
 
-/// The retry settings that keep the maximum wait unchanged and use the least quota. `evermind
-/// optimize` recommends them only after at least 200 waits.
+/// The retry settings that use the least quota without changing the maximum wait.
+/// `evermind optimize` recommends them only if at least 200 acquires have waited.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = AdvisedSettings))]
 #[serde(rename_all = "camelCase")]
@@ -54,6 +54,6 @@ pub struct AdvisedRetries {
     pub retry_delay: u64,
     /// The recommended `retryJitter`, in ms.
     pub retry_jitter: u64,
-    /// The number of acquire attempts that the quota would have been charged with these settings.
+    /// The number of acquire attempts that these settings would have charged to the quota.
     pub attempts: u64,
 }

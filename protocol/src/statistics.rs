@@ -56,10 +56,11 @@ pub struct KeyStatistics {
     /// The wait times of acquires; 0 if the lock was free. For a failed acquire, the time until it
     /// failed counts as a lower bound (a censored sample).
     pub waits: Times,
-    /// The intervals between a holder's consecutive requests: acquire, extends and release.
+    /// The intervals between a holder's consecutive requests (acquire, each extend, release).
     pub extensions: Times,
-    /// The leader failover time that lease advice assumes, in ms: the longest recent failover, or
-    /// the `lan` or `wan` estimate if that is higher. Recommended leases cover twice this time.
+    /// The leader failover time that lease advice assumes, in ms: the longest recent failover, but
+    /// at least the estimate for the timing profile (`lan` or `wan`). A recommended lease is at
+    /// least twice this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64, required = true))]
     pub failover: Option<u64>,
@@ -89,7 +90,7 @@ pub struct LockAdvice {
     /// The setting to change: `lease`, `window` (the maximum wait) or `key` (use finer-grained
     /// keys).
     pub setting: String,
-    /// The recommended value in ms. Null for `key`.
+    /// The recommended value in ms. Null if `setting` is `key`.
     pub value: Option<u64>,
     /// A human-readable explanation.
     pub why: String,
@@ -123,7 +124,7 @@ pub struct Arrival {
     /// The field `end` has the outcome of the last attempt.
     #[cfg_attr(feature = "openapi", schema(value_type = u32))]
     pub repeats: u8,
-    /// The mean time between a refusal and the next attempt, in ms.
+    /// The mean time that the client paused between a refused acquire and its retry, in ms.
     #[cfg_attr(feature = "openapi", schema(value_type = u32))]
     pub pause: u16,
     /// True if the acquire was refused without waiting.

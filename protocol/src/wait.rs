@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 /// The maximum time that an acquire waits in the queue: `retry_attempts` × (`retry_delay_ms` + a
-/// random 0 to `retry_jitter_ms`). The HTTP API expresses the wait as retries, but the client sends
-/// only one request.
+/// random time of up to `retry_jitter_ms`). Despite the field names, the client does not retry: the
+/// request waits on the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wait {
     /// The number of retries, 0 to 1000. With 0 the acquire fails immediately if the lock is held.

@@ -91,8 +91,8 @@ pub const SILENCE_MAX: Duration = Duration::from_secs(3);
 pub const LAG_MAX: u64 = 10_000;
 
 impl ClusterStatus {
-    /// Returns the id of the departing voter that would have no replacement if `node` were removed.
-    /// `None` unless `node` is joining as the only replacement of such a voter.
+    /// If `node` is joining as the only replacement for a departing voter, returns that voter's id:
+    /// removing `node` would leave the voter without a replacement. Otherwise returns `None`.
     pub fn left_without(&self, node: NodeId) -> Option<NodeId> {
         let joining = || {
             self.members

@@ -13,9 +13,8 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-/// Maximum number of audit lines waiting to be written. Beyond it, admin changes are rejected.
+/// Maximum number of queued audit lines. While the queue is full, admin changes are rejected.
 const WAITING_MAX: usize = 64;
-/// Write timeout. A slower write counts as failed.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 type Line = (String, oneshot::Sender<io::Result<()>>);

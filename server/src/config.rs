@@ -292,7 +292,7 @@ fn parse_secret(text: &str) -> Result<Secret, Failure> {
         [only] => Ok(Secret::new(only.as_bytes())),
         [first, second] => Ok(Secret::new(first.as_bytes()).or(second.as_bytes())),
         _ => Err(Failure::usage("--cluster-secret has more than two lines")
-            .hint("the first line is the secret; an optional second line is also accepted during a rotation")),
+            .hint("put the secret on line 1; during a rotation, put the other accepted secret on line 2")),
     }
 }
 

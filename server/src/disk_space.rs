@@ -8,8 +8,8 @@ use evermind_api::Gauges;
 use nix::sys::statvfs::statvfs;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// Free disk space below which a warning is logged. A node allocates its log 16 MiB at a time, and
-/// keeps the previous snapshot while it writes the next.
+/// Free disk space below which a warning is logged. It leaves room for the log, which grows 16 MiB
+/// at a time, and for a new snapshot, which is written before the previous one is deleted.
 const LOW_BYTES: u64 = 1 << 30;
 
 const CHECK_EVERY: Duration = Duration::from_mins(1);

@@ -20,7 +20,6 @@ const SEND_BUFFER_BYTES: u32 = 64 * 1024;
 /// Idle time before the first TCP keepalive probe. The probes detect within 12 s a client that has
 /// lost power or its network, and so sends no FIN.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
-/// Interval between TCP keepalive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time that sent data or keepalive probes may stay unacknowledged.
 const USER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,7 +70,7 @@ fn socket(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-/// Enables TCP keepalive on the listener. Accepted sockets inherit it, which saves system calls.
+/// Sets TCP keepalive and the send buffer size on the listener; accepted sockets inherit both.
 fn detect_vanished_clients(listener: &TcpListener) -> nix::Result<()> {
     setsockopt(listener, sockopt::SndBuf, &(SEND_BUFFER_BYTES as usize))?;
     setsockopt(listener, sockopt::KeepAlive, &true)?;

@@ -75,8 +75,8 @@ impl<W: Write> Write for EscapedJson<W> {
     }
 }
 
-/// Silences two noisy openraft logs: unreachable peers, and messages that arrive after shutdown.
-/// The node logs both conditions itself.
+/// Extends the log filter `level` to hide openraft's noisy lines about unreachable peers and about
+/// messages that arrive after shutdown. The node logs both conditions itself.
 fn quiet_openraft(level: &str) -> String {
     match level {
         "error" | "info" | "warn" => {

@@ -15,7 +15,7 @@ const MARK: &str = "older-copy";
 pub(crate) fn mark(data_dir: &Path) {
     let marked = File::create(data_dir.join(MARK)).and_then(|_| File::open(data_dir)?.sync_all());
     if let Err(error) = marked {
-        tracing::error!(%error, "cannot mark the data directory as an older copy; hint: do not start a node on it again");
+        tracing::error!(%error, "a peer rejected the data directory as outdated, and the marker file that records this cannot be written; hint: do not start a node on this directory again");
     }
 }
 

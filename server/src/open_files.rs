@@ -15,8 +15,9 @@ const RESERVED: usize = PEERS + OWN + HEALTH_CONNECTIONS_MAX + CLOSING_CONNECTIO
 /// A node refuses to start if it could accept fewer connections than this.
 const CONNECTIONS_MIN: usize = 128;
 
-/// Returns the number of client connections that fit in `open_files_max` descriptors, up to 10,000,
-/// and, if fewer fit, the open file limit needed for 10,000. Fails if fewer than 128 fit.
+/// Returns the number of client connections (at most 10,000) that `open_files_max` descriptors
+/// allow. If that is below 10,000, also returns the open file limit that would allow 10,000. Fails
+/// if it is below 128.
 pub fn connections_max(open_files_max: u64) -> Result<(usize, Option<usize>), Failure> {
     let open_files = usize::try_from(open_files_max).unwrap_or(usize::MAX);
     let wanted = Limits::default().connections_max;

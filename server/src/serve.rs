@@ -187,7 +187,7 @@ async fn serve(
         ended = &mut server => {
             let why = ended.map_or_else(|error| error.to_string(), |()| "unexpected exit".to_owned());
             return Err(Failure::new(format!("the HTTP server has stopped: {why}"))
-                .hint("the node stops too, so that the other nodes take over; start it again"));
+                .hint("restart the node; it has shut down so that the other nodes can take over"));
         }
     }
     shutdown::exit_after_timeout();

@@ -69,26 +69,26 @@ pub(crate) struct Settings {
     /// and in the Evermind-Region response header
     #[arg(long, value_name = "NAME", verbatim_doc_comment)]
     pub(crate) region: Option<String>,
-    /// Raft timing profile, identical on every node: lan for round trips below 50 ms, wan for 60 to
-    /// 150 ms [default: lan]
+    /// Raft timing profile, identical on every node: `lan` for round trips below 50 ms, `wan` for
+    /// 60 to 150 ms [default: lan]
     #[arg(long, value_enum, value_name = "PROFILE", verbatim_doc_comment)]
     pub(crate) timing: Option<TimingProfile>,
     /// Leader priority, 0 to 100: leadership moves to a node with a higher value; a node with 0
     /// becomes leader only if no other node can [default: 50]
     #[arg(long, value_name = "N", verbatim_doc_comment)]
     pub(crate) leader_preference: Option<u8>,
-    /// Replace a voter with a caught-up learner after it has been unreachable for this long, at
-    /// least 10s; identical on every node [default: no automatic replacement]
+    /// Replace a voter that has been unreachable for this long (at least 10s) with a caught-up
+    /// learner; identical on every node [default: no automatic replacement]
     #[arg(long, value_name = "TIME", verbatim_doc_comment)]
     pub(crate) replace_dead_after: Option<AtLeast<10>>,
-    /// Raise the cluster version after all nodes have run the new binary for this long, at least
-    /// 1s; prevents a downgrade [default: only with `evermind cluster upgrade`]
+    /// Raise the cluster version once all nodes have run a newer binary for this long (at least
+    /// 1s); nodes cannot be downgraded afterwards [default: only with `evermind cluster upgrade`]
     #[arg(long, value_name = "TIME", verbatim_doc_comment)]
     pub(crate) auto_level_after: Option<AtLeast<1>>,
     /// Shared secret of the cluster's nodes, at least 16 bytes; prefer --cluster-secret-file
     #[arg(long, value_name = "SECRET")]
     pub(crate) cluster_secret: Option<String>,
-    /// File that contains the cluster secret; during a rotation, a second line is also accepted
+    /// File that contains the cluster secret; to rotate it, add a second accepted secret on line 2
     #[arg(long, value_name = "FILE")]
     pub(crate) cluster_secret_file: Option<PathBuf>,
     /// TLS certificate for client and peer connections; see `evermind tls init`
@@ -106,7 +106,7 @@ pub(crate) struct Settings {
     /// Allow peer connections without TLS, even from other machines
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) insecure_peers: Option<bool>,
-    /// Prefix shown before each lock's name; fixed when the cluster is created [default: Evermind]
+    /// Prefix of displayed lock names (PREFIX:identity:key); set at bootstrap [default: Evermind]
     #[arg(long, value_name = "TEXT")]
     pub(crate) global_prefix: Option<String>,
     /// Initial API key, at least 16 visible ASCII characters; prefer --bootstrap-api-key-file
@@ -133,11 +133,11 @@ pub(crate) struct Settings {
     /// the cluster's audit log (see `evermind audit`)
     #[arg(long, value_name = "FILE", verbatim_doc_comment)]
     pub(crate) audit_log: Option<PathBuf>,
-    /// Request rate limit per licence on this node, for example 100/s; extend and release have a
-    /// separate limit, 10 times as high [default: no limit]
+    /// Request rate limit per licence on this node, for example 100/s; requests to extend or
+    /// release a lock have a separate limit, 10 times as high [default: no limit]
     #[arg(long, value_name = "N/s", verbatim_doc_comment)]
     pub(crate) rate_limit: Option<RateLimit>,
-    /// Recommend a lease in the Evermind-Advice header of acquire responses; see
+    /// Recommend a lease duration in the `Evermind-Advice` header of acquire responses; see
     /// `evermind optimize`
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) advise: Option<bool>,

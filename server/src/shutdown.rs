@@ -10,7 +10,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// The longest graceful shutdown. Supervisors commonly send SIGKILL after 10 s.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(9_500);
 
-/// Signals that the node ignores: log rotation, `systemctl reload` or a closed terminal send them.
+/// Signals that must not stop the node, such as SIGHUP from log rotation or a closed terminal.
 const IGNORED: [fn() -> SignalKind; 4] = [
     SignalKind::hangup,
     SignalKind::user_defined1,

@@ -13,7 +13,6 @@ use crate::cli::client_error::to_failure;
 use crate::cli::output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
-/// Poll interval of `--follow`.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// Show the audit log of administrative changes

@@ -114,7 +114,7 @@ async fn save_to_stdout(client: &Client, json: bool) -> Result<ExitCode, Failure
         return Err(Failure::usage(
             "cannot write a backup to a terminal, or to stdout with --json",
         )
-        .hint("example: evermind backup save - > FILE; run `docker exec` without -t"));
+        .hint("redirect stdout: `evermind backup save - > FILE`; with `docker exec`, omit -t"));
     }
     let (mut backup, mut bytes) = (client.backup().await.map_err(to_failure)?, Vec::new());
     while let Some(more) = backup.next().await.map_err(to_failure)? {

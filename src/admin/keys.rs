@@ -18,7 +18,6 @@ use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
-/// Maximum size of an API key read from stdin.
 const STDIN_BYTES_MAX: u64 = 4096;
 
 /// Create, list and delete API keys
@@ -99,7 +98,7 @@ impl TeamArgs {
         match self.licence_key.as_deref().map(str::trim) {
             Some(key) if !key.is_empty() => check(SecretKind::LicenceKey, key),
             _ => Err(Failure::usage("no licence key given").hint(
-                "set --licence-key or EVERMIND_LICENCE_KEY; the operator issues a key with `evermind licences create`, `evermind dev` prints one",
+                "set --licence-key or EVERMIND_LICENCE_KEY; the operator issues a key with `evermind licences create`, and `evermind dev` prints one at startup",
             )),
         }
     }
@@ -166,10 +165,10 @@ fn check(kind: SecretKind, key: &str) -> Result<&str, Failure> {
         None => Ok(key),
         Some(fault) => Err(Failure::usage(fault).hint(match kind {
             SecretKind::ApiKey => {
-                "an API key, as printed by `evermind keys create`, is evk_ and 58 more characters"
+                "an API key, as printed by `evermind keys create`, consists of `evk_` followed by 58 characters"
             }
             SecretKind::LicenceKey => {
-                "a licence key, as issued by the operator, is evl_ and 58 more characters"
+                "a licence key, as issued by the operator, consists of `evl_` followed by 58 characters"
             }
         })),
     }
@@ -199,7 +198,7 @@ fn read_key(from: impl std::io::Read) -> Result<String, Failure> {
 fn failure(error: Error) -> Failure {
     let hint = match error.code() {
         Some(Code::LicenceInactive) => {
-            "ask the cluster's operator for an active licence; `evermind licences list` shows their status"
+            "ask the cluster's operator for an active licence; `evermind licences list` shows the status of each licence"
         }
         // Only a deletion fails this way: a creation with an unknown outcome is not retried.
         Some(Code::OutcomeUnknown) => "run the command again: deleting a key twice is harmless",

@@ -71,8 +71,8 @@ enum Command {
     },
     /// Delete an API key of a licence by its id
     ///
-    /// Use this for bootstrap keys and for keys whose secret is lost. Restarting a node with the
-    /// same configuration does not restore a deleted bootstrap key.
+    /// Use this for a key whose secret is lost, or for a bootstrap key (a key given to a node at
+    /// startup). A deleted bootstrap key stays deleted even if a node is restarted with it.
     #[command(verbatim_doc_comment)]
     DeleteKey {
         #[arg(help = ID)]
@@ -182,7 +182,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
                 created.id,
                 created.identity
             );
-            say!("hint: set EVERMIND_LICENCE_KEY to it, then run `evermind keys create`");
+            say!("hint: set EVERMIND_LICENCE_KEY to this key, then run `evermind keys create`");
             (response.body, created.licence_key + "\n")
         }
         Command::List { .. } => {
@@ -248,7 +248,6 @@ async fn all_pages(client: &Client) -> Result<(Vec<Value>, Vec<LicenceInfo>), Er
     }
 }
 
-/// Parses a body that the client has already validated as JSON.
 fn parse(body: &str) -> Value {
     serde_json::from_str(body).unwrap_or_default()
 }
@@ -270,7 +269,7 @@ fn failure(error: Error) -> Failure {
         ),
         Some(Code::LicenceInactive) => (
             exit::REFUSED,
-            "to keep access to its locks, create a licence with the same identity: `evermind licences create --identity ID`",
+            "to keep access to the locks of this licence, create a new licence with the same identity: `evermind licences create --identity ID`",
         ),
         _ => return to_failure(error),
     };

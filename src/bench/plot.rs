@@ -119,7 +119,6 @@ impl Picture<'_> {
     }
 }
 
-/// Formats a number with at most two decimals.
 fn short(figure: f64) -> String {
     format!("{}", (figure * 100.0).round() / 100.0)
 }

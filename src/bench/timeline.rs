@@ -31,7 +31,8 @@ impl Timeline {
         }
     }
 
-    /// Returns each bucket up to `end` as (midpoint in seconds since the start, cycles per second).
+    /// Returns the throughput chart up to `end`, as points (elapsed seconds, iterations per
+    /// second).
     pub(super) fn rates(&self, end: Duration) -> Vec<(f64, f64)> {
         let part = self.part.as_secs_f64();
         let parts = (0_u32..).zip(&self.cycles);

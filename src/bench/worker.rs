@@ -12,7 +12,7 @@ use super::target::{Connection, Target};
 
 /// Back-off after a failure, to avoid flooding a cluster that is down.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Response timeout: up to 5 s of waiting for a lock, plus the server's own timeout of 10 s.
+/// Must exceed the wait for a lock (up to 5 s) plus the server's request timeout (10 s).
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(16);
 const LEASE_MS: u64 = 10_000;
 const ALIVE_EVERY: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ pub(super) struct Worker {
     body: Vec<u8>,
     headers: String,
     sent: u64,
-    /// True once a request has succeeded, so that the cluster has registered this client's id.
+    /// True after the first successful request, which registers this client's id with the cluster.
     is_known: bool,
     keep_alive: String,
 }
@@ -168,8 +168,8 @@ impl Worker {
         }
     }
 
-    /// Returns the number of locks assigned to this client: an equal part of `--keys`, at least 1.
-    /// The `hold` workload also distributes the remainder.
+    /// Returns the number of locks assigned to this client: `--keys` divided by `--clients`, at
+    /// least 1. In the `hold` workload, some clients get one more, so that no lock is left over.
     fn own_keys(&self) -> u64 {
         let (keys, clients) = (self.benchmark.keys, self.benchmark.clients);
         let more = self.benchmark.workload == Workload::Hold && self.number < keys % clients;
@@ -240,7 +240,6 @@ impl Worker {
         false
     }
 
-    /// If `leaves` is set, disconnects so that the next request goes to another node.
     fn leave_if(&mut self, leaves: bool) {
         if leaves {
             self.connection = None;

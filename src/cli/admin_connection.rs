@@ -68,7 +68,7 @@ impl AdminToken {
         }
         if token.lines().count() > 1 {
             return Err(Failure::usage("several admin tokens given")
-                .hint("the nodes' token file has one line per operator: use a file that contains only your line"));
+                .hint("copy only your own line from the nodes' token file, which has one line per operator"));
         }
         // The line may start with the operator's name.
         let token = token.split_whitespace().last();

@@ -70,7 +70,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         && let Some(after) = problem.retry_after
     {
         let after = humantime::format_duration(after);
-        message = format!("{message}; new locks are granted in {after}");
+        message = format!("{message}; the cluster starts granting new locks in {after}");
     }
     if let Error::Refused(problem) = &error
         && let Some(holder) = &problem.holder
@@ -91,10 +91,11 @@ pub(crate) fn to_failure(error: Error) -> Failure {
     Failure::new(message).hint(hint).code(code)
 }
 
-/// The hint for a request to create an API key or a licence whose outcome is unknown.
-const MAYBE_CREATED: &str = "if it was created, its secret is lost: check with `evermind licences list` and `show`, then create another";
+/// The hint shown when it is unknown whether an API key or a licence was created.
+const MAYBE_CREATED: &str = "the key or licence may exist, but its secret cannot be retrieved: check with `evermind licences list` and `evermind licences show`, then create another";
 
-/// The hint when the cluster has no quorum. A former leader may already have logged the operation.
+/// The hint shown when the cluster has no quorum. The request may still take effect, because a
+/// former leader may have appended it to the Raft log.
 const NO_MAJORITY: &str = "start the other nodes, or check the network between them; the requested change may still take effect once a majority is up";
 
 #[allow(clippy::too_many_lines, reason = "a table with one row for each code")]
@@ -103,7 +104,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         Code::LockHeld => (NOT_ACQUIRED, "wait longer, for example with --wait 30s"),
         Code::Evicted => (
             NOT_ACQUIRED,
-            "check with the lock's administrator before you retry; `evermind audit` shows who evicted the request",
+            "an administrator evicted the request: ask why before you retry; `evermind audit` shows who it was",
         ),
         Code::ForceReleased => (
             NOT_HELD,
@@ -119,7 +120,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         ),
         Code::KindMismatch | Code::LimitMismatch => (
             NOT_ACQUIRED,
-            "`evermind lock show` reports whether the key is in use as a lock or a semaphore, and its limit",
+            "`evermind lock show` reports whether this name is in use as a lock or as a semaphore, and the number of permits",
         ),
         Code::UuidInUse | Code::WouldDeadlock => (
             NOT_ACQUIRED,
@@ -159,7 +160,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         Code::CursorGone => (NO_SUCH, "`evermind lock list` shows the current locks"),
         Code::AuditDropped => (
             NO_SUCH,
-            "resume with the --after value in the message; older events exist only in --audit-log files",
+            "set --after to the `after` value in the error above; older events exist only in --audit-log files",
         ),
         Code::LicenceNotFound => (NO_SUCH, "`evermind licences list` shows the existing ids"),
         Code::ApiKeyNotFound => (

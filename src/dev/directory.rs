@@ -95,7 +95,8 @@ impl Directory {
         self.temporary.is_some()
     }
 
-    /// Returns the path of the API key file. A key passed as a flag would be visible in `ps`.
+    /// Returns the path of the API key file. A file is used because `ps` would show a key in a
+    /// flag.
     pub(super) fn key_file(&self) -> PathBuf {
         self.path.join("api-key")
     }

@@ -11,7 +11,7 @@ use crate::cli::client_error::to_failure;
 
 const NAME: &str = "dev";
 
-/// Returns the licence key of an earlier run if it is still valid, or else creates a licence.
+/// Returns the licence key from an earlier run if still valid, or else the key of a new licence.
 pub(super) async fn valid_key(
     nodes: &[(Node, u32)],
     directory: &Directory,

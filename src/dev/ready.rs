@@ -65,6 +65,6 @@ async fn check_built_in_licence(admin: &Client) -> Result<(), Failure> {
             "the built-in licence {} of this cluster was revoked, and the API key of `evermind dev` depends on it",
             licence.id
         ))
-        .hint("start a new cluster with another --data-dir, or without one")),
+        .hint("start a new cluster: use another --data-dir, or omit the flag")),
     }
 }

@@ -17,7 +17,7 @@ use crate::admin::cluster::views::{self, View, query_all};
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
 
-/// The clock skew that triggers a warning. Allows for request latency and 1 s timestamp resolution.
+/// Clock skew that triggers a warning. Less may be due to latency and timestamps in whole seconds.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(5);
 
 /// Checks the cluster. If this machine runs a node (`is_node`), also resolves the peer addresses.
@@ -34,7 +34,7 @@ pub(super) async fn check(connection: &Connection, is_node: bool) -> Vec<Finding
     let mut findings = Vec::new();
     findings.extend(quorum(&views));
     findings.extend(views::stalled(&views).into_iter().map(|message| {
-        let hint = "check the volume of the node's data directory, and whether the file system is frozen; the node recovers automatically when the write completes";
+        let hint = "check the disk that holds the node's data directory, and whether its file system is frozen; the node recovers automatically when the stalled write completes";
         Finding::error("disk", message, hint)
     }));
     let known = views::known(&views);

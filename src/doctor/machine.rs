@@ -141,7 +141,7 @@ fn open_files(dir: &Path) -> Finding {
     match connections_max(hard) {
         Ok((connections, None)) => Finding::ok(
             CHECK,
-            format!("the limit {whose} allows {connections} connections"),
+            format!("the open file limit {whose} allows {connections} connections"),
         ),
         Ok((connections, Some(wanted))) => Finding::warning(
             CHECK,

@@ -142,7 +142,6 @@ pub(super) async fn set_limit(client: &Client, args: &Limit) -> Result<Output, E
     })
 }
 
-/// Returns the text for a table cell, or `-` if there is none.
 pub(super) fn shown(text: Option<&str>) -> String {
     text.unwrap_or("-").to_owned()
 }

@@ -30,11 +30,11 @@ use crate::cli::help;
 
 /// Minimum lease. Round trips to the cluster would use up too much of a shorter lease.
 const LEASE_MIN: Duration = Duration::from_secs(1);
-/// Minimum response timeout of a request to extend the lease.
+/// Lower bound on the response timeout for lease extensions.
 const EXTEND_GRACE_MIN: Duration = Duration::from_millis(250);
 /// Delay before an election candidate retries after a failure, on top of the client's back-off.
 const CANDIDATE_PAUSE: Duration = Duration::from_secs(1);
-/// The environment variables with credentials, hidden from the command unless `--pass-api-key`.
+/// Environment variables with credentials. The command sees them only with `--pass-api-key`.
 const CREDENTIALS: &[&str] = &[
     "EVERMIND_API_KEY",
     "EVERMIND_LICENCE_KEY",
@@ -80,7 +80,6 @@ pub(super) struct Args {
     waits: Waits,
 }
 
-/// The behaviour when the wait for the lock times out.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Waits {
     #[default]
@@ -114,7 +113,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     if lease < LEASE_MIN {
         return Err(
             Failure::usage("--lease must be at least 1s for this command").hint(
-                "the lease is extended while the command runs, so a short one has no benefit",
+                "the lease is extended while the command runs, so a shorter lease has no benefit",
             ),
         );
     }
@@ -224,7 +223,7 @@ fn unique(uuid: &str) -> Result<String, Failure> {
     Err(Failure::usage(format!(
         "--uuid is limited to {most} characters here, because a unique suffix is added"
     ))
-    .hint("use --adopt to add no suffix"))
+    .hint("shorten --uuid, or pass --adopt to use it without a suffix"))
 }
 
 /// Waits for a signal whose default action is to terminate. Ctrl-Z still stops this process.
@@ -293,7 +292,7 @@ fn conclude(
         }
         (None, Released::Unknown(why)) => {
             say!("warning: the lock {key:?} was not released: {why}");
-            say!("hint: it expires with its lease");
+            say!("hint: the lock becomes free when its lease expires");
             None
         }
     };

@@ -22,8 +22,8 @@ pub(super) struct Args {
     #[arg(long, default_value = "", hide_default_value = true)]
     #[arg(conflicts_with = "key")]
     prefix: String,
-    /// Event types to show [default: list the current holders, then show all events except
-    /// `extended` and `session_ended`]
+    /// Event types to show. By default, lists the current holders, then shows all events except
+    /// `extended` and `session_ended`
     #[arg(long, value_delimiter = ',', value_name = "TYPE,...")]
     #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "extended", "session_ended"])]
     types: Vec<String>,
@@ -52,7 +52,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     let has_all_keys = args.key.is_none() && args.prefix.is_empty();
     if !has_all_keys && args.types.iter().any(|kind| kind == "session_ended") {
         return Err(
-            Failure::usage("session_ended events have no key").hint("omit KEY and --prefix")
+            Failure::usage("`session_ended` events name no lock").hint("omit KEY and --prefix")
         );
     }
     let client = args.client()?;

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::cli::{duration, table};
 
-/// Minimum number of waiting acquires that must be observed before retry settings are recommended.
+/// Retry settings are recommended only after this many acquires have had to wait for a lock.
 const WAITS_MIN: u64 = 200;
 /// Minimum quota saving, in percent, for which other retry settings are recommended.
 const SAVING_MIN: u64 = 10;
@@ -56,9 +56,9 @@ pub(super) fn text(all: &[Advice], since_ms: u64) -> String {
     if advised.is_empty() {
         let most = all.iter().map(|advice| advice.cost.waits).max();
         let why = if most.is_none_or(|most| most < WAITS_MIN) {
-            format!("at least {WAITS_MIN} with the same settings are needed")
+            format!("advice needs {WAITS_MIN} requests with the same settings")
         } else {
-            "other settings would save little".to_owned()
+            "other settings would save little quota".to_owned()
         };
         return format!(
             "No advice on retries: {waits} requests have waited for a lock in the last {since}, and {why}.\n"
@@ -99,7 +99,7 @@ pub(super) fn text(all: &[Advice], since_ms: u64) -> String {
     );
     format!(
         "Requests that waited for a lock in the last {since}:\n\n{table}\n\
-         The advised settings wait equally long. For the first row, set retryAttempts to {attempts}, retryDelay to {delay} and \
+         The advised settings keep the same maximum wait. For the first row, set retryAttempts to {attempts}, retryDelay to {delay} and \
          retryJitter to 0.\n"
     )
 }

@@ -162,7 +162,7 @@ fn text(key: &str, acquires: usize, sides: [(AcquireParams, &Replay); 2]) -> Str
     ];
     format!(
         "The last {acquires} acquires of {key}, replayed:\n\n{}\n\
-         The replay keeps the recorded arrival times and retries of refused clients. Waits are measured from the first try.\n",
+         In the replay, requests arrive at their recorded times, and refused clients retry as the real clients did. Waits are measured from a client's first attempt.\n",
         table::render(&["", "CURRENT", "WHAT-IF"], &rows)
     )
 }

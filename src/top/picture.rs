@@ -9,7 +9,7 @@ use crate::admin::cluster::views::View;
 
 /// Number of samples kept for grants per second and for read latency.
 const HISTORY: usize = 240;
-/// Maximum number of locks that `top` tracks before it forgets the locks that are not held.
+/// When `top` tracks more locks than this, it forgets the locks that are no longer held.
 const SEEN_MAX: usize = 10_000;
 
 /// The last grant of a lock, and how often it was granted.

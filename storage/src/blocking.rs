@@ -67,14 +67,14 @@ pub trait BlockingExecutor: Send + Sync + 'static {
     /// Runs `job` in the background. `name` names the job's thread, if the executor uses threads.
     fn spawn(&self, name: &'static str, job: Box<dyn FnOnce() + Send>);
 
-    /// Runs blocking clean-up work on behalf of a `Drop` implementation, which must not block. The
-    /// default runs the job inline, which is correct only with a simulated disk.
+    /// Runs a blocking clean-up job for a `Drop` implementation, so that `drop` does not block. The
+    /// default implementation runs the job inline, which is correct only with a simulated disk.
     fn clean_up(&self, job: Box<dyn FnOnce() + Send>) {
         job();
     }
 
-    /// Returns a function that a background job calls between units of work. The function sleeps,
-    /// so that the job uses about 1/`slowdown` of a CPU core. The default never sleeps.
+    /// Returns a function that a background job calls between units of work. It sleeps to limit the
+    /// job to about 1/`slowdown` of a CPU core. In the default implementation, it does nothing.
     fn throttle(&self, _slowdown: u32) -> Box<dyn FnMut() + Send> {
         Box::new(|| {})
     }
@@ -119,17 +119,18 @@ fn cpu_time() -> Duration {
     Duration::try_from(time).unwrap_or_default()
 }
 
-/// Lowers the calling thread's priority. Linux only: elsewhere this would affect the whole process.
+/// Lowers the calling thread's priority on Linux. Does nothing on other systems, where the system
+/// call would lower the priority of the whole process.
 fn lower_priority(name: &str) {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::setpriority_process(None, BACKGROUND_NICE) {
-        tracing::debug!(%error, name, "background thread runs at normal priority");
+        tracing::debug!(%error, name, "cannot lower a background thread's priority");
     }
     #[cfg(not(target_os = "linux"))]
     tracing::debug!(
         name,
         nice = BACKGROUND_NICE,
-        "background thread runs at normal priority"
+        "cannot lower a background thread's priority"
     );
 }
 

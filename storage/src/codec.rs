@@ -7,8 +7,8 @@ use evermind_lock::level::{LEVEL_MAX, LEVEL_MIN};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Maximum size of an encoded value, in bytes; a decoded value may take twice as much. Prevents
-/// huge allocations for malformed input from a peer or a disk.
+/// Maximum size of an encoded value, in bytes. A decoded value may use twice as much memory. The
+/// limit prevents huge allocations for malformed input from a peer or a disk.
 ///
 /// The largest value is a lock with a full queue: see the test `a_full_queue_can_be_stored`.
 pub const VALUE_BYTES_MAX: usize = 128 << 20;

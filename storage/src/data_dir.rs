@@ -25,7 +25,7 @@ pub use restored::{IN_PLACE_DIR, NO_DATA};
 const LOG_DIR: &str = "log";
 const SNAPSHOT_DIR: &str = "snapshot";
 const TABLE_DIR: &str = "table";
-/// The subdirectories that must exist. Excludes the checkpoint's, because it can be rebuilt.
+/// The subdirectories that must exist. The checkpoint directory is optional: it can be rebuilt.
 const REQUIRED_DIRS: [&str; 2] = [LOG_DIR, SNAPSHOT_DIR];
 
 /// The random id of a cluster, generated at bootstrap.
@@ -37,7 +37,8 @@ pub enum Enrolment {
     /// The node has no data, and may join or bootstrap a cluster.
     #[default]
     None,
-    /// This node or a peer has proposed to bootstrap this cluster id, and may still abort.
+    /// This node or a peer has proposed bootstrapping a cluster with this id. The proposal may
+    /// still be abandoned.
     Proposed(ClusterId),
     /// This node is bootstrapping the cluster, and resumes the bootstrap after a restart.
     Bootstrapping(ClusterId),
@@ -155,10 +156,10 @@ impl DataDir {
         )
     }
 
-    /// Durably records the directory's cluster and node id. Blocks. Fails on an I/O error.
+    /// Durably records the directory's cluster id and node id. Blocks. Fails on an I/O error.
     ///
     /// # Panics
-    /// If the call would change the cluster or the node id once the cluster is confirmed.
+    /// If the cluster id is already confirmed, and the call would change it or the node id.
     pub fn enrol(
         &mut self,
         disk: &dyn Disk,
@@ -216,7 +217,7 @@ impl DataDir {
     }
 
     /// Returns the directory's id and start count, which peers use to detect a wiped or stale
-    /// directory. `last` is the newest entry in the log or a snapshot at startup.
+    /// directory. `last` is the newest entry that the log or a snapshot contained at startup.
     pub fn history(&self, last: Option<LogIdRecord>) -> DiskHistory {
         DiskHistory {
             disk: self.node_file.disk,

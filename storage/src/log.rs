@@ -60,7 +60,8 @@ pub struct LogOptions {
     /// Size of each new segment file in bytes: a multiple of 512, from 1024 to
     /// [`LogOptions::SEGMENT_BYTES_MAX`].
     pub segment_bytes: u64,
-    /// Maximum bytes of one frame (a batch of log records): at least 512, capped to fit a segment.
+    /// Maximum size of a frame (one batch of log records), in bytes. Must be at least 512. A value
+    /// too large for a segment is reduced to fit.
     pub frame_bytes_max: usize,
     /// Size limit of the in-memory entry cache, in encoded bytes. Entries that are not yet on disk
     /// count towards the limit, but are never evicted.

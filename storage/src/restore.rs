@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use evermind_lock::audit::AuditEvent;
 use evermind_lock::command::{Action, AuditId, NodeId};
-use evermind_lock::limits::AUDIT_EVENTS_MAX;
+use evermind_lock::limits::{AUDIT_EVENTS_MAX, LEASE_MS_MAX};
 use evermind_lock::record::{Record, RecordKey};
 use evermind_lock::table::{ApplyBudget, Frozen, LockTable, Restoration};
 use futures_util::stream;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftStateMachine};
 
-use crate::blocking::ThreadExecutor;
+use crate::blocking::{BlockingExecutor, ThreadExecutor};
 use crate::data_dir::{ClusterId, DataDir, DataDirError};
 use crate::disk::{Disk, DryRunDisk, RealDisk};
 use crate::entry::{LogIdRecord, MembershipRecord, StoredMembershipRecord};
@@ -26,6 +26,29 @@ use crate::state_machine::{
     StateOpenError, write_restored,
 };
 use crate::types::Vote;
+
+/// The shortest default hold-off, in ms.
+const HOLD_OFF_MS_MIN: u64 = 30_000;
+/// Upper bound on the fencing tokens that a cluster can grant per second.
+pub const TOKENS_PER_SECOND: u64 = 1 << 20;
+/// Safety margin added to the first fencing token after a restore. That token is derived from the
+/// system clock, and the margin covers a clock that is up to one hour behind.
+const TOKENS_SKIPPED: u64 = 1 << 32;
+
+/// Returns the default time in ms for which a cluster grants no lock after a restore of `old`: the
+/// longest recent lease, and at least 30 s.
+pub fn default_hold_off_ms(old: &Frozen) -> u64 {
+    old.longest_lease_ms().clamp(HOLD_OFF_MS_MIN, LEASE_MS_MAX)
+}
+
+/// Returns the default first fencing token of a restored cluster, given the old state's next token
+/// and age, and the Unix time. The result grows with time faster than a cluster can grant tokens,
+/// so two restores of one backup at least 2 s apart use different tokens.
+pub fn default_token_floor(next_token: u64, age_ms: u64, now_ms: u64, random: u64) -> u64 {
+    let by_age = next_token + age_ms / 1_000 * TOKENS_PER_SECOND;
+    let by_date = TOKENS_SKIPPED + (now_ms / 1_000 + 1) * TOKENS_PER_SECOND;
+    by_age.max(by_date) + random % TOKENS_PER_SECOND
+}
 
 /// An error from reading the old state or writing the restored data directory.
 #[derive(Debug, thiserror::Error)]
@@ -73,19 +96,19 @@ pub struct NewCluster {
     pub id: ClusterId,
     /// The random id of the new data directory.
     pub disk: u128,
-    /// The lowest fencing token to grant, and the time after the restore in which no lock is
-    /// granted.
+    /// The lowest fencing token to grant, and how long to wait after the restore before granting
+    /// any lock.
     pub restoration: Restoration,
 }
 
 /// Reads the state of a stopped node by applying its whole log, including entries that may not have
 /// been committed. The caller must hold the [`DirLock`](crate::data_dir::DirLock).
 ///
-/// Does not modify the directory. sled writes to a checkpoint when opening it, so the checkpoint is
-/// first copied to the empty directory `scratch`.
+/// Does not modify the data directory at `path`. Because sled writes to a checkpoint when opening
+/// it, the checkpoint is first copied to the empty directory `scratch`.
 ///
 /// # Errors
-/// If the directory cannot be opened as a node would open it.
+/// If `path` has no cluster data, or on any error that would prevent a node from opening it.
 pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError> {
     let disk: Arc<dyn Disk> = Arc::new(DryRunDisk);
     let no_data = || RestoreError::NoData { path: path.into() };
@@ -138,8 +161,8 @@ pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError>
     })
 }
 
-/// Copies the checkpoint into `scratch` and returns the copy's path. Leaves no copy if copying
-/// fails or the node crashed while opening the checkpoint; the state is then rebuilt without it.
+/// Copies the checkpoint into `scratch` and returns the copy's path. If copying fails, or the node
+/// had crashed while opening the checkpoint, nothing is left at that path.
 fn copy_checkpoint(table: &Path, scratch: &Path) -> PathBuf {
     fn copy(from: &Path, to: &Path) -> io::Result<()> {
         fs::create_dir(to)?;
@@ -162,7 +185,8 @@ fn copy_checkpoint(table: &Path, scratch: &Path) -> PathBuf {
     to
 }
 
-/// Returns the new cluster's records. Appends `event` if the cluster version has an audit log.
+/// Returns the new cluster's records. Adds `event` to the audit log if the cluster version supports
+/// audit logging.
 fn records(
     old: Frozen,
     restoration: Restoration,
@@ -180,8 +204,8 @@ fn records(
     records.filter(move |(key, _)| *key != dropped).chain(added)
 }
 
-/// Writes the data directory of the only node of a new cluster, with `event` in its audit log.
-/// Returns the id of the node.
+/// Creates the data directory of a new single-node cluster from the state `old`, and adds `event`
+/// to the cluster's audit log. Returns the node id.
 ///
 /// # Errors
 /// If the directory is not empty, or on an I/O error. An I/O error can leave the directory marked
@@ -192,7 +216,22 @@ pub async fn write(
     new: NewCluster,
     event: AuditEvent,
 ) -> Result<NodeId, RestoreError> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let executor = Arc::new(ThreadExecutor);
+    write_to(Arc::new(RealDisk), executor, path, old, new, event).await
+}
+
+/// Writes a restored data directory like [`write()`], but on the given disk, such as a simulated one.
+///
+/// # Errors
+/// If the directory is not empty, or on an I/O error.
+pub async fn write_to(
+    disk: Arc<dyn Disk>,
+    executor: Arc<dyn BlockingExecutor>,
+    path: &Path,
+    old: OldState,
+    new: NewCluster,
+    event: AuditEvent,
+) -> Result<NodeId, RestoreError> {
     let node = old.table.restored_node();
     let io = |source| RestoreError::Io {
         path: path.into(),
@@ -218,7 +257,6 @@ pub async fn write(
     write_restored(Arc::clone(&disk), &snapshots, meta, records).map_err(io)?;
 
     // 3. Save a vote with a higher term than any entry, so that the node never reuses a past term.
-    let executor = Arc::new(ThreadExecutor);
     let options = LogOptions::default();
     let mut log = LogStore::open(
         &DataDir::log_dir(path),

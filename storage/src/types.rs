@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 pub struct Proposal {
     /// The time of the proposal, set by the leader.
     pub stamp: Stamp,
-    /// The command. In an `Arc`, because entries are cloned for each follower, the log and the
-    /// table.
+    /// The command. It is in an `Arc` because its log entry is cloned for each follower, for the
+    /// log store and for the state machine.
     #[serde(deserialize_with = "shared")]
     pub command: Arc<Command>,
 }
@@ -22,7 +22,7 @@ fn shared<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Arc<Command>, D::
     Command::deserialize(from).map(Arc::new)
 }
 
-/// Omits the command's fields, which can be secrets, because openraft logs `Debug` output.
+/// Omits the command's fields, because they can contain secrets and openraft logs `Debug` output.
 impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -35,12 +35,12 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// openraft's configuration.
+/// openraft's type configuration.
 ///
-/// There is at most one leader per term (`leader_id_std`). Members are identified only by id: their
-/// addresses are part of the replicated state. Outcomes are not returned through openraft: each
-/// node responds to its own clients when it applies the entry. A proposer learns only whether its
-/// proposal was accepted and applied ([`ProposalResponder`]).
+/// There is at most one leader per term (`leader_id_std`). openraft identifies members only by id;
+/// their addresses are in the replicated state. Command outcomes bypass openraft: each node
+/// responds to its own clients when it applies the command's log entry. A proposer learns only
+/// whether its proposal was accepted and applied ([`ProposalResponder`]).
 #[derive(Debug, Clone, Copy, Default, Eq, PartialEq, Ord, PartialOrd)]
 pub struct TypeConfig;
 

@@ -4,11 +4,10 @@ use super::settings::{Cost, RetrySettings};
 
 /// Maximum cost rows per identity. Above this, the two rows with the most similar keys are merged.
 const ROWS_MAX: usize = 32;
-/// Maximum distinct retry settings per identity. Less than `ROWS_MAX`, so that a full table always
-/// has two rows with equal settings to merge.
+/// Maximum number of distinct retry settings per identity. It is less than `ROWS_MAX`, so a full
+/// table always has two rows that share their settings and can be merged.
 const SETTINGS_MAX: usize = 16;
 
-/// The total cost of the waits that share retry settings and a key prefix.
 struct Row {
     settings: RetrySettings,
     /// Length in bytes of the row's common key prefix, which is a prefix of `cost.key`.

@@ -15,8 +15,8 @@ pub struct RetrySettings {
 }
 
 impl RetrySettings {
-    /// Returns settings with the same maximum wait and the fewest billed attempts. A released lock
-    /// is granted to the next waiter immediately, so extra retries gain nothing.
+    /// Returns settings with the same maximum wait and the fewest billed attempts. Frequent retries
+    /// do not shorten a wait, because a released lock goes to the next waiter immediately.
     #[must_use]
     pub fn advised(self) -> Self {
         let window_ms = u64::from(self.attempts) * (2 * self.delay_ms + self.jitter_ms) / 2;

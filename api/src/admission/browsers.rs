@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 
 use crate::contract::secrets::hash;
 
-/// CSRF protection: browsers send cookies automatically, but another site cannot make them send
-/// this header.
+/// The header that console requests must carry, as CSRF protection. Browsers send cookies
+/// automatically, but another site cannot make them send this header.
 pub(crate) const FROM_CONSOLE: HeaderName = HeaderName::from_static("x-evermind-console");
 
 pub(crate) const LOGIN_LIFETIME: Duration = Duration::from_hours(8);
-/// The maximum number of console logins per identity, and for all admin tokens together. At the
-/// limit, a new login evicts the oldest.
+/// The maximum number of console logins per identity. All admin tokens together count as one
+/// identity. At the limit, a new login evicts the oldest login.
 const OWN_BROWSERS_MAX: usize = 64;
 /// The maximum number of console logins with API keys. Admin token logins do not count.
 const BROWSERS_MAX: usize = 1_024;
@@ -29,8 +29,8 @@ const BROWSERS_MAX: usize = 1_024;
 const HOST_ONLY: &str = "__Host-";
 
 pub(crate) struct Browsers {
-    /// The cookie name. It is unique per node, because browsers share cookies between the ports of
-    /// a host, and so between the nodes of `evermind dev`.
+    /// The cookie name, unique per node. Browsers share cookies between the ports of a host, so the
+    /// nodes of `evermind dev` would otherwise overwrite each other's cookies.
     cookie: String,
     /// The logins, keyed by the hash of the cookie's id.
     known: Mutex<HashMap<KeyHash, LogIn>>,

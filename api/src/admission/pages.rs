@@ -45,7 +45,7 @@ impl Pages {
         let own = count.by_identity.get(identity).copied().unwrap_or_default();
         if own >= PER_IDENTITY_MAX || count.all >= ALL_MAX {
             let detail = format!(
-                "limit reached: this node prepares at most {PER_IDENTITY_MAX} listings per identity, and {ALL_MAX} in total; read the pending responses first"
+                "limit reached: this node buffers at most {PER_IDENTITY_MAX} list responses per identity, and {ALL_MAX} in total; read your earlier responses before listing again"
             );
             return Err(Problem::new(Code::RateLimited, detail));
         }

@@ -84,12 +84,12 @@ impl<K: Hash + Eq + Clone> Rate<K> {
 /// The rate limit for extends and releases, as a multiple of the rate limit for acquires. Each
 /// acquired lock needs 3 extends per lease period, and a release.
 const KEEP_FACTOR: NonZeroU32 = NonZeroU32::new(10).expect("10 is not 0");
-/// The lowest rate limit for extends and releases, so that a few short leases can be renewed.
+/// The floor of the rate limit for extends and releases, so that short leases can still be renewed.
 const KEEP_PER_SECOND_MIN: NonZeroU32 = NonZeroU32::new(100).expect("100 is not 0");
 
 /// The two rate limits of each licence: one for acquires and reads, and one for extends and
-/// releases. Limits per API key would be useless, because clients can create more keys. Configured
-/// API keys share one built-in licence per identity.
+/// releases. Limits are not per API key, because clients can create more keys. API keys from the
+/// node's configuration belong to their identity's built-in licence.
 pub(crate) struct LicenceRate {
     requests: Rate<LicenceId>,
     keeping: Rate<LicenceId>,

@@ -14,8 +14,8 @@ use crate::contract::problem::Problem;
 /// Counts the concurrent requests of each licence.
 ///
 /// A connection cannot be evicted while it serves an authenticated request. One licence may
-/// therefore occupy at most 90 % of the connections with acquires, which can wait for minutes, and
-/// 95 % in total. The other 5 % let it release locks while acquires wait.
+/// therefore use at most 95 % of the connections. Its acquires, which can wait for minutes, may use
+/// at most 90 %, so that connections remain for its releases.
 pub(crate) struct Shares {
     acquires_max: usize,
     requests_max: usize,
@@ -55,7 +55,7 @@ impl Shares {
         let own = in_use.entry(licence).or_default();
         if own.requests >= self.requests_max || is_acquire && own.acquires >= self.acquires_max {
             let detail = format!(
-                "this node already serves {} requests of this licence, {} of them acquires: use another node, or wait for fewer locks at once",
+                "this node is at its concurrency limit for this licence ({} requests, including {} acquires): use another node, or wait for fewer locks at once",
                 own.requests, own.acquires
             );
             let retry_after = Duration::from_secs(1);

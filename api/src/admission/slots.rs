@@ -22,9 +22,9 @@ pub const HEALTH_CONNECTIONS_MAX: usize = 64;
 /// stops accepting connections until some have closed.
 pub const CLOSING_CONNECTIONS_MAX: usize = 32;
 
-/// 1 in 50 connection slots is reserved for unauthenticated connections. Without this reserve, all
-/// new connections would compete for a single slot on a full node, and a client that reconnects in
-/// a loop would always win it.
+/// 1 in 50 connection slots is reserved for unauthenticated connections. Every new connection
+/// starts unauthenticated, so without the reserve, all new connections to a full node would compete
+/// for one slot, and a client that reconnects in a loop would always win it.
 const UNAUTHENTICATED_SHARE: usize = 50;
 
 /// The connection slots of one node.
@@ -40,7 +40,7 @@ const UNAUTHENTICATED_SHARE: usize = 50;
 /// minutes.
 pub(crate) struct Slots {
     max: usize,
-    /// A logical clock for `idle_since`: the number of authenticated requests answered so far.
+    /// The number of authenticated requests answered so far. A logical clock for `idle_since`.
     answers: AtomicU64,
     state: Mutex<State>,
 }
@@ -58,7 +58,7 @@ struct State {
     last_order: u64,
 }
 
-/// Connection phase: unauthenticated. Changes to and from this phase hold the [`Slots`] mutex.
+/// Connection phase: unauthenticated. Entering or leaving it requires the [`Slots`] mutex.
 const NO_KEY: u8 = 0;
 /// Connection phase: authenticated, and not serving an authenticated request.
 const IDLE: u8 = 1;

@@ -12,25 +12,25 @@ use evermind_lock::names::IdentityId;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// Large reads, such as listings and event streams, may use 1/4 of one thread's time. Sending their
-/// results takes about another 1/4.
+/// Large reads, such as listings and event streams, may use `1 / DIVISOR` of one thread's time.
+/// Sending their results takes about as much time again.
 const DIVISOR: u32 = 4;
-/// The time by which large reads may exceed their budget before they pause. Timers have a
-/// resolution of 1 ms, so a pause after every step would waste most of the budget.
+/// The amount by which large reads may overrun their time budget before they pause. Timers have a
+/// resolution of 1 ms, so pausing after every short read would waste most of the budget.
 const AHEAD_MAX: Duration = Duration::from_millis(8);
 /// The estimated time to write one step of a large read to a socket. Added to its measured time.
 const WRITE_COST: Duration = Duration::from_micros(20);
-/// The estimated time to accept a connection and read the request head. Charged to the time budget
-/// for large reads, instead of `WRITE_COST`, on the first step of a request.
+/// The estimated time to accept a connection and read the request head. The first step of a large
+/// read is charged this overhead instead of `WRITE_COST`.
 const REQUEST_COST: Duration = Duration::from_micros(250);
-/// The maximum time that one step of a large read is charged to the time budget. A step that takes
-/// longer is assumed to have been interrupted, for example by a process pause.
+/// The cap on the time charged for one step of a large read. A step that takes longer is assumed to
+/// have been interrupted, for example by a process pause.
 const STEP_COST_MAX: Duration = Duration::from_millis(50);
 
 /// Divides a node's time budget for large reads fairly between identities.
 pub(crate) struct TimeShares {
-    /// The time until which earlier reads have used up the time budget. The mutex queues waiting
-    /// reads in FIFO order.
+    /// The time at which the budget has recovered from all earlier reads. Reads that wait for
+    /// budget queue on this mutex, in FIFO order.
     paid_at: Mutex<Instant>,
     /// The FIFO queue of each identity; `None` is the operator. Bounded by the number of licences.
     identities: parking_lot::Mutex<HashMap<Option<IdentityId>, Arc<Mutex<()>>>>,
@@ -53,7 +53,7 @@ impl TimeShares {
         self.charge(identity, WRITE_COST, step).await
     }
 
-    /// Like [`Self::run`], but also charges the overhead of a new request. Cancel-safe.
+    /// Like [`Self::run`], for a request's first step: also charges `REQUEST_COST`. Cancel-safe.
     pub(crate) async fn begin<T>(
         &self,
         identity: Option<&IdentityId>,

@@ -7,11 +7,11 @@ use evermind_lock::command::KeyHash;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The time for which an unknown key is cached. A key that is created just after a failed lookup is
-/// refused this long.
+/// The time for which a failed key lookup is cached. If the key is created just after the lookup,
+/// it is still refused until this time has passed.
 const UNKNOWN_FOR: Duration = Duration::from_secs(1);
 
-/// The maximum number of entries. Beyond it, each unknown key waits for a linearizable read.
+/// The maximum number of cached unknown keys. An uncached key costs a linearizable read.
 const UNKNOWN_MAX: usize = 10_000;
 
 /// The minimum interval between two sweeps for expired entries.

@@ -72,7 +72,7 @@ pub(crate) fn licence_update(
     now_ms: u64,
 ) -> Result<UpdateLicence, Problem> {
     if request.name.is_none() && request.limit.is_none() && request.expires.is_none() {
-        return Err(Problem::invalid("name, limit or expires is required"));
+        return Err(Problem::invalid("`name`, `limit` or `expires` is required"));
     }
     let expires = request.expires.as_ref().map(Option::as_deref);
     Ok(UpdateLicence {
@@ -191,7 +191,6 @@ fn forecast(usage: &Usage, created_ms: u64, now_ms: u64) -> Option<u64> {
     )
 }
 
-/// Returns the JSON names of the permissions.
 pub(crate) fn permission_words(permissions: Permissions) -> impl Iterator<Item = &'static str> {
     let all = PERMISSION_WORDS.into_iter();
     let allowed = all.filter(move |(_, one)| permissions.allow(*one));

@@ -22,7 +22,7 @@ pub struct AdminTokens(Vec<(Arc<str>, KeyHash)>);
 /// The reason why a list of admin tokens is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InvalidTokens {
-    /// A token is missing, is not 32 to 256 visible ASCII characters, or has fewer than 8 distinct.
+    /// A token is missing, is not 32 to 256 visible ASCII characters, or has too few distinct ones.
     Weak,
     /// A line is not of the form `TOKEN` or `NAME TOKEN`, with a name of up to 64 characters.
     Line,

@@ -36,7 +36,7 @@ pub(crate) fn session<const N: usize>(
     };
     if lease_ms.is_some() {
         return Err(Problem::invalid(
-            "lease and session cannot be combined: a lock with a session is held until the session expires",
+            "`lease` and `session` cannot be combined: a lock with a session is held until the session expires",
         ));
     }
     let id = parse_session(&text);
@@ -61,15 +61,15 @@ pub(crate) fn check(
     let is_shared = mode == Some(&Mode::Shared);
     let why = match limit {
         _ if has_several && (is_shared || limit.is_some() || lock_delay_ms > 0) => {
-            "keys supports only exclusive locks without lockDelay: leave out mode, limit and lockDelay"
+            "`keys` supports only exclusive locks without a lock delay: omit `mode`, `limit` and `lockDelay`"
         }
         Some(_) if is_shared => {
-            "mode shared cannot be combined with limit, which makes the key a semaphore"
+            "`mode: shared` cannot be combined with `limit`, which makes the key a semaphore"
         }
         None if permits.is_some() => {
-            "permits needs limit: the number of permits that the semaphore has"
+            "`permits` requires `limit`, the semaphore's total number of permits"
         }
-        Some(limit) if permits > Some(limit) => "permits must be at most limit",
+        Some(limit) if permits > Some(limit) => "`permits` must be at most `limit`",
         limit if lock_delay_ms > 0 && (is_shared || limit.is_some()) => {
             "lockDelay applies only to exclusive locks"
         }

@@ -31,7 +31,7 @@ pub(crate) fn join_token_terms(request: &JoinTokenRequest) -> Result<(u32, u64),
     let uses = in_range("uses", request.uses.unwrap_or(1), 1..=USES_MAX)?;
     check_node("replaces", request.replaces)?;
     if request.replaces.is_some() && (request.no_replace || uses > 1) {
-        let detail = "with replaces, uses must be 1 and noReplace must be false";
+        let detail = "if `replaces` is set, `uses` must be 1 and `noReplace` must be false";
         return Err(Problem::invalid(detail));
     }
     let ttl_ms = request.ttl_ms.unwrap_or(TTL_MS_DEFAULT);

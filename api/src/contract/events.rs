@@ -122,8 +122,8 @@ fn wait_end(why: WaitEnd) -> EndReason {
     }
 }
 
-/// A position in the event stream. Its text form, which is opaque to clients, is `CLUSTER-INDEX`,
-/// or `CLUSTER-INDEX-COUNT` within the events of one log entry.
+/// A position in the event stream, opaque to clients. Its text form is `CLUSTER-INDEX` (cluster id
+/// and log index), or `CLUSTER-INDEX-COUNT` for a position between the events of one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EventCursor {
     /// The first 32 bits of the cluster's id.
@@ -158,7 +158,7 @@ impl EventCursor {
         let count = parts.next().map(str::parse).transpose();
         let log_index = log_index.and_then(|index| index.parse().ok());
         let (Some(cluster), Some(log_index), Ok(count)) = (cluster, log_index, count) else {
-            return Err(Problem::invalid("after must be the cursor of an event"));
+            return Err(Problem::invalid("`after` must be the cursor of an event"));
         };
         Ok(Self {
             cluster: cluster.to_owned(),
@@ -211,13 +211,13 @@ impl TryFrom<EventsParameters> for EventsQuery {
     fn try_from(given: EventsParameters) -> Result<Self, String> {
         let wait = given.wait.map(Duration::from_millis);
         if given.key.is_some() && given.prefix.is_some() {
-            return Err("key selects one lock, so prefix is not allowed with it".into());
+            return Err("`key` cannot be combined with `prefix`".into());
         }
         if given.snapshot && (given.after.is_some() || wait.is_some()) {
-            return Err("snapshot cannot be combined with after or wait".into());
+            return Err("`snapshot` cannot be combined with `after` or `wait`".into());
         }
         if wait > Some(WAIT_MAX) {
-            return Err("wait must be a whole number of ms up to 60000".into());
+            return Err("`wait` must be a whole number of ms up to 60000".into());
         }
         let after = given.after.as_deref().map(EventCursor::parse).transpose();
         let key = given.key.as_ref().map(Key::to_string);

@@ -20,7 +20,7 @@ const ECHO_CHARS_MAX: usize = 40;
 /// The name of the request field that makes the server return errors with HTTP status 200.
 pub(crate) const SOFT_FAIL: &str = "softFail";
 
-/// Parses a body with `read`. If it sets `softFail`, errors from `read` get HTTP status 200.
+/// Parses a JSON body with `read`. If the body sets `softFail`, errors get HTTP status 200.
 pub(crate) fn read_body<const N: usize, T>(
     body: &[u8],
     names: &'static [&'static str; N],

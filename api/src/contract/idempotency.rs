@@ -84,8 +84,8 @@ impl Fingerprint {
         self
     }
 
-    /// Adds optional fields to the digest, unless all are unset. A request without them thus keeps
-    /// the digest that older releases computed, which may still be stored.
+    /// Adds optional fields to the hash, unless all are `None`. A request without these fields thus
+    /// has the same hash as in older releases, whose hashes may still be stored.
     pub(crate) fn texts_if_any<const N: usize>(self, texts: [Option<&str>; N]) -> Self {
         if texts.iter().all(Option::is_none) {
             return self;

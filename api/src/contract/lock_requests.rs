@@ -271,7 +271,7 @@ fn key_or_keys<const N: usize>(fields: &Fields<'_, N>) -> Result<(Key, Option<Ke
     };
     if fields.optional_text(KEY, &NameError::Key)?.is_some() {
         return Err(Problem::invalid(
-            "key and keys cannot be combined: send one of them",
+            "`key` and `keys` cannot be combined: send one of them",
         ));
     }
     let wrong = |error: NameError| Problem::invalid(format!("keys: {error}"));
@@ -281,8 +281,8 @@ fn key_or_keys<const N: usize>(fields: &Fields<'_, N>) -> Result<(Key, Option<Ke
     Ok((keys.first().clone(), Some(keys)))
 }
 
-/// Formats the options of an acquire for the request hash that detects retries. The text must never
-/// change: a retry across a rolling upgrade would be rejected as a different request.
+/// Formats the options of an acquire as input to the hash that detects retries. The format must
+/// never change, or a retry during a rolling upgrade would be rejected as a different request.
 fn terms_text(claim: &Claim) -> String {
     let mode = match claim.mode {
         LockMode::Exclusive => "Exclusive".to_owned(),

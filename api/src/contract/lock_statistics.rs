@@ -186,7 +186,7 @@ fn lock_advice(advice: Advice, lock: &LockSummary) -> LockAdvice {
             "key",
             None,
             format!(
-                "held for {} % of the time, and up to {} clients waited: if they do not all need the same thing, use a \
+                "the lock was held {} % of the time, and up to {} clients waited: if they use different resources, use a \
                      key for each; if most only read, use a shared lock",
                 lock.busy_percent(),
                 counts.longest_queue

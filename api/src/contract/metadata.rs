@@ -16,8 +16,8 @@ const SENT_BYTES_MAX: usize = 8 * METADATA_BYTES_MAX;
 /// The maximum nesting depth of metadata, including the outer object. A response adds up to 5
 /// levels, and the strictest common parser (.NET's `System.Text.Json`) stops at 64.
 const DEPTH_MAX: usize = 32;
-/// Metadata field names with this prefix are rejected. `serde_json::Value`, which Rust clients also
-/// use, would parse their values as JSON again and bypass its recursion limit.
+/// Metadata field names with this prefix are rejected. `serde_json::Value` parses the string in
+/// such a field as nested JSON, which would bypass the recursion limit, also in Rust clients.
 const RESERVED_PREFIX: &str = "$serde_json::private::";
 
 /// Converts the JSON text of the field `name` to compact JSON with sorted names.

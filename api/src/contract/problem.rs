@@ -28,7 +28,7 @@ pub(crate) struct KeyRefused;
 /// The optional fields of an error response, specific to its code. See [`ProblemBody`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Facts {
-    /// For a multi-key request, the key that is held.
+    /// For a multi-key acquire, the key of the lock that another client holds.
     pub(crate) key: Option<Key>,
     /// The holder's owner label and metadata.
     pub(crate) description: Option<Description>,
@@ -40,7 +40,6 @@ pub(crate) struct Facts {
     pub(crate) newest: Option<String>,
 }
 
-/// A failure to report to the client.
 #[derive(Debug, Clone)]
 pub(crate) struct Problem {
     code: Code,
@@ -57,7 +56,7 @@ pub(crate) struct Problem {
     log_index: Option<u64>,
     /// True if the connection must be closed, because a part of the request was not read.
     closes: bool,
-    /// True if the request set `softFail`, which requests errors with HTTP status 200.
+    /// True if the request set `softFail`, so the error is returned with HTTP status 200.
     is_soft: bool,
     /// The parameters of an acquire that passed validation.
     config: Option<Box<Config>>,

@@ -61,7 +61,7 @@ impl TryFrom<LocksParameters> for LocksQuery {
         let after = |text: String| parse_cursor(&text).ok_or(format!("cursor must be {CURSOR}"));
         match (given.key, given.prefix, given.cursor, limit) {
             (Some(key), None, None, None) => Ok(Self::One(key, given.consistency)),
-            (Some(_), ..) => Err("key cannot be combined with prefix, cursor or limit".into()),
+            (Some(_), ..) => Err("`key` does not allow `prefix`, `cursor` or `limit`".into()),
             (None, prefix, cursor, _) => Ok(Self::Page {
                 prefix: prefix.unwrap_or_default(),
                 after: cursor.map(after).transpose()?,
@@ -129,7 +129,6 @@ pub(crate) struct AuditQuery {
     pub(crate) limit: usize,
 }
 
-/// Parses a percent-encoded key in a path segment.
 pub(crate) fn key_in_path(segment: &str) -> Result<Key, Problem> {
     let text = percent_decode(segment)
         .ok_or_else(|| Problem::invalid("key must be percent-encoded UTF-8"))?;

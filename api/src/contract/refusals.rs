@@ -103,11 +103,11 @@ impl From<Refusal> for Problem {
             ),
             Refusal::ClientExpired => Problem::new(
                 Code::ClientExpired,
-                "the Evermind-Client is unknown: it expired after 60 s without a request, or its first request lacked `;open` or took too long",
+                "the `Evermind-Client` id is unknown: it expired after 60 s without a request, or its first request arrived too late or lacked `;open` in `Evermind-Operation`",
             ),
             Refusal::OperationStale => Problem::new(
                 Code::OperationStale,
-                "a later request marked this operation as finished, or the client id was closed",
+                "a later `Evermind-Operation` header marked this operation as finished, or closed its `Evermind-Client` id",
             ),
             Refusal::Member(refusal) => member(refusal),
             Refusal::Restoring { left_ms } => Problem::new(
@@ -138,7 +138,7 @@ impl From<Refusal> for Problem {
             }
             Refusal::SessionLock => Problem::new(
                 Code::SessionLock,
-                "the lock has no lease to extend: keep its session alive",
+                "the lock belongs to a session and has no lease: keep the session alive",
             ),
             Refusal::MaxHold {
                 left_ms,
@@ -158,14 +158,14 @@ const KIND_MISMATCH: &str = "a key with holders or waiters cannot switch between
 const SESSION_NOT_FOUND: &str =
     "the session has expired, was closed, or never existed, and holds no locks: open a new session";
 
-const UUID_IN_USE: &str = "this uuid holds the lock or waits for it with another mode, limit or number of permits: use a new uuid";
+const UUID_IN_USE: &str = "this uuid already holds or waits for the lock with a different `mode`, `limit` or `permits`: use a new uuid";
 
-const WOULD_DEADLOCK: &str = "this uuid holds the lock in shared mode: release it first. Two holders that tried to upgrade \
+const WOULD_DEADLOCK: &str = "this uuid holds the lock in shared mode: release it first. Upgrading to exclusive mode is not supported, because two holders that both tried \
     would deadlock";
 
 fn other_limit(limit: u32) -> Problem {
     let detail = format!(
-        "the semaphore's current limit is {limit} permits: send this limit, and request at most that many permits"
+        "the semaphore's current limit is {limit} permits: set `limit` to {limit}, and `permits` to at most {limit}"
     );
     Problem::new(Code::LimitMismatch, detail).facts(Facts {
         limit: Some(limit),
@@ -175,7 +175,7 @@ fn other_limit(limit: u32) -> Problem {
 
 fn max_hold(left_ms: u64, extendable_ms: u64) -> Problem {
     let detail = format!(
-        "the lease expires in {left_ms} ms and can be extended by {extendable_ms} ms at most: maxHold is reached, or other clients \
+        "the lease expires in {left_ms} ms and can be extended by {extendable_ms} ms at most, because of `maxHold` or because other clients \
          wait for a shared lock or a semaphore"
     );
     Problem::new(Code::MaxHold, detail).facts(Facts {
@@ -271,7 +271,7 @@ fn held(reason: HeldReason) -> &'static str {
         HeldReason::Evicted => {
             "an operator evicted this request from the queue: check with the operator before retrying"
         }
-        HeldReason::Detached => "the wait ended because its client was disconnected for too long",
+        HeldReason::Detached => "the client was disconnected for too long, and left the queue",
     }
 }
 
@@ -299,7 +299,7 @@ fn limit(which: Limit) -> String {
             limits::IDEMPOTENCY_KEYS_MAX as u64,
         ),
         Limit::IdempotencyKeysPerWaiter => (
-            "Idempotency-Keys and numbered operations waiting under one uuid",
+            "`Idempotency-Key` or `Evermind-Operation` values per waiting uuid",
             limits::IDEMPOTENCY_KEYS_PER_WAITER_MAX as u64,
         ),
         Limit::Clients => (
@@ -315,7 +315,7 @@ fn limit(which: Limit) -> String {
             limits::SESSIONS_PER_IDENTITY_MAX as u64,
         ),
         Limit::PinnedLimits => (
-            "semaphores of one identity whose limits were changed in the last 24 h",
+            "semaphores per identity with a limit that was changed in the last 24 h",
             limits::PINNED_LIMITS_PER_IDENTITY_MAX as u64,
         ),
         Limit::ClaimsPerSession => (
@@ -323,10 +323,10 @@ fn limit(which: Limit) -> String {
             limits::CLAIMS_PER_SESSION_MAX as u64,
         ),
         Limit::Descriptions => (
-            "bytes of owners and metadata of one identity",
+            "bytes of owner labels and metadata per identity",
             limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX as u64,
         ),
-        Limit::OpenOperations => ("requests open on this node", limits::OPEN_OPERATIONS_MAX),
+        Limit::OpenOperations => ("pending requests per node", limits::OPEN_OPERATIONS_MAX),
         Limit::ApiKeys => ("API keys in the cluster", limits::API_KEYS_MAX as u64),
         Limit::ApiKeysPerLicence => (
             "API keys of one licence",

@@ -67,8 +67,8 @@ impl SecretKind {
             .then(|| format!("the {name} is mistyped: its checksum is wrong; copy it again"))
     }
 
-    /// Returns a suffix for the "unknown key" error if the key looks truncated, else an empty
-    /// string.
+    /// Returns text to append to the "unknown key" error: a hint if the key looks truncated, else
+    /// "".
     pub(crate) fn advice(self, text: &str) -> &'static str {
         let cut = text
             .strip_prefix(self.prefix())

@@ -50,7 +50,7 @@ impl Operation {
 /// The `outcome` label of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// `waited` is true if the request waited for a lock.
+    /// The request succeeded. `waited` is true if it waited for a lock.
     Ok {
         waited: bool,
     },

@@ -1,7 +1,6 @@
 //! The definition of every metric. docs/metrics.md, the dashboard and `/metrics` are generated from
 //! this table.
 
-/// The Prometheus type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// A counter that starts at 0 when the node starts. The exported name ends in `_total`.

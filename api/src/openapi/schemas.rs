@@ -13,7 +13,7 @@ fn of<T: ToSchema>() -> (String, RefOr<Schema>) {
     (T::name().into_owned(), flat(T::schema()))
 }
 
-/// Merges the `allOf` that a flattened `Share` field generates into one object.
+/// Merges an `allOf` schema into one object. utoipa generates `allOf` for `#[serde(flatten)]`.
 fn flat(schema: RefOr<Schema>) -> RefOr<Schema> {
     let RefOr::T(Schema::AllOf(parts)) = schema else {
         return schema;

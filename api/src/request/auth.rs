@@ -33,8 +33,8 @@ pub(crate) struct Admitted {
 /// The result of checking a request's API key, before the body is read.
 pub(crate) enum Authentication {
     Admitted(Admitted),
-    /// The key cannot be checked now, or its licence is inactive. The error is reported after the
-    /// body is read, because `softFail` applies to it.
+    /// The API key cannot be checked now, or its licence is inactive. The error is reported only
+    /// after the body is read, because the body's `softFail` field can change the HTTP status.
     Deferred(Problem),
 }
 
@@ -109,8 +109,8 @@ pub(crate) async fn authenticate<B: Backend>(
     }))
 }
 
-/// Looks up an API key or a licence key. This is only a filter: the state machine checks the key
-/// again when it applies a command. `Ok(None)` means that a linearizable read within the last
+/// Looks up an API key or a licence key, to reject unknown keys early. The state machine checks the
+/// key again when it applies a command. `Ok(None)` means that a linearizable read within the last
 /// second did not find the key.
 pub(crate) async fn find_key<B: Backend, T>(
     state: &AppState<B>,

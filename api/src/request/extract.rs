@@ -157,7 +157,7 @@ fn identity_at(head: &Parts, segment: usize) -> Result<IdentityId, Problem> {
     identity.map_err(|error| Problem::invalid(error.to_string()))
 }
 
-/// Defines extractors for path parameters. A value that cannot be parsed counts as not found.
+/// Defines extractors for path parameters. A malformed value is rejected with a not-found error.
 macro_rules! path_parameters {
     ($($(#[$doc:meta])* $name:ident($type:ty) = $key:literal, $parse:expr, $error:expr;)*) => {$(
         $(#[$doc])*

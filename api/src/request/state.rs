@@ -41,7 +41,7 @@ pub(crate) struct AppState<B> {
     pub(crate) time_shares: TimeShares,
     pub(crate) waits_end: StopSignal,
     pub(crate) streams_end: StopSignal,
-    /// Allows one backup at a time, because each may copy the whole table.
+    /// Allows one backup at a time, because a backup may copy the whole lock table.
     pub(crate) backups: Arc<Semaphore>,
     pub(crate) http_metrics: Arc<HttpMetrics>,
     pub(crate) metrics_access: MetricsAccess,

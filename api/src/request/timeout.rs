@@ -8,8 +8,8 @@ use std::time::Duration;
 /// Returns the output of `work`, or `None` if it takes longer than `limit`. Polls once before
 /// starting a timer, so a future that is already ready does not read the clock.
 ///
-/// Hot paths pass `pin!(work)`. Each `async fn` that takes a future by value stores a copy of it,
-/// which once made the future of a release 5.8 KB.
+/// Hot paths should pass `pin!(work)`. Each `async fn` that takes a future by value stores a copy
+/// of it, and such copies once grew the release handler's future to 5.8 KB.
 pub(crate) async fn poll_or_timeout<T>(
     limit: Duration,
     work: impl Future<Output = T>,

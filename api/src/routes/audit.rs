@@ -84,7 +84,7 @@ impl Actor {
     }
 }
 
-/// An administrative change in progress. Dropping it writes a line to the node's log.
+/// The audit record of an administrative change in progress. Logs the change when dropped.
 pub(crate) struct Record {
     sender: Sender,
     by: Actor,
@@ -229,7 +229,7 @@ impl Record {
         response.await.map_err(|_| NodeError::Unknown)?
     }
 
-    /// Writes the audit event. If this fails, the change must not be made.
+    /// Writes the audit event before a change is made. If this fails, the change must not be made.
     async fn begin<B: Backend>(&self, state: &AppState<B>) -> Result<Option<AuditId>, Problem> {
         let nothing_done = |why: &str| {
             Problem::new(
@@ -315,8 +315,8 @@ fn joined(details: &[(&str, String)]) -> String {
     details.collect::<Vec<_>>().join(" ")
 }
 
-/// Joins the details, truncating values until they fit into an event: first a lock key or prefix,
-/// then the other values, longest first.
+/// Joins the name-value pairs of an audit event, and truncates values to fit its size limit. The
+/// `lock` and `prefix` values are truncated first, then the others, longest first.
 fn fitted(mut details: Vec<(&str, String)>) -> String {
     let mut order: Vec<usize> = (0..details.len()).collect();
     order.sort_by_key(|at| {
@@ -385,7 +385,7 @@ pub(crate) async fn list<B: Backend>(
         let newest = newest.last().map_or(0, |(AuditId(newest), _)| *newest);
         if after > Some(newest) {
             return Err(Problem::invalid(format!(
-                "after must be at most {newest}, the id of the newest event; after a restore, ids continue from the backup"
+                "`after` must be at most {newest}, the id of the newest event; restoring a backup discards the events that are newer than the backup"
             )));
         }
     }
@@ -393,7 +393,7 @@ pub(crate) async fn list<B: Backend>(
         return Err(Problem::new(
             Code::AuditDropped,
             format!(
-                "older events were dropped, and the oldest event is {oldest}: resume with after={}",
+                "the audit log has dropped the events before id {oldest}: resume with `after={}`",
                 oldest - 1
             ),
         ));

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 
 use crate::backend::PendingAcquire;
 
-/// A response extension for a lock that was granted after a wait. The connection's task takes the
-/// grant from it, and confirms delivery once the whole response is written to the socket.
+/// A response extension that holds a grant that the client waited for. The connection's task takes
+/// the grant, and marks it as delivered once the whole response is written to the socket.
 #[derive(Debug, Clone)]
 pub(crate) struct WaitedGrant(Arc<Mutex<Option<UndeliveredGrant>>>);
 

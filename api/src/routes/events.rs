@@ -62,7 +62,7 @@ struct Feed<B> {
     browser: Option<Browser>,
     query: EventsQuery,
     format: Format,
-    /// The identity (tenant) that the time spent on this stream is charged to; `None` for an admin.
+    /// The identity whose time budget for large reads this stream uses; `None` for an operator.
     identity: Option<IdentityId>,
     snapshot: Option<Snapshot>,
     subscription: Subscription,
@@ -124,7 +124,7 @@ pub(crate) async fn watch_all<B: Backend>(
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
     if query.snapshot {
-        let detail = "snapshot needs an API key: it lists the locks of one identity";
+        let detail = "`snapshot` requires an API key, because it lists the locks of one identity";
         return Err(Problem::invalid(detail));
     }
     answer(state, (Principal::Operator(name), browser), query, &headers).await
@@ -168,7 +168,7 @@ async fn answer<B: Backend>(
         );
         let (mut page, position) = respond::read(state.limits.answer_margin, snapshot).await?;
         if page.next_after.is_some() && !query.is_exact {
-            let detail = "the snapshot exceeds 4 MiB: use a longer prefix, or get a cursor with wait=0, list the locks page by page, and then watch with after=<cursor>";
+            let detail = "the snapshot exceeds 4 MiB: use a longer `prefix`. Alternatively, get a cursor with `wait=0`, list the locks page by page, and then watch with `after=<cursor>`";
             return Err(Problem::new(Code::LimitReached, detail));
         }
         (page.locks).retain(|lock| !query.is_exact || lock.key.as_str() == query.prefix);
@@ -214,7 +214,7 @@ fn problem(lost: EventsLost, cluster: &[u8; 16]) -> Problem {
         EventsLost::Gone { oldest, newest } => {
             let oldest = EventCursor::new(cluster, oldest).text();
             let detail = format!(
-                "this node only has the events after {oldest}: list the current locks, and resume from a newer cursor"
+                "this node has dropped the events up to cursor {oldest}: list the current locks, and resume from a newer cursor"
             );
             Problem::new(Code::CursorGone, detail).facts(Facts {
                 oldest: Some(oldest),

@@ -135,7 +135,7 @@ pub(crate) async fn delete<B: Backend>(
         .map_err(|problem| problem.soften(wanted.soft_fail))
 }
 
-/// Applies the per-address rate limit, because these routes take no API key, and reads the body.
+/// Applies the per-address rate limit (no API key identifies the caller), and reads the body.
 async fn open<B: Backend>(
     state: &AppState<B>,
     connection: &ClientConnection,

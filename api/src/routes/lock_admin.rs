@@ -47,8 +47,8 @@ impl Principal {
         }
     }
 
-    /// Checks the `force` permission before anything is proposed; the state machine checks it
-    /// again. Also applies the rate limit per client address, because each attempt is audited.
+    /// Checks the `force` permission before a Raft proposal; the state machine checks it again.
+    /// Also applies the per-address rate limit, because every forced change is audited.
     fn may_force<B>(&self, state: &AppState<B>, from: &Sender, key: &str) -> Result<(), Problem> {
         let Self::Key(admitted) = self else {
             return Ok(());

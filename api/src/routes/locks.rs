@@ -42,8 +42,8 @@ use crate::request::state::AppState;
 
 const ADVICE: HeaderName = HeaderName::from_static("evermind-advice");
 
-/// An acquire that times out at least this much earlier than its maximum wait is taken to be a
-/// hedged duplicate, and is left out of the retry statistics. Clients hedge after 1 s.
+/// An acquire that times out this long or more before its maximum wait is assumed to be a duplicate
+/// sent by request hedging, and is omitted from the retry statistics. Clients hedge after 1 s.
 const HEDGE_MIN: Duration = Duration::from_millis(500);
 
 /// Acquire a lock, or wait for it
@@ -99,8 +99,8 @@ pub(crate) async fn acquire<B: Backend>(
     granted.map_err(|problem| problem.soften(soft_fail).config(config))
 }
 
-/// Generates a holder uuid: a `UUIDv7` with 74 random bits. `Uuid::now_v7` would be guessable,
-/// because it takes 42 bits from a counter that also generates the public request ids.
+/// Generates a holder uuid: a `UUIDv7` with 74 random bits. `Uuid::now_v7` would be guessable: 42
+/// of its bits come from a counter, and clients can see that counter in their request ids.
 fn new_holder() -> Holder {
     Holder::uuid(Uuid::new_v7(Timestamp::now(NoContext)).into_bytes())
 }
@@ -209,7 +209,7 @@ async fn decision<B: Backend>(
         decision = respond::decision(bound, deciding) => decision,
         () = state.waits_end.wait() => Err(Problem::new(
             Code::Stopping,
-            "this node is stopping: send the request to another node, with the same uuid to keep the position in the queue",
+            "this node is stopping: send the request to another node, and use the same uuid to keep your position in the queue",
         )),
     }
 }

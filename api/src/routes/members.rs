@@ -137,7 +137,7 @@ pub(crate) async fn change<B: Backend>(
         .and_then(|other| Some((other, status.left_without(other)?)));
     if let Some((node, old)) = itself.or(replaced) {
         let detail = format!(
-            "node {node} is replacing node {old}, which would then be removed without a replacement: first cancel its removal with `evermind cluster promote {old}`"
+            "node {node} is replacing node {old}, so this change would leave node {old} without a replacement: first cancel the removal of node {old} with `evermind cluster promote {old}`"
         );
         return Err(Problem::new(Code::ClusterConflict, detail).soften(wanted.soft_fail));
     }

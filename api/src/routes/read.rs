@@ -73,8 +73,8 @@ async fn one<B: Backend>(
     }
 }
 
-/// Checks an API key's permissions and key prefix. Reads bypass the state machine, so this is their
-/// only check.
+/// Checks that the caller's API key has `permission` for the lock `key`. Reads bypass the state
+/// machine, so no later check protects them.
 pub(super) fn check_terms(
     caller: &FoundKey,
     permission: Permission,

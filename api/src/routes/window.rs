@@ -3,8 +3,8 @@
 use evermind_lock::mutant;
 use fastrand::Rng;
 
-/// Returns the maximum time that an acquire waits for its lock, in ms: for each retry, `delay_ms`
-/// plus a random 0 to `jitter_ms`.
+/// Returns the maximum time that an acquire waits for its lock, in ms. Each of the `attempts` adds
+/// `delay_ms`, plus a random value from 0 to `jitter_ms`.
 pub(crate) fn draw(attempts: u32, delay_ms: u64, jitter_ms: u64) -> u64 {
     mutant!(WindowOneShort: let attempts = attempts.saturating_sub(1));
     let fixed = u64::from(attempts) * delay_ms;

@@ -40,21 +40,21 @@ struct State {
 enum Phase {
     /// The request headers are being received. A new connection starts in this phase.
     Head,
-    /// The request is being served. Its timeouts are [`Limits::body_timeout`] and, for an acquire,
-    /// its maximum wait for the lock.
+    /// The request is being served. Reading its body is limited by [`Limits::body_timeout`], and
+    /// waiting for a lock by the acquire's maximum wait.
     Serving,
     /// The request is being served, and has been read completely. Any further input is the next
     /// request, or EOF.
     ServingRead,
     /// The response is being written.
     Response,
-    /// A streaming response is being written. Only a slow reader can time out.
+    /// A streaming response is being written. It times out only if the client reads too slowly.
     Stream,
     /// Between a response and the next request.
     Idle,
 }
 
-/// A client that reads more slowly than its response is written.
+/// The progress of a response write that is blocked because the client reads too slowly.
 #[derive(Debug, Clone, Copy)]
 struct Blocked {
     since: Instant,
@@ -96,8 +96,9 @@ impl ConnectionPhase {
     /// Records that the client half-closed the connection. Returns `true` if EOF should be reported
     /// to hyper, which cancels the request.
     ///
-    /// A request younger than [`Limits::half_close_grace`] may finish. An older one is waiting for
-    /// a lock, and could be granted one for a client that has disconnected.
+    /// A request younger than [`Limits::half_close_grace`] may finish. An older request is assumed
+    /// to be waiting for a lock, and is cancelled so that a disconnected client is not granted the
+    /// lock.
     pub(crate) fn half_closed(&self) -> bool {
         let mut state = self.state.lock();
         if !state.is_serving() {

@@ -30,7 +30,7 @@ impl Socket for TcpStream {
         matches!(poll(&mut polled, Some(&at_once)), Ok(1..))
     }
 
-    /// Detects the close only if there are no unread bytes.
+    /// Peeks at the socket, and so detects a closed connection only if no unread bytes remain.
     #[cfg(not(target_os = "linux"))]
     fn has_ended(&self) -> bool {
         use nix::errno::Errno;

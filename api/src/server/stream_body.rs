@@ -11,8 +11,8 @@ use http_body::{Frame, SizeHint};
 use super::connection_phase::ConnectionPhase;
 use crate::admission::slots::Slot;
 
-/// Marks the connection as busy until the stream closes, so that it is not closed as idle between
-/// chunks.
+/// A streaming response body. Marks its connection as busy until the stream closes, so that the
+/// idle timeout does not apply between chunks.
 pub(crate) struct StreamBody {
     body: Body,
     phase: Arc<ConnectionPhase>,

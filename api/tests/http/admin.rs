@@ -169,10 +169,10 @@ async fn an_update_changes_the_fields_that_it_has() {
 async fn invalid_updates() {
     let server = Server::start(Answer::Grant).await;
     for (body, words) in [
-        ("{}", "name, limit or expires is required"),
+        ("{}", "`name`, `limit` or `expires` is required"),
         (
             r#"{"softFail":false}"#,
-            "name, limit or expires is required",
+            "`name`, `limit` or `expires` is required",
         ),
         (r#"{"name":null}"#, "name must be a string"),
         (r#"{"name":""}"#, "name must be 1 to 128 bytes"),

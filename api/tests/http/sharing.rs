@@ -139,9 +139,9 @@ async fn a_request_for_several_locks_is_for_different_ones_and_exclusive() {
         (r#""keys":["a",""]"#, "1 to 512"),
         (r#""keys":"a""#, "2 to 64"),
         (r#""keys":["a","b"],"key":"c""#, "one of them"),
-        (r#""keys":["a","b"],"mode":"shared""#, "leave out mode"),
-        (r#""keys":["a","b"],"limit":2"#, "leave out mode"),
-        (r#""keys":["a","b"],"lockDelay":1"#, "leave out mode"),
+        (r#""keys":["a","b"],"mode":"shared""#, "omit `mode`"),
+        (r#""keys":["a","b"],"limit":2"#, "omit `mode`"),
+        (r#""keys":["a","b"],"lockDelay":1"#, "omit `mode`"),
         (
             r#""keys":["a","b"],"retryAttempts":61,"retryDelay":1000"#,
             "60000 ms",

@@ -13,7 +13,7 @@ use crate::response::Response;
 /// access all identities, and must specify one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LockOf<'a> {
-    /// The identity that the lock belongs to. `None` when using an API key.
+    /// The identity (lock namespace) of the lock. `None` selects the API key's own identity.
     pub identity: Option<&'a str>,
     /// The lock key.
     pub key: &'a str,
@@ -62,14 +62,15 @@ impl Client {
     /// Force-releases the lock if it is still held with this fencing token. The next waiter is
     /// granted the lock immediately.
     ///
-    /// The former holder gets an error with `reason` on its next extend or release. Until then it
-    /// may keep using the resource, and only fencing tokens can stop it. The call is idempotent.
+    /// The former holder's next extend or release fails with an error that includes `reason`. Until
+    /// then it may keep using the resource, unless that checks fencing tokens. The call is
+    /// idempotent.
     ///
     /// # Errors
     ///
     /// [`Code::Forbidden`](crate::Code::Forbidden) if the API key does not have the permission
-    /// `force`, [`Code::TokenMismatch`](crate::Code::TokenMismatch) if the lock was granted again
-    /// since, and [`Code::LockNotFound`](crate::Code::LockNotFound) if it is free.
+    /// `force`, [`Code::TokenMismatch`](crate::Code::TokenMismatch) if the lock is held with
+    /// another token, and [`Code::LockNotFound`](crate::Code::LockNotFound) if it is free.
     pub async fn force_release(
         &self,
         lock: LockOf<'_>,

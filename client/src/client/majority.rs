@@ -16,11 +16,11 @@ use crate::transport::{Call, Transport};
 
 /// The delay before a call's first readiness probe. Most calls finish sooner, even in a failover.
 const CHECK_AFTER: Duration = Duration::from_millis(800);
-/// The age of a call at which readiness probes stop. After that, only normal retries apply.
+/// Readiness probes stop this long after a call starts. The call then relies on normal retries.
 const CHECK_UNTIL: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
-/// The time to wait for a ready node if a majority is unreachable. Chosen so that, with
-/// [`CHECK_AFTER`], a call fails within 3 s.
+/// The time to wait for a ready node if a majority is unreachable. This time plus [`CHECK_AFTER`]
+/// is below 3 s, the limit for a fail-fast call.
 const SILENT_MAX: Duration = Duration::from_millis(1_600);
 /// The time to wait for a ready node if a majority responds, and so may be electing a leader.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
@@ -45,7 +45,8 @@ pub(super) async fn lost(nodes: &NodePool) -> Error {
     std::future::pending().await
 }
 
-/// Waits for a ready node. Fails with [`Error::NoMajority`] after 1.6 s, or 5 s during an election.
+/// Waits for a ready node. Fails with [`Error::NoMajority`] after 1.6 s, or after 5 s if a majority
+/// responds and may be electing a leader.
 pub(super) async fn until_ready(nodes: &NodePool) -> Result<(), Error> {
     let start = Moment::now();
     match watch(nodes, start.plus(SILENT_MAX)).await {

@@ -52,7 +52,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Code::ClusterConflict`](crate::Code::ClusterConflict) if the other voters would have no
-    /// quorum and `force` is not set. Version 0.1.0 has no such check, and rejects `force`.
+    /// quorum and `force` is not set. Servers of version 0.1.0 skip this check and reject `force`.
     pub async fn change_member(&self, node: u64, request: &MemberRequest) -> Result<(), Error> {
         let call = Call::new(Method::PUT, format!("/admin/cluster/members/{node}"));
         self.execute(call.json(request)).await
@@ -69,8 +69,8 @@ impl Client {
         self.execute(call).await
     }
 
-    /// Raises the cluster version to the highest that all nodes support. Binaries without support
-    /// for that version can then no longer start. Fails if the cluster refuses or is unreachable.
+    /// Raises the cluster version to the highest version that all nodes support. Older binaries
+    /// that do not support it can no longer start. Fails if the cluster refuses or is unreachable.
     pub async fn raise_level(&self) -> Result<(), Error> {
         let call = Call::new(Method::POST, "/admin/cluster/level");
         self.execute(call).await

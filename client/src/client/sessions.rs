@@ -85,7 +85,7 @@ impl Client {
     }
 }
 
-/// Builds a call with the secret session id in its body, because proxies log paths.
+/// Builds a call with the secret session id in the body. A proxy would log an id in the path.
 fn session_call(path: &str, id: &str) -> Call {
     Call::new(Method::POST, path).json(&SessionIdRequest {
         session: id.to_owned(),

@@ -256,7 +256,7 @@ impl PeerHandler for Handler {
                     EnrolReply::Accepted
                 }
                 EnrolRequest::Propose { .. } | EnrolRequest::Bootstrap { .. } => {
-                    EnrolReply::Refused("it belongs to a cluster".to_owned())
+                    EnrolReply::Refused("it already belongs to a cluster".to_owned())
                 }
                 EnrolRequest::Join { token, role } => {
                     join(&self.state, &self.endpoint, &from, token, role).await
@@ -296,7 +296,7 @@ struct Incoming {
     table: StateMachineHandle,
 }
 
-/// Maximum wait, before a received snapshot is acknowledged, for its entries to be durable here.
+/// Maximum wait for the entries that a received snapshot covers to become durable on this node.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
 
 impl SnapshotSink for Incoming {
@@ -332,7 +332,7 @@ impl SnapshotSink for Incoming {
             if response.vote == vote
                 && timeout(FLUSH_MAX, self.table.durable(upto)).await != Ok(true)
             {
-                return Err(unable("the entries of the snapshot are not on disk yet"));
+                return Err(unable("the snapshot's log entries are not on disk yet"));
             }
             Ok(response)
         })

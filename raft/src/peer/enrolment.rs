@@ -22,7 +22,7 @@ use super::outbound::{ConnectionError, dial};
 use super::purpose::Purpose;
 use super::transport::{Listen, PeerStream, Side};
 
-/// Sends a bootstrap or join request to `address`. `within` is the timeout after the handshake.
+/// Sends a bootstrap or join request to `address`, and waits up to `within` for the reply.
 pub(crate) async fn ask(
     endpoint: &PeerEndpoint,
     address: &str,
@@ -86,8 +86,8 @@ pub(super) enum AnswerError {
     Message(#[from] MessageError),
 }
 
-/// Answers bootstrap requests with `reply` until `is_done` returns `true`. Runs while this node
-/// belongs to no cluster, and rejects all other connections.
+/// Answers bootstrap requests by calling `reply`, until `is_done` returns `true`. Rejects all other
+/// connections. Used while this node belongs to no cluster.
 pub(crate) async fn serve_questions(
     endpoint: &PeerEndpoint,
     listener: &mut dyn Listen,

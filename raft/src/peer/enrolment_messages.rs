@@ -17,7 +17,7 @@ pub enum EnrolRequest {
         /// The id of the receiving node.
         node: NodeId,
     },
-    /// Every initial member has accepted the proposal, so the receiver is now a member.
+    /// Makes the receiver a member, once all initial members have accepted the cluster id.
     Bootstrap {
         /// The random cluster id.
         cluster: ClusterId,
@@ -37,7 +37,7 @@ pub enum EnrolRequest {
         token: JoinToken,
         /// The role that the node requests: voter or learner.
         role: Role,
-        /// The member to replace. Sent separately, because the encoded token does not contain it.
+        /// The member to replace. A separate field, because serialising `token` omits this value.
         replaces: Replaces,
     },
 }
@@ -49,7 +49,7 @@ pub enum EnrolReply {
     Accepted,
     /// The request is permanently rejected, for the given reason. The sender must not retry.
     Refused(String),
-    /// The bootstrap proposal is rejected: the node has accepted another with a lower cluster id.
+    /// The node rejects the proposed cluster id, because it has already accepted a lower one.
     Outbid,
     /// The join succeeded: the requesting node is now a member.
     Joined {

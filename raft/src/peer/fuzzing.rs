@@ -66,7 +66,7 @@ pub fn framed(body: &[u8]) -> Vec<u8> {
     frame(|out| out.extend_from_slice(body))
 }
 
-/// Reads a frame of a handshake. Returns whether it is valid.
+/// Decodes a frame body as a handshake message. Returns `true` if it is valid.
 pub fn word(body: &[u8]) -> bool {
     let Ok(message) = HandshakeMessage::read(body) else {
         return false;

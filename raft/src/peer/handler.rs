@@ -20,8 +20,8 @@ pub type AppendRequests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
 /// A stream with one reply per append request, in order. It ends after the first failure.
 pub type AppendReplies = BoxStream<'static, Result<StreamAppendResult<TypeConfig>, HandlerError>>;
 
-/// This node cannot handle a request, because it is stopping or its disk failed. The peer treats
-/// the node as unreachable.
+/// The error returned when this node cannot handle a peer's request, because the node is stopping
+/// or its disk failed. The peer then treats this node as unreachable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct HandlerError(pub String);
@@ -51,7 +51,7 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Handles a stream of appends. A peer has one stream at a time.
     fn append(&self, from: NodeId, requests: AppendRequests) -> AppendReplies;
 
-    /// Handles a single append, which is a heartbeat.
+    /// Handles an append request that arrives outside an append stream: a heartbeat.
     fn append_one(
         &self,
         request: AppendEntriesRequest<TypeConfig>,

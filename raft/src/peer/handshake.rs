@@ -144,8 +144,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         self.accept_unless(|_| std::future::ready(false)).await
     }
 
-    /// Runs the accepting side of the handshake. If `is_clone` finds that the peer uses a copy of a
-    /// running node's data directory, rejects the peer without recording its start count.
+    /// Runs the accepting side of the handshake. Rejects the peer, without recording its start
+    /// count, if `is_clone` reports that it uses a copy of a running node's data directory.
     pub(super) async fn accept_unless<F: Future<Output = bool>>(
         &mut self,
         is_clone: impl FnOnce(Contact) -> F,
@@ -258,7 +258,6 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         Err(HandshakeError::Refused(reason))
     }
 
-    /// Sends a handshake message, and returns its bytes for the transcript.
     async fn send(&mut self, message: &HandshakeMessage) -> io::Result<Vec<u8>> {
         let frame = message.frame();
         self.writer.write_all(&frame).await?;
@@ -289,8 +288,8 @@ async fn decide(endpoint: &PeerEndpoint, theirs: &Hello) -> Option<PeerRejection
     (!is_member).then_some(PeerRejection::NotAMember)
 }
 
-/// Converts a rejection from an unauthenticated peer to an error. A reason that would stop this
-/// node is treated as a protocol violation instead, because anyone could have sent it.
+/// Converts a rejection from an unauthenticated peer to an error. Anyone could have sent it, so a
+/// rejection that would make this node shut down is treated as a protocol violation instead.
 fn refused_without_proof(reason: PeerRejection) -> HandshakeError {
     if reason.is_final() {
         unexpected()

@@ -85,7 +85,7 @@ pub enum Side {
 
 /// The properties of a TLS session that the handshake uses.
 pub struct SecureSession {
-    /// A channel binding that only the two ends of the session have (RFC 8446, section 7.5).
+    /// The TLS channel binding: a secret value unique to this session (RFC 8446, section 7.5).
     pub binding: [u8; 32],
     /// Returns `true` if the peer's certificate is valid for the given node id.
     pub is_node: Box<dyn Fn(NodeId) -> bool + Send + Sync>,
@@ -94,7 +94,7 @@ pub struct SecureSession {
 /// A stream, and its TLS session if it has one.
 pub type Wrapped = (PeerStream, Option<SecureSession>);
 
-/// Wraps each stream before the handshake, for mutual TLS. Covered by the handshake timeout.
+/// Wraps a peer stream, for example in TLS, before the peer handshake and within its timeout.
 pub trait Wrap: Send + Sync + 'static {
     /// Wraps a new stream, for example in TLS. Fails on an I/O error or a rejected certificate.
     fn wrap(&self, stream: PeerStream, side: Side) -> BoxFuture<'static, io::Result<Wrapped>>;

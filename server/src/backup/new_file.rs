@@ -12,7 +12,7 @@ use evermind_storage::state_machine::BackupFile;
 /// The file name suffix of a backup that is still being written.
 pub(super) const UNFINISHED: &str = ".unfinished";
 
-/// Bytes between two syncs, so that a log sync on the same disk never waits for the whole backup.
+/// Sync interval in bytes. One large sync at the end would stall Raft log writes on the same disk.
 const SYNC_EVERY_BYTES: usize = 2 << 20;
 
 /// A temporary file that is renamed to its final path when complete, or deleted on drop.

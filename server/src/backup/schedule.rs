@@ -112,8 +112,8 @@ impl Schedule {
     }
 }
 
-/// Runs I/O on the backup directory, which can hang on a dead NFS mount or a frozen file system.
-/// Such a call cannot be cancelled, so there is at most one thread, and it is never joined.
+/// Runs backup directory I/O on a separate thread, because it can hang, as on a dead NFS mount. A
+/// hung call cannot be cancelled, so at most one thread runs at a time, and it is never joined.
 struct Worker {
     idle: Arc<Semaphore>,
 }

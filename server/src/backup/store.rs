@@ -13,7 +13,8 @@ use evermind_storage::state_machine::BackupFile;
 use super::new_file::{NewFile, incomplete};
 use super::retention::Retention;
 
-/// Saves a backup as `path` in a child process, which also deletes all but `keep` backups. Blocks.
+/// Saves a backup as `path` in a child process, and blocks until the child exits. The child also
+/// deletes the oldest backups until `keep` remain.
 pub(super) fn in_child(
     path: &Path,
     keep: usize,

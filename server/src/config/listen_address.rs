@@ -5,8 +5,8 @@ use std::net::{SocketAddr, ToSocketAddrs as _};
 
 use evermind_process::exit::Failure;
 
-/// An address to listen on. Its name is resolved once, so the node binds the IP addresses that its
-/// security settings were checked against.
+/// An address to listen on. Its host name is resolved only once, so that the check of the security
+/// settings and the listener use the same IP addresses.
 pub(crate) struct ListenAddress {
     pub(crate) flag: &'static str,
     text: String,

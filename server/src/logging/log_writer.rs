@@ -12,7 +12,7 @@ const QUEUED_MAX: usize = 1_024;
 /// Maximum time that logging blocks until the line is written, so that a crash does not lose it.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
-/// The sending side of the writer thread. Each `write` is one line, and always succeeds.
+/// Queues log lines for a background writer thread. Each `write` takes one line and never fails.
 pub(super) struct LogWriter {
     lines: SyncSender<(Vec<u8>, SyncSender<()>)>,
     pending: Arc<AtomicUsize>,

@@ -26,7 +26,7 @@ const OTHERS: [&str; 8] = [
 /// Minimum similarity for a "did you mean" suggestion. clap uses the same value.
 const SIMILARITY_MIN: f64 = 0.7;
 
-/// Fails if a non-empty variable is neither a setting nor read by another command.
+/// Fails if a non-empty `EVERMIND_` variable is unknown to every `evermind` command.
 pub fn check(
     set: impl Iterator<Item = (OsString, OsString)>,
     cli: &clap::Command,
@@ -78,8 +78,8 @@ fn similar<'k>(name: &str, known: &'k [String]) -> Option<&'k str> {
         .map(|(_, known)| known.as_str())
 }
 
-/// Returns `true` for a Kubernetes or Docker service link, such as
-/// `EVERMIND_PORT=tcp://10.0.0.1:7600`. `EVERMIND_PORT=7600` is not a link but a mistaken setting.
+/// Returns `true` for a variable that Kubernetes or Docker sets to describe a service, such as
+/// `EVERMIND_PORT=tcp://10.0.0.1:7600`. Returns `false` for `EVERMIND_PORT=7600`, a user's mistake.
 fn is_service_link(name: &str, value: &str) -> bool {
     let is_port = |text: &str| {
         let mut parts = text.splitn(3, '_');

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 /// A peer's certificate, followed by its intermediate CA certificates.
 pub(super) type PeerChain = Vec<CertificateDer<'static>>;
 
-/// The certificates of the open connections. Removing an entry closes its connection.
+/// The peer certificate chain of each open connection. Removing an entry closes its connection.
 #[derive(Debug, Default)]
 pub(super) struct Connections(Mutex<Vec<(PeerChain, oneshot::Sender<()>)>>);
 

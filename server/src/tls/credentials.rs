@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::connections::{Connections, PeerChain};
 use super::loaded::{Loaded, load};
 
-/// Reload interval. Certificate managers replace the files without notice.
+/// Interval for reloading the TLS files, which a certificate manager may replace at any time.
 const READ_EVERY: Duration = Duration::from_mins(1);
 /// A certificate that expires within this time causes a daily warning.
 const WARN_BEFORE: Duration = Duration::from_hours(30 * 24);

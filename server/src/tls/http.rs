@@ -22,12 +22,11 @@ use super::credentials::Credentials;
 /// First byte of a TLS handshake record (RFC 8446, section 5.1). No HTTP request starts with it.
 const HANDSHAKE: u8 = 0x16;
 
-/// The response to a plain HTTP request on a TLS port.
 const PLAIN: &[u8] = b"HTTP/1.1 400 Bad Request\r\nserver: evermind\r\nconnection: close\r\n\
     content-type: text/plain\r\ncontent-length: 52\r\n\r\nThis port uses TLS: write https:// instead of http.\n";
 
-/// A dedicated thread for client handshakes. When a node fails, all its clients reconnect at once;
-/// their handshakes then use at most one CPU core, and no worker thread.
+/// A dedicated thread for the TLS handshakes of clients. When a node fails, all its clients
+/// reconnect at once; this thread limits their handshakes to one core and keeps the workers free.
 #[derive(Clone)]
 struct Handshakes(Handle);
 

@@ -31,7 +31,7 @@ pub struct Loaded {
 }
 
 impl Loaded {
-    /// Returns `true` if both certificates name the same node and cluster, as peers require.
+    /// Returns `true` if both certificates name the same node and cluster.
     pub(super) fn is_for_node_of(&self, other: &Self) -> bool {
         (self.node, &self.cluster) == (other.node, &other.cluster)
     }

@@ -20,21 +20,20 @@ use super::loaded::Loaded;
 /// The TLS exporter label (RFC 5705) for channel binding: it ties a peer's proof that it has the
 /// cluster secret to this TLS session.
 const BINDING: &[u8] = b"EXPORTER-evermind-peer-1";
-/// First byte of a TLS handshake record.
 const HANDSHAKE: u8 = 0x16;
 
 pub(crate) struct PeerTls {
     credentials: Arc<Credentials>,
-    /// Set while the cluster migrates to TLS, to allow peers without TLS.
+    /// `Some` if peers may connect without TLS, which allows a cluster to migrate to TLS.
     plain: Option<Arc<PlainPeers>>,
 }
 
-/// The addresses whose last TLS handshake failed. The next attempt uses plain TCP.
+/// Peer addresses to dial without TLS next time, because their last TLS handshake failed.
 #[derive(Debug, Default)]
 struct PlainPeers(Mutex<BTreeSet<String>>);
 
 impl PlainPeers {
-    /// Returns `true` if this attempt should use plain TCP, and resets `address` to try TLS next.
+    /// Removes `address` from the set. Returns `true` if it was in the set.
     fn take(&self, address: &str) -> bool {
         let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         addresses.remove(address)

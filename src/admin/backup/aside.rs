@@ -22,8 +22,8 @@ const NODE_FILE: &str = "node";
 const NEW: &str = "new";
 const ASIDE: &str = "aside-";
 
-/// Replaces the files in `dir` with the files that `write` creates in an empty directory. Returns
-/// the directory that holds the old files. A failure before the last file is moved is rolled back.
+/// Replaces the files in `dir` with new files, which `write` creates in an empty directory. Returns
+/// the directory that holds the old files. If it fails partway, the old files are moved back.
 pub(super) fn replace(
     dir: &Path,
     write: impl FnOnce(&Path) -> Result<(), Failure>,
@@ -90,7 +90,7 @@ pub(super) fn settle(dir: &Path) -> Result<Option<PathBuf>, Failure> {
     settle().map_err(|error| failed(dir, &error))
 }
 
-/// Lists the entries of `dir` that hold node state, with the node file last.
+/// Lists the entries of `dir` that hold node state. `NODE_FILE` comes last.
 fn data(dir: &Path) -> io::Result<Vec<OsString>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {

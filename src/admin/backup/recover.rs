@@ -24,7 +24,7 @@ pub(crate) struct Args {
     /// Data directory of the surviving node; its current files are moved to a subdirectory
     #[arg(long, value_name = "DIR", required_unless_present = "compare")]
     data_dir: Option<PathBuf>,
-    /// Confirm that the lost nodes will not return
+    /// Confirm that the failed nodes will not return, and that changes stored only on them are lost
     #[arg(long)]
     accept_data_loss: bool,
     /// Show which of two data directories has the more recent log
@@ -60,7 +60,7 @@ fn compare(one: &Path, other: &Path) -> Result<ExitCode, Failure> {
     if states[0].0 != states[1].0 {
         return Err(
             Failure::new("the directories belong to different clusters").hint(
-                "their logs cannot be compared; one may have been recovered or restored already",
+                "their logs cannot be compared; `evermind recover` or `evermind restore` may already have been run on one of the directories",
             ),
         );
     }

@@ -104,7 +104,7 @@ impl Report {
         }
         say!("warning: API keys deleted and licences revoked after {made} are valid again");
         say!(
-            "hint: before clients connect, review `evermind licences list` and `show`, and delete or revoke them again; the old cluster's --audit-log file lists them"
+            "hint: before clients connect, delete those keys and revoke those licences again; to find them, compare `evermind licences list` and `evermind licences show` with the old cluster's --audit-log file"
         );
         if let Some(kept) = &self.kept {
             say!("the old files are kept in {}", kept.display());

@@ -30,8 +30,8 @@ pub(crate) struct Args {
     /// Empty data directory to write; created if missing
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Restore from the state in --data-dir instead of a backup. Use this after all disks of the
-    /// cluster were rolled back. The current files are moved to a subdirectory
+    /// Restore from the state in --data-dir instead of a backup, and move the old files to a
+    /// subdirectory. Use this after the disks of all nodes were rolled back to snapshots
     #[arg(long, conflicts_with = "from", verbatim_doc_comment)]
     in_place: bool,
     #[command(flatten)]

@@ -6,18 +6,10 @@ use evermind_lock::limits::{FENCING_TOKEN_MAX, LEASE_MS_MAX};
 use evermind_lock::table::{Frozen, Restoration};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::no_randomness;
-use evermind_storage::restore::NewCluster;
+use evermind_storage::restore::{NewCluster, default_hold_off_ms, default_token_floor};
 
 use super::summary::date;
 use crate::cli::duration::as_ms;
-
-/// Minimum default for `--hold-off`, the time after a restore in which no new lock is granted.
-const HOLD_OFF_MS_MIN: u64 = 30_000;
-/// Upper bound on the fencing tokens that a cluster can grant per second.
-const TOKENS_PER_SECOND: u64 = 1 << 20;
-/// Safety margin added to the first fencing token after a restore. That token is derived from the
-/// system clock, and the margin covers a clock that is up to one hour behind.
-const TOKENS_SKIPPED: u64 = 1 << 32;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Terms {
@@ -71,7 +63,7 @@ impl Terms {
 
     fn hold_off_ms(&self, old: &Frozen) -> Result<u64, Failure> {
         match self.hold_off.map(as_ms) {
-            None => Ok(old.longest_lease_ms().clamp(HOLD_OFF_MS_MIN, LEASE_MS_MAX)),
+            None => Ok(default_hold_off_ms(old)),
             Some(hold_off_ms) if hold_off_ms <= LEASE_MS_MAX => Ok(hold_off_ms),
             Some(_) => Err(Failure::usage("--hold-off can be at most 24h")
                 .hint("no lease lasts longer than 24h, so a longer hold-off has no benefit")),
@@ -85,10 +77,10 @@ impl Terms {
             return None;
         }
         Some(if self.hold_off.is_some() {
-            "a lease granted after the restored state was saved may outlast this hold-off; only --hold-off 24h rules that out"
+            "the old cluster may have granted leases that are still valid when the new cluster starts granting locks; only --hold-off 24h prevents this"
         } else {
-            "the hold-off is an estimate: the longest lease in the day before the restored state was \
-             saved. A later lease may be longer; only --hold-off 24h rules that out"
+            "the hold-off is an estimate, based on the leases of the day before the restored state was \
+             saved. The old cluster may have granted longer leases since; only --hold-off 24h outlasts every lease"
         })
     }
 }
@@ -104,8 +96,8 @@ fn given_floor(floor: u64, next_token: u64) -> Result<u64, Failure> {
 }
 
 /// Computes a restored cluster's first fencing token, higher than any token of the old cluster.
-/// `made_ms` is the Unix time of the backup. The result grows with time faster than a cluster can
-/// grant tokens, so two restores of one backup at least 2 s apart use different tokens.
+/// `made_ms` is the Unix time of the backup. The result is derived from the clock and rises faster
+/// than tokens can be granted, so restores of one backup at least 2 s apart never share a token.
 fn floor(next_token: u64, made_ms: u64, now_ms: u64, random: u64) -> Result<u64, Failure> {
     let Some(age_ms) = now_ms.checked_sub(made_ms) else {
         return Err(Failure::new(format!(
@@ -118,9 +110,7 @@ fn floor(next_token: u64, made_ms: u64, now_ms: u64, random: u64) -> Result<u64,
              every token that was ever granted",
         ));
     };
-    let by_age = next_token + age_ms / 1_000 * TOKENS_PER_SECOND;
-    let by_date = TOKENS_SKIPPED + (now_ms / 1_000 + 1) * TOKENS_PER_SECOND;
-    let floor = by_age.max(by_date) + random % TOKENS_PER_SECOND;
+    let floor = default_token_floor(next_token, age_ms, now_ms, random);
     if floor < FENCING_TOKEN_MAX / 2 {
         return Ok(floor);
     }
@@ -133,6 +123,8 @@ fn floor(next_token: u64, made_ms: u64, now_ms: u64, random: u64) -> Result<u64,
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
+    use evermind_storage::restore::TOKENS_PER_SECOND;
+
     use super::*;
 
     const MADE_MS: u64 = 1_790_000_000_000;

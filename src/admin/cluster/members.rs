@@ -39,7 +39,8 @@ pub(super) enum Command {
         /// Time until the token expires
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
         ttl: Duration,
-        /// Member to replace, whatever its address, once the new node has been in sync for 10 s
+        /// Id of the member that the new node replaces after staying caught up for 10 s; their
+        /// addresses may differ
         #[arg(long, value_name = "NODE", conflicts_with_all = ["uses", "no_replace"])]
         replaces: Option<u64>,
         /// Reject a new node that has the address of an existing member
@@ -134,7 +135,8 @@ pub(super) struct Change {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Anyway {
-    /// Accept the change even if too few other voters are up; it completes when they form a quorum
+    /// Proceed even if too few other voters are up; the command takes effect once they form a
+    /// quorum
     #[arg(long)]
     force: bool,
 }
@@ -201,7 +203,7 @@ async fn carry_out(
         }
         Command::Wait { timeout, .. } => {
             wait(observer, *timeout, Goal::AllUp).await?;
-            return Ok(Ok(done("every node is up and has its role")));
+            return Ok(Ok(done("all nodes are up; no changes are pending")));
         }
         Command::Promote { node, change } => (*node, WantedRole::Voter, None, change, false),
         Command::Demote {

@@ -22,7 +22,7 @@ pub(super) fn level(cluster: &ClusterInfo) -> String {
         );
     }
     format!(
-        "cluster version {level}; for version {highest}, upgrade or remove {}",
+        "cluster version {level}; to raise it to {highest}, first upgrade or remove {}",
         older.join(" and ")
     )
 }

@@ -95,8 +95,8 @@ impl Quorum {
     }
 }
 
-/// Counts the unresponsive addresses that may belong to a voter. If the user evidently lists voters
-/// by their `advertised` addresses, other addresses are not counted.
+/// Counts the unresponsive addresses that may belong to a voter. If every address that responded is
+/// in `advertised` (the voters' own addresses), only addresses in that set are counted.
 fn silent(views: &[View], advertised: &BTreeSet<String>) -> usize {
     let is_advertised = |(endpoint, _): &&View| advertised.contains(&endpoint.to_string());
     let (up, silent): (Vec<_>, Vec<_>) = views.iter().partition(|(_, view)| view.is_ok());

@@ -73,13 +73,13 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
         format!("; check {}", missing.join(", "))
     };
     if quorum.agree < majority {
-        return Err(
-            Failure::new(format!("no majority: {quorum}, {majority} are required"))
-                .hint(format!(
-                    "no locks can be granted until more nodes are up and can reach each other{missing}"
-                ))
-                .code(UNAVAILABLE),
-        );
+        return Err(Failure::new(format!(
+            "no majority: {quorum}, but {majority} are required"
+        ))
+        .hint(format!(
+            "no locks can be granted until more nodes are up and can reach each other{missing}"
+        ))
+        .code(UNAVAILABLE));
     }
     let mut known = views::known(views);
     for why in hold_off(known.clone())
@@ -95,7 +95,7 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     }
     if quorum.agree == majority && quorum.voters > 1 {
         say!(
-            "warning: one failure away from an outage: {quorum}, {majority} are required{missing}"
+            "warning: one failure away from an outage: {quorum}, and {majority} are required{missing}"
         );
     } else if !missing.is_empty() {
         say!("warning: {quorum}{missing}");
@@ -103,7 +103,7 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns a message with the time until a restored cluster grants locks, or `None` if it does.
+/// Returns a message saying when a restored cluster starts granting locks, if it has not yet.
 pub(crate) fn hold_off<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<String> {
     let left_ms = known.map(|info| info.hold_off_ms).max();
     let left_ms = left_ms.filter(|left_ms| *left_ms > 0)?;

@@ -104,7 +104,7 @@ pub(crate) fn mixed(views: &[View]) -> Option<Failure> {
             "the addresses belong to different clusters: node {} at {here}, and node {} at {there}",
             one.id, other.id
         ));
-        let hint = "each cluster can grant the same lock. After a restore or a recovery, stop the \
+        let hint = "both clusters could grant the same lock at once. After a restore or a recovery, stop the \
             nodes of the old cluster; otherwise correct --url or EVERMIND_BASE_URL";
         Some(failure.hint(hint).code(UNAVAILABLE))
     })

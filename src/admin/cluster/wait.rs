@@ -17,7 +17,7 @@ const QUERY_EVERY: Duration = Duration::from_millis(250);
 pub(super) enum Goal<'a> {
     /// Every member is up and has its target role (voter or learner).
     AllUp,
-    /// `node` has the target role `role`, and the member that it `replaces` has left the cluster.
+    /// `node` has reached `role`, and the member `replaces`, if any, has left the cluster.
     Changed {
         node: u64,
         role: &'a WantedRole,

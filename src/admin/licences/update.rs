@@ -11,10 +11,10 @@ pub(super) struct Changes {
     /// New display name: 1 to 128 bytes without control characters
     #[arg(long)]
     pub(super) name: Option<String>,
-    /// New quota of acquire attempts per period, or none for unlimited
+    /// New quota of acquire attempts per period, or `none` for unlimited
     #[arg(long, value_name = "N|none")]
     limit: Option<Limit>,
-    /// New expiry: 2027-01-31 (at midnight UTC), 2027-01-31T12:00:00Z, or never
+    /// New expiry: 2027-01-31 (at midnight UTC), 2027-01-31T12:00:00Z, or `never`
     #[arg(long, value_name = "DATE|never")]
     expires: Option<Expiry>,
 }
@@ -41,7 +41,7 @@ impl FromStr for Limit {
             "none" => Ok(Self(None)),
             _ => match text.parse() {
                 Ok(limit) => Ok(Self(Some(limit))),
-                Err(_) => Err("use a whole number, or none for no limit"),
+                Err(_) => Err("use a whole number, or `none` for no limit"),
             },
         }
     }

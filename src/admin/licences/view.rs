@@ -66,7 +66,7 @@ pub(super) fn show(licence: &LicenceInfo, usage: &UsageInfo) -> String {
         let since = time(past.period_start.as_deref(), NONE);
         line(
             "previous",
-            &format!("{} in the period from {since}", past.used),
+            &format!("{} in the period starting {since}", past.used),
         );
     }
     text.push('\n');
@@ -178,7 +178,7 @@ mod tests {
              expires   never\n\
              attempts  13 of 1000 since 2026-11-01\n\
              forecast  1500 by 2026-12-01, over the limit\n\
-             previous  55 in the period from 2026-10-01\n\
+             previous  55 in the period starting 2026-10-01\n\
              \n\
              API KEY  NAME    CREATED               LAST USED             EXPIRES     PERMISSIONS   PREFIX\n\
              key_3    -       2026-11-24 15:52:00Z  never                 never       acquire read  -\n\

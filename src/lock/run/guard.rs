@@ -38,7 +38,7 @@ pub(super) enum Exit {
 pub(super) struct RunOutcome {
     /// The command's exit status, or `None` if the command could not be terminated.
     pub(super) exit: Option<Exit>,
-    /// The time until which the lock was certainly held, if the run finished normally.
+    /// The time until which the lock is certainly held. Set only if the command finished normally.
     pub(super) held_until: Option<Moment>,
     /// The reason why the lock was lost while the command ran, or `None` if it was not lost.
     pub(super) lost: Option<String>,
@@ -113,7 +113,7 @@ impl<'a> Guard<'a> {
                     Some(Event::NotStarted(why)) => {
                         return Err(Failure::new(format!("cannot start the command: {why}"))
                             .code(exit::NOT_STARTED)
-                            .hint("check the limit on processes"));
+                            .hint("check the limit on the number of processes (ulimit -u)"));
                     }
                     Some(Event::Late) => {
                         return Err(Failure::new("the lock was lost before the command started")
@@ -197,7 +197,7 @@ impl<'a> Guard<'a> {
     }
 
     /// Suspends this process after the command was suspended (Ctrl-Z), so that the shell regains
-    /// the terminal. The lease is not extended meanwhile; the command is killed before it expires.
+    /// the terminal. If it stays suspended, the command is killed just before the lease expires.
     fn stop_with_command(&mut self, signal: i32) {
         let Ok(signal) = Signal::try_from(signal) else {
             return;

@@ -41,7 +41,7 @@ impl HeldLease {
     }
 
     /// Returns when to extend the lease: when 2/3 of it remains, which leaves time for two retries.
-    /// After a long wait for the lock, the clock drift margin can put this time in the past.
+    /// This may be in the past, because a long wait for the lock makes `deadline` more cautious.
     pub(super) fn extend_at(&self) -> Moment {
         self.deadline.minus(self.lease * 2 / 3)
     }

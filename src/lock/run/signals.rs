@@ -38,8 +38,8 @@ pub(super) struct Signals {
 }
 
 impl Signals {
-    /// Blocks all signals in this thread and reads them on another. Must be called before any other
-    /// thread is started, because a thread inherits its mask.
+    /// Blocks all signals in this thread, and starts a thread that reads them. Call this before
+    /// starting any other thread, because a new thread inherits the signal mask of its creator.
     pub(super) fn new() -> io::Result<Self> {
         let before = SigSet::thread_get_mask()?;
         let blocked_before = before.iter().map(|signal| signal as i32).collect();
@@ -95,8 +95,8 @@ pub(super) fn read(descriptor: &SignalFd) -> Option<Received> {
 
 /// Returns the catchable signals, except for any that were ignored at startup.
 ///
-/// SIGPIPE is excluded, because it results from this process's own writes. `Signal` does not cover
-/// real-time signals: they terminate this process, and therefore the command.
+/// SIGPIPE is excluded, because it results from this process's own writes. So are real-time
+/// signals, which `Signal` cannot represent; they kill this process and, with it, the command.
 pub(super) fn all_but_ignored() -> SigSet {
     let ignored = ignored();
     let mut set = SigSet::empty();
@@ -123,10 +123,10 @@ fn ignored() -> u64 {
         .unwrap_or(0)
 }
 
-/// Terminates this process with the signal that killed the command. Shells and supervisors rely on
-/// this: a loop in a script stops on Ctrl-C because its command died of SIGINT.
+/// Terminates this process with the signal that killed the command, so that the parent sees the
+/// signal. For example, a shell ends a loop on Ctrl-C only if its child died of SIGINT.
 ///
-/// PID 1 of a container survives its own signals, and exits with the returned code instead.
+/// Returns an exit code only if this process survives the signal, as PID 1 of a container does.
 pub(super) fn die_of(signal: Signal) -> ExitCode {
     // The command may have dumped core. A second dump, of this process, is of no use.
     let _ = setrlimit(Resource::RLIMIT_CORE, 0, 0);

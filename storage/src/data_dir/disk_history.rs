@@ -72,7 +72,7 @@ impl PeerHistories {
     }
 
     /// Checks the disk history that a peer reports against the stored history, and updates the
-    /// stored history. Returns `true` if it changed.
+    /// stored history. Returns `true` if the stored history changed.
     ///
     /// # Errors
     /// If the peer's data directory was replaced or rolled back.
@@ -104,14 +104,15 @@ impl PeerHistories {
         Ok(true)
     }
 
-    /// Returns the random id of a peer's last recorded startup, if the history `now` shows that the
-    /// peer has since restarted on the same data directory.
+    /// Returns the random id that a peer generated at its last recorded startup. Returns `None`
+    /// unless the reported history `now` shows a later startup on the same data directory.
     pub fn earlier_start(&self, node: NodeId, now: &DiskHistory) -> Option<u128> {
         let known = self.0.get(&node)?;
         (known.disk == now.disk && known.start != now.start).then_some(known.start)
     }
 
-    /// Records that a committed entry is on a peer's disk. Returns `true` if the record changed.
+    /// Records that a committed entry is on a peer's disk. Returns `true` if this changed the
+    /// peer's stored history.
     pub fn synced(&mut self, node: NodeId, entry: LogIdRecord) -> bool {
         let Some(known) = self.0.get_mut(&node) else {
             return false;

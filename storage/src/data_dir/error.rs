@@ -60,7 +60,8 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// A recovery or an in-place restore was interrupted while it swapped the files.
+    /// `evermind cluster recover` or `evermind restore --in-place` was interrupted while it
+    /// replaced the directory's files.
     #[error("{path} contains an interrupted recovery")]
     InterruptedInPlace {
         /// The directory.

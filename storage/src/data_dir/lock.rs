@@ -20,7 +20,7 @@ pub struct DirLock {
 }
 
 impl DirLock {
-    /// Creates the directory if necessary and locks it. For real disks only.
+    /// Creates the directory if necessary and locks it. Always uses the real file system.
     ///
     /// # Errors
     /// If another process holds the lock, or if this process may not write to a subdirectory.

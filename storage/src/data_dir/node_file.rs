@@ -20,7 +20,6 @@ pub(super) struct NodeFile {
     pub(super) enrolment: Enrolment,
     /// The node id; 0 until the cluster has assigned one.
     pub(super) node: NodeId,
-    /// The random id of the directory.
     pub(super) disk: u128,
     pub(super) incarnation: u64,
     /// The random id generated at the node's latest startup.

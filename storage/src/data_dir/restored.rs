@@ -16,7 +16,8 @@ pub const NO_DATA: [&str; 2] = ["lock", "lost+found"];
 /// The subdirectory that holds the old and new files while an in-place restore swaps them.
 pub const IN_PLACE_DIR: &str = "restore-in-place";
 
-/// Fails if an in-place restore has moved the node file away, leaving a seemingly empty directory.
+/// Fails if an in-place restore is unfinished. Such a restore can leave the directory without its
+/// `node` file, so that the directory looks unused.
 pub(super) fn check_not_in_place(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
     let work = path.join(IN_PLACE_DIR);
     if disk.exists(&work).map_err(io_error(&work))? {

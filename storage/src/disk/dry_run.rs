@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 
 use super::{Disk, DiskFile, RealDisk};
 
-/// Reads the real file system and never changes it. A new file exists only in memory, while it is
-/// open. Renames and deletions are ignored, and a write to an existing file fails.
+/// A [`Disk`] that reads the real file system but never changes it. New files exist only in memory,
+/// until they are closed. Renames and deletions are ignored, and writes to existing files fail.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct DryRunDisk;
 

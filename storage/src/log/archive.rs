@@ -30,8 +30,7 @@ pub enum LogEvent {
 /// The range of log entries in a set of segment files.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogRange {
-    /// The newest entry that compaction had already purged when the first of these segments was
-    /// started.
+    /// The newest purged entry as of the start of the first segment that was read.
     pub purged_before: Option<LogIdRecord>,
     /// The last log entry written before the first segment that was read. This entry and all
     /// earlier entries are in older segments.
@@ -44,8 +43,8 @@ pub struct LogRange {
     pub stopped: Option<&'static str>,
 }
 
-/// Returns the paths of all log segment files in `dir`, including copies whose name has an extra
-/// suffix. Fails if the directory cannot be listed.
+/// Returns the paths of all log segment files in `dir`, including copies of segments, which have a
+/// suffix after the segment's file name. Fails if the directory cannot be listed.
 pub fn segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, LogOpenError> {
     let names = disk.list(dir).map_err(DiskError::at("list", dir))?;
     let is_segment = |name: &String| number(name).is_some();
@@ -162,7 +161,7 @@ fn read_one(
     observe: &mut impl FnMut(LogEvent),
 ) -> Result<Option<(usize, &'static str)>, LogOpenError> {
     let Some(first) = first_sequence(bytes) else {
-        return Ok(Some((0, "the segment's head is missing")));
+        return Ok(Some((0, "the segment header is missing")));
     };
     let is_first = sequence.is_none();
     let next = sequence.get_or_insert(first);
@@ -187,7 +186,7 @@ fn read_one(
                     let (purged, last) = (head.state.purged, head.state.last);
                     if offset > 0 || (purged, last) != (range.purged, range.last) {
                         let what =
-                            "the segment's head does not match the end of the previous segment";
+                            "the segment header does not match the end of the previous segment";
                         return Err(LogOpenError::damaged(path, offset, what));
                     }
                 }

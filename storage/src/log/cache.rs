@@ -35,7 +35,8 @@ impl Cache {
         self.pop_while(|first, _| first < index);
     }
 
-    /// Removes the oldest entries below `index` until at most `bytes_max` bytes remain.
+    /// Evicts the oldest entries until at most `bytes_max` bytes remain. Never evicts an entry at
+    /// or after `index`.
     pub(super) fn shrink(&mut self, bytes_max: usize, index: u64) {
         self.pop_while(|first, bytes| bytes > bytes_max && first < index);
     }

@@ -23,7 +23,6 @@ pub struct DiskError {
 }
 
 impl DiskError {
-    /// Returns a `map_err` closure that adds the action and the path to an I/O error.
     pub(super) fn at(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |error| Self {

@@ -30,13 +30,11 @@ pub(super) fn later_marker(sequence: u64) -> u8 {
     0xC0 | (sequence & 0x3F) as u8
 }
 
-/// Returns the size on disk, in bytes, of a frame with a payload of `payload_bytes`.
 pub(super) fn frame_bytes(payload_bytes: usize) -> usize {
     let later = payload_bytes.saturating_sub(FIRST_ROOM).div_ceil(NEXT_ROOM);
     (1 + later) * SECTOR_BYTES
 }
 
-/// Returns the largest payload that fits a frame of this many bytes.
 pub(super) fn payload_bytes_max(frame_bytes: usize) -> usize {
     let sectors = frame_bytes / SECTOR_BYTES;
     assert!(sectors > 0, "a frame has at least one sector");
@@ -76,14 +74,11 @@ pub(super) struct Header {
     checksum: u32,
 }
 
-/// The contents of a sector where a frame may start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum HeaderSector {
     /// The sector was never written.
     Zero,
-    /// The header's checksum matches.
     Intact(Header),
-    /// The sector is damaged, for the given reason.
     Bad(&'static str),
 }
 

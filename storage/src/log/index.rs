@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-/// The location of a frame that holds entries of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FrameRef {
     /// The index of the frame's first entry that has not been purged.
@@ -14,7 +13,7 @@ pub(super) struct FrameRef {
     pub(super) offset: u64,
     /// The frame's size on disk, in bytes.
     pub(super) bytes: usize,
-    /// The frame's sequence number, which reads verify.
+    /// The frame's sequence number. It is checked whenever the frame is read.
     pub(super) sequence: u64,
     /// Total bytes of all frames written before this frame.
     pub(super) position: u64,
@@ -50,7 +49,6 @@ impl Effect {
     }
 }
 
-/// The frames that hold the entries of the log, in order.
 #[derive(Debug, Default)]
 pub(super) struct FrameIndex {
     frames: VecDeque<FrameRef>,
@@ -92,7 +90,6 @@ impl FrameIndex {
         }
     }
 
-    /// Returns the oldest segment that still holds an entry.
     pub(super) fn first_segment(&self) -> Option<u64> {
         self.frames.front().map(|frame| frame.segment)
     }

@@ -17,7 +17,7 @@ use crate::types::{Entry, TypeConfig};
 pub(super) enum Completion {
     /// openraft's callback for an append.
     Append(IOFlushed<TypeConfig>),
-    /// A caller that waits for a vote or a truncation.
+    /// A caller that waits until its vote or log truncation is on disk.
     Wait(oneshot::Sender<Result<(), LogFailure>>),
 }
 
@@ -153,7 +153,6 @@ impl Memory {
             .cut(end);
     }
 
-    /// Purges the entries up to `upto`. Returns `true` if the state changed.
     pub(super) fn purge(&mut self, upto: LogIdRecord) -> bool {
         if !self.state.purge(upto) {
             return false;
@@ -166,8 +165,8 @@ impl Memory {
         true
     }
 
-    /// Dequeues the next batch to write, adding the latest commit index if the committed entry is
-    /// in this batch or already on disk. A stored commit index must never exceed the stored log.
+    /// Dequeues the next batch to write. Adds the latest commit index to the batch only if that
+    /// entry is in the batch or on disk: the stored index must never be beyond the end of the log.
     pub(super) fn take(&mut self) -> Option<Batch> {
         let mut batch = self.queue.pop_front()?;
         // The commit point was not known when the batch was created.
@@ -194,7 +193,7 @@ impl Memory {
         self.shrink();
     }
 
-    /// Evicts entries that are on disk if the cache is too large.
+    /// Shrinks the cache if it is too large, evicting only entries that are already on disk.
     pub(super) fn shrink(&mut self) {
         // While a truncation is queued, the frames on disk still hold the old entries of those
         // indexes. The new ones must stay in memory.

@@ -202,7 +202,7 @@ fn read_frame(segment: &Segment, at: &FrameRef, entries: &mut Vec<Entry>) -> io:
         }
         _ => None,
     };
-    let payload = payload.ok_or_else(|| damaged("the frame changed since it was written"))?;
+    let payload = payload.ok_or_else(|| damaged("the frame was corrupted after writing"))?;
     let start = entries.len();
     for record in record::records(&payload) {
         match record.map_err(|error| damaged(error.to_string()))?.0 {

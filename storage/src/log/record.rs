@@ -39,7 +39,6 @@ impl State {
         self.last.map(|last| last.index + 1)
     }
 
-    /// Returns the lowest index that is not purged.
     pub(super) fn first_index(&self) -> u64 {
         self.purged.map_or(0, |purged| purged.index + 1)
     }
@@ -58,7 +57,6 @@ impl State {
         self.last = after.or(self.purged);
     }
 
-    /// Removes the entries up to and including `upto`. Returns whether the state changed.
     pub(super) fn purge(&mut self, upto: LogIdRecord) -> bool {
         if upto.index < self.first_index() {
             return false;
@@ -71,15 +69,14 @@ impl State {
     }
 }
 
-/// The first record of every segment. It repeats the state at the end of the previous segment.
+/// The header record of a segment. It stores the log's state as of the end of the previous segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Head {
-    /// The number in the segment's file name.
     pub(super) segment: u64,
     pub(super) segment_bytes: u64,
     /// Total bytes of frames in all earlier segments.
     pub(super) position: u64,
-    /// The log's vote, commit, purge and last-entry state at the start of this segment.
+    /// The state of the log at the start of this segment.
     pub(super) state: State,
 }
 

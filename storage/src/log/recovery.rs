@@ -116,8 +116,8 @@ pub(super) fn read(
 }
 
 impl SoundLog {
-    /// Replaces the last segment by a copy: after a failed fsync the page cache may hold data that
-    /// never reached the disk.
+    /// Replaces the last segment with a newly written and synced copy. An earlier failed `fsync`
+    /// may have left some of the segment's data in the page cache only, and not on disk.
     pub(super) fn rewrite(self, disk: &dyn Disk, dir: &Path) -> Result<Recovered, LogOpenError> {
         let Self { mut log, bytes } = self;
         let last = log.segments.back_mut().expect("a log has a segment");
@@ -150,8 +150,8 @@ fn rewrite(
 struct Scan {
     log: Recovered,
     cache_bytes_max: usize,
-    /// The index after the last entry of the segment files that no longer exist. Recovery checks
-    /// that those entries were purged or truncated, and not lost.
+    /// The log index that follows the last entry of the deleted segments. Recovery checks that the
+    /// entries in those segments were purged or truncated, and not lost.
     missing_end: u64,
 }
 
@@ -208,15 +208,15 @@ impl Scan {
         };
         let payload = match segment::frame_at(bytes, 0, sequence) {
             Ok(Some((header, payload))) if header.frame_bytes() == SECTOR_BYTES => payload,
-            Ok(_) => return damaged("the segment's head is missing"),
+            Ok(_) => return damaged("the segment header is missing"),
             Err(bad) => return damaged(bad.what),
         };
         let mut records = record::records(&payload);
         let (Some(Ok((Record::Head(head), _))), None) = (records.next(), records.next()) else {
-            return damaged("the segment's head cannot be read");
+            return damaged("the segment header cannot be read");
         };
         if head.segment != number {
-            return damaged("the segment's head belongs to another segment");
+            return damaged("the segment header belongs to another segment");
         }
         if head.segment_bytes != bytes.len() as u64 {
             return damaged(&format!(
@@ -232,7 +232,7 @@ impl Scan {
                 self.missing_end = head.state.end_index();
             }
         } else if (head.state, head.position) != (self.log.state, self.log.position) {
-            return damaged("the segment's head does not match the end of the previous segment");
+            return damaged("the segment header does not match the end of the previous segment");
         }
         self.log.sequence = sequence + 1;
         self.log.position += SECTOR_BYTES as u64;

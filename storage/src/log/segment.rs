@@ -21,8 +21,8 @@ pub(super) const REWRITTEN: &str = "rewritten.tmp";
 
 const SUFFIX: &str = ".log";
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
-/// A new segment is synced after every this many bytes of zero-filling, so that a concurrent
-/// fdatasync of the log never waits for the whole file.
+/// Bytes of zeros written between syncs while a new segment is preallocated. Frequent syncs keep a
+/// concurrent `fdatasync` of the log from waiting for the whole new file.
 const SYNC_EVERY_BYTES: u64 = 4 << 20;
 
 #[derive(Clone)]
@@ -80,7 +80,7 @@ pub(super) fn make_blank(
 }
 
 /// Turns a zero-filled file into a log segment: writes and syncs the header, then durably renames
-/// the file. So every file with a segment's name has a complete header.
+/// the file. This order guarantees that every segment file has a complete header.
 pub(super) fn install(
     disk: &dyn Disk,
     dir: &Path,
@@ -117,7 +117,7 @@ pub(super) fn install(
 
 pub(super) struct UnreadableFrame {
     pub(super) what: &'static str,
-    /// True if the frame was provably torn by a crash. Only possible in the last segment.
+    /// True if the damage matches a torn write, which a crash can cause only in the last segment.
     pub(super) torn: bool,
 }
 
@@ -156,8 +156,8 @@ pub(super) fn frame_at(
     })
 }
 
-/// Classifies an all-zero sector where a frame header is expected. It is the end of the log if only
-/// zeros follow, a torn write if only sectors of that frame follow, and otherwise damage.
+/// Classifies an all-zero sector found in place of a frame header. If only zeros follow, the log
+/// ends here. If only sectors of that frame follow, the write was torn. Anything else is damage.
 fn headless(
     bytes: &[u8],
     offset: usize,

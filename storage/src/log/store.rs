@@ -166,7 +166,8 @@ impl LogStore {
         self.shared().last_synced.subscribe()
     }
 
-    /// Returns the bytes on disk of the log entries after `index`, counted in whole write batches.
+    /// Returns the size on disk, in bytes, of the log entries after `index`. A write batch that
+    /// contains any of these entries counts in full.
     pub fn bytes_since(&self, index: u64) -> u64 {
         let memory = self.shared().lock();
         let from = memory.frames.position_after(index);
@@ -184,8 +185,8 @@ impl LogStore {
         segments.map(|segment| segment.bytes).sum::<u64>() + spare
     }
 
-    /// Identifies the oldest write that is not yet on disk, or returns `None` if there is none. The
-    /// value changes whenever a write completes, so an unchanged value indicates a stalled disk.
+    /// Returns an id for the oldest write that is not yet on disk, or `None` if there is none. The
+    /// id changes whenever a write completes, so an id that stays the same means a stalled disk.
     pub fn pending_write(&self) -> Option<u64> {
         let memory = self.shared().lock();
         (memory.queued_bytes > 0 || !memory.queue.is_empty()).then_some(memory.position)

@@ -182,8 +182,8 @@ impl LogWriter {
         }
     }
 
-    /// Deletes one segment and syncs the directory before the next deletion. So a power cut never
-    /// leaves a gap in the segment numbers.
+    /// Deletes one segment and syncs the directory. Syncing after each deletion ensures that a
+    /// power cut never leaves a gap in the segment numbers.
     fn remove(&self, segment: &Segment) -> Result<(), DiskError> {
         let (disk, dir) = (&self.shared.disk, &self.shared.dir);
         disk.remove(&segment.path)

@@ -17,8 +17,8 @@ use crate::blocking::{BlockingExecutor, offload};
 use crate::entry::LogIdRecord;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// Maximum entries applied per acquisition of the table's lock, so that readers wait less than
-/// 1 ms. Mass expiry work has its own bound: see `evermind_lock::table::ApplyBudget`.
+/// Maximum entries applied each time the lock table's mutex is taken, so that readers wait less
+/// than 1 ms. `evermind_lock::table::ApplyBudget` separately limits the expirations per entry.
 const BATCH_ENTRIES_MAX: usize = 64;
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
@@ -158,7 +158,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "the snapshot covers {}, not {meta}",
+                    "the snapshot file has metadata {}, but {meta} was expected",
                     snapshot.snapshot_meta()
                 ),
             ));

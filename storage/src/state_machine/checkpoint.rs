@@ -12,7 +12,8 @@ pub use checkpointer::{CheckpointStep, Checkpointer};
 pub(super) use load::{CheckpointOnDisk, RestoredTable, load};
 pub use task::CheckpointTask;
 
-/// The key of [`CheckpointMeta`]. Record keys start with a version byte, which is never zero.
+/// The key under which [`CheckpointMeta`] is stored. It starts with a zero byte, so it cannot
+/// collide with a record key, which starts with a nonzero version byte.
 const META_KEY: &[u8] = b"\0checkpoint";
 
 /// The key that stores the previous [`CheckpointMeta`] while a large checkpoint is being written.

@@ -23,7 +23,7 @@ pub enum StateOpenError {
         /// The newest entry of the log.
         log_last: Option<LogId>,
     },
-    /// No usable checkpoint or snapshot covers the purged start of the log.
+    /// Entries were purged from the log, but no usable checkpoint or snapshot covers them.
     #[error(
         "the log begins after {purged}, but the newest usable state, in {}, ends at {}: the entries between them are missing",
         .dir.display(), or_beginning(.state.as_ref())

@@ -9,8 +9,8 @@ use crate::types::LogId;
 /// A command that was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// The index of the command's log entry. For a deduplicated retry, `decision` instead carries
-    /// the log index of the original command.
+    /// The index of the command's log entry. If the command is a deduplicated retry, this is the
+    /// index of the retry, and `decision` contains the index of the original command.
     pub log_index: u64,
     /// The operation's id, if it has one.
     pub operation: Option<OpId>,
@@ -41,8 +41,8 @@ pub trait Observer: Send + Sync + 'static {
     /// After a restart, replayed entries are reported again.
     fn applied(&self, batch: &[Applied], events: &[(u64, Event)], progress: Progress);
 
-    /// Called before [`Observer::applied`] with the batch's lock events, each with the index of its
-    /// entry. Must leave `events` empty.
+    /// Receives the lock events of a batch of applied entries, each with its entry's log index.
+    /// Called before [`Observer::applied`]. The implementation must drain `events`.
     fn watched(&self, events: &mut Vec<(u64, LockEvent)>, _progress: Progress) {
         events.clear();
     }

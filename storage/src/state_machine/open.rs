@@ -16,11 +16,11 @@ use crate::types::{LogId, StoredMembership};
 
 impl StateMachine {
     /// Loads the lock table from the checkpoint or the snapshot, whichever is newer. openraft then
-    /// applies the rest of the log. Blocks.
+    /// applies the rest of the log. An unreadable checkpoint is discarded with a warning. Blocks.
     ///
     /// # Errors
-    /// On an I/O error, if the checkpoint is in use or the snapshot is invalid, or if log entries
-    /// are missing. An unreadable checkpoint is only replaced, with a warning.
+    /// On an I/O error, if the checkpoint is in use, if the snapshot is invalid, or if log entries
+    /// are missing.
     pub fn open(
         options: StateMachineOptions,
     ) -> Result<(StateMachine, Checkpointer), StateOpenError> {
@@ -84,8 +84,8 @@ impl StateMachine {
     }
 }
 
-/// Returns `true` if a log that ends at `last` cannot contain entry `id`. Terms never decrease
-/// within a log, so both the term and the index must be at most `last`'s.
+/// Returns `true` if entry `id` has a higher term or a higher index than `last`. Terms never
+/// decrease within a log, so a log that ends at `last` cannot contain such an entry.
 fn is_beyond(id: LogId, last: Option<LogId>) -> bool {
     last.is_none_or(|last| id > last || id.index > last.index)
 }
@@ -151,7 +151,8 @@ fn check_log_continues(
     }
 }
 
-/// Returns the newer of checkpoint and snapshot, and whether it is the checkpoint.
+/// Loads the lock table from the checkpoint or the snapshot, whichever is newer. The returned flag
+/// is `true` if the checkpoint was used.
 fn choose(
     checkpoint: Option<RestoredTable>,
     found: &SnapshotsOnDisk,

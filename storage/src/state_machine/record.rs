@@ -59,7 +59,8 @@ impl Digest {
     }
 }
 
-/// Hashes the value, seeded with the key's hash, so that the key/value boundary affects the result.
+/// Hashes a record. The hash of the key is the seed for hashing the value, so that moving bytes
+/// between key and value changes the result.
 fn hash(key: &[u8], value: &[u8]) -> u128 {
     let key = XxHash3_128::oneshot(key);
     #[expect(clippy::cast_possible_truncation, reason = "XORs both 64-bit halves")]

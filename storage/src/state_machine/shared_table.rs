@@ -15,8 +15,8 @@ pub(super) struct TableState {
     pub(super) table: LockTable,
     pub(super) last_applied: Option<LogId>,
     pub(super) membership: StoredMembership,
-    /// The number of times a snapshot has replaced the lock table. A change forces a full
-    /// checkpoint.
+    /// The number of times a snapshot has replaced the lock table. After each replacement, the next
+    /// checkpoint rewrites all records.
     pub(super) generation: u64,
 }
 
@@ -40,13 +40,13 @@ impl TableState {
     }
 }
 
-/// An immutable view of the table at one log index.
 pub(super) struct FrozenState {
     pub(super) meta: StateMeta,
     pub(super) records: Frozen,
 }
 
-/// An immutable view of the table, and its changes since the last [`SharedTable::changed`] call.
+/// An immutable view of the lock table, and the keys changed since the previous call of
+/// [`SharedTable::changed`].
 pub(super) struct Changed {
     pub(super) state: FrozenState,
     pub(super) changes: Changes,
@@ -57,8 +57,8 @@ pub(super) struct Changed {
 pub(super) struct SharedTable {
     state: RwLock<TableState>,
     synced: watch::Receiver<Option<LogId>>,
-    /// The last entry covered by an installed snapshot. Those entries are durable although they may
-    /// never have been in this log.
+    /// The last entry covered by a snapshot received from a leader. All entries up to it are
+    /// durable, even if they were never in this node's log.
     installed: Mutex<Option<LogId>>,
 }
 
@@ -134,7 +134,6 @@ impl SharedTable {
         *installed = (*installed).max(upto);
     }
 
-    /// Returns whether all entries up to `upto` are on this node's disk.
     pub(super) fn is_durable(&self, upto: Option<LogId>) -> bool {
         upto <= *self.installed.lock() || upto <= *self.synced.borrow()
     }

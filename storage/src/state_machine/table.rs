@@ -56,7 +56,7 @@ pub trait TableEngine: Send + Sync + 'static {
 }
 
 /// The key-value store of a checkpoint. All methods block, and fail on a storage engine error.
-/// Durability is not required: the checkpoint's digest detects damage after a power cut.
+/// Writes need not be durable: damage from a power cut is detected by the checkpoint's digest.
 pub trait TableStore: Send {
     /// Returns the value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TableError>;

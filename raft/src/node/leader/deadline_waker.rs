@@ -60,9 +60,9 @@ impl DeadlineWaker {
         self.wake.notify_one();
     }
 
-    /// Sleeps until the future `end` completes, [`wake`](Self::wake) is called, or a deadline
-    /// before `until_ms` is set. Returns the output of `end` in the first case, otherwise `None`.
-    /// Does not sleep if the next deadline is no longer `known_ms`, the value that the caller read.
+    /// Sleeps until the future `end` completes, [`wake`](Self::wake) is called, or a new expiry is
+    /// scheduled before `until_ms`. Returns the output of `end` if it completed. Does not sleep if
+    /// the next expiry has changed since the caller read it as `known_ms`.
     pub(crate) async fn sleep<T>(
         &self,
         known_ms: u64,

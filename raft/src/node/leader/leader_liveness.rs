@@ -33,7 +33,7 @@ struct Heard {
     leader: NodeId,
     term: u64,
     at: Instant,
-    /// A commit index sampled at `target_since`. The time taken to apply it is the apply lag.
+    /// The commit index at time `target_since`. Apply lag is the time taken to apply up to it.
     target: u64,
     target_since: Instant,
 }
@@ -72,8 +72,8 @@ impl LeaderLiveness {
         heard.map_or(Duration::MAX, |heard| now.duration_since(heard.at))
     }
 
-    /// Returns the time since this node last heard from the leader of a term before `term`, which
-    /// measures a failover. `None` if there is no such leader, or this node has been leader since.
+    /// Returns the duration of a failover: the time since this node last heard from a leader of a
+    /// term before `term`. `None` if it heard from none, or has itself been the leader since then.
     pub(crate) fn silence_before(&self, term: u64, now: Instant) -> Option<Duration> {
         let heard = self.heard.lock().filter(|heard| {
             heard.term < term && heard.term > self.led_term.load(Ordering::Relaxed)
@@ -81,7 +81,6 @@ impl LeaderLiveness {
         Some(now.duration_since(heard.at))
     }
 
-    /// Records that this node is the leader of `term`.
     pub(crate) fn lead(&self, term: u64) {
         self.led_term.store(term, Ordering::Relaxed);
     }

@@ -27,8 +27,8 @@ use crate::node::writes::proposer::propose;
 /// leader resumes from the last logged time, so a failover loses at most this much elapsed time.
 const TICK_MS: u64 = 1_000;
 
-/// Minimum interval between log entries that expire a batch of leases. It leaves most of the CPU to
-/// requests, even if 600,000 leases expire at once.
+/// Minimum interval between log entries that expire a batch of leases. The pause leaves most of the
+/// CPU for client requests, even if 600,000 leases expire at once.
 const EXPIRE_EVERY: Duration = Duration::from_millis(15);
 
 /// Delay after consensus rejects a proposal, as it does briefly after an election.
@@ -62,7 +62,7 @@ pub(crate) struct LeaderTasks {
     dead_after: Duration,
     /// True if Raft has rejected a proposal since the leader's loop last read this flag.
     is_rejected: Arc<AtomicBool>,
-    /// True from when this leader bootstraps a new cluster until it has set the cluster version.
+    /// True if this leader has bootstrapped a new cluster but not yet set the cluster version.
     is_new: AtomicBool,
     /// The nodes (id and start count) for which a `DetachNode` command is in flight. The command
     /// marks a failed node's queued acquires as disconnected.

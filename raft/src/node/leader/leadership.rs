@@ -118,8 +118,8 @@ impl Observed {
         self
     }
 
-    /// Returns the time until the leader must be checked again, because the time without contact or
-    /// the apply lag could reach its limit.
+    /// Returns the delay before the next health check: the earliest time at which the time without
+    /// contact (`silence`) or the apply lag (`lag`) could reach its limit.
     fn valid_for(&self) -> Duration {
         if matches!(
             self.leader,
@@ -221,13 +221,13 @@ impl LeaderWatch {
                 tracing::warn!(
                     leader,
                     "the leader cannot reach this node, so this node rejects requests; hint: check that the \
-                     leader's --initial-cluster has the address of node {}'s --peer-listen, and that the leader \
+                     leader's --initial-cluster lists the address on which node {} listens (--peer-listen), and that the leader \
                      can connect to it",
                     self.state.id
                 );
             }
         } else if throttle.resolve(leader, UNREACHED) {
-            tracing::info!(leader, "the leader reaches this node again");
+            tracing::info!(leader, "the leader can reach this node again");
         }
         if lag >= LAG_MAX {
             if throttle.allow(leader, BEHIND) {

@@ -80,11 +80,11 @@ pub struct JoinConfig {
 /// Log compaction thresholds. Tests lower them to get snapshots sooner.
 #[derive(Debug, Clone, Copy)]
 pub struct LogKept {
-    /// Bytes of log written since the last snapshot (default: 64 MiB) above which a new snapshot is
-    /// taken and the log is compacted. If the last snapshot is larger, its size is the threshold.
+    /// A snapshot is taken and the log compacted once the log has grown by this many bytes
+    /// (default: 64 MiB) since the last snapshot, or by that snapshot's size if it is larger.
     pub bytes: u64,
-    /// Number of log entries retained before a snapshot (default: 10,000). A follower that lags
-    /// further is sent the snapshot.
+    /// Number of log entries kept after a snapshot has covered them (default: 10,000). A follower
+    /// that needs older entries is sent the snapshot instead.
     pub entries: u64,
 }
 
@@ -109,15 +109,15 @@ pub struct Timing {
     pub election_min: Duration,
     /// The longest election timeout.
     pub election_max: Duration,
-    /// Expected time from a leader failure to the next lock grant. Used to recommend leases.
+    /// Expected time from a leader failure to the next grant. Used to recommend lease lengths.
     pub failover: Duration,
     /// Time for which a new node must keep up with the log before it is promoted to voter.
     pub promotion: Duration,
     /// Time after which an unresponsive member may be replaced by a new node at the same address.
     pub lost: Duration,
-    /// Time without contact with a quorum (on the leader) or with the leader (on a follower) after
-    /// which a node rejects requests with "no leader". Well above the election timeout, so that a
-    /// busy machine does not reject requests that it could serve.
+    /// A node rejects requests with "no leader" after this long without contact with the leader
+    /// (or, if it is the leader, with a quorum). Well above the election timeout, so that a busy
+    /// machine does not reject requests that it could serve.
     pub silence: Duration,
     /// Time without an acknowledged append after which the leader considers a node dead. Acquires
     /// queued through that node are not granted until their clients reconnect.
@@ -219,8 +219,8 @@ pub enum StartError {
         /// The ids of the initial members.
         members: Vec<NodeId>,
     },
-    /// The bootstrap flag `--found` is still set, although other nodes have joined what began as a
-    /// single-node cluster. After a disk loss, this node would bootstrap a second cluster.
+    /// The bootstrap flag `--found` is still set, although other nodes have joined. If this node
+    /// lost its disk, the flag would make it bootstrap a second cluster.
     #[error("--found is still set, but other nodes have joined this node's cluster")]
     StillBootstraps,
     /// The data directory is empty, and no cluster is configured.
@@ -261,7 +261,7 @@ pub enum StartError {
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     /// The data directory was used before, but its Raft log is missing.
-    #[error("{} has no segment, but this node has run before: its log is missing", path.display())]
+    #[error("this node has run before, but its log is missing: {} has no segment files", path.display())]
     LogMissing {
         /// The directory of the log.
         path: PathBuf,
@@ -314,8 +314,8 @@ impl StartError {
                 "this node has lost its data: {REPLACE_OR_RESTORE}"
             )),
             Self::NotBootstrapped { .. } => Some(format!(
-                "if the cluster has never served, empty the data directories of all initial members and start again; if \
-                 this node belonged to it, its data is lost: {REPLACE_OR_RESTORE}"
+                "if the cluster has never served requests, empty the data directories of all initial members and start again; if \
+                 this node was a member of a running cluster, the node has lost its data: {REPLACE_OR_RESTORE}"
             )),
             Self::NotJoined { why } if why.starts_with(ADDRESS_IN_USE) => Some(
                 "give this node another --advertise-peer, or stop the other node and use a token that replaces it".to_owned(),
@@ -327,7 +327,7 @@ impl StartError {
                 "`evermind tls sign --node {node}=HOST` issues the right certificate; then start the node again, with the same data \
                  directory"
             )),
-            Self::TooOld(_) => Some("start the node with a newer version".to_owned()),
+            Self::TooOld(_) => Some("start the node with a newer version of the binary".to_owned()),
             Self::DataDir(error) => error.hint(),
             Self::LogMissing { .. } => Some(REPLACE_OR_RESTORE.to_owned()),
             Self::Log(error) => error.hint(),

@@ -35,7 +35,7 @@ pub enum StopReason {
     /// A peer has recorded a different data directory for this node.
     #[error(
         "node {peer} has recorded a different data directory for node {node}: votes and entries that the cluster relies \
-         on may be missing in this one"
+         on may be missing from the data directory in use"
     )]
     WrongDataDir {
         /// The id of this node.
@@ -49,7 +49,7 @@ pub enum StopReason {
     /// The data directory is an outdated copy or a clone: a peer has seen a later state of this
     /// node, or is connected to another running node with the same id.
     #[error(
-        "node {peer} has seen a later state of this node, or reaches it on another machine: the data directory is an older copy or a clone"
+        "node {peer} has seen a later state of this node, or is connected to another node with the same id: this node's data directory is an older copy or a clone"
     )]
     OlderCopy {
         /// The peer that rejected this node.
@@ -80,10 +80,10 @@ impl StopReason {
             ),
             Self::WrongDataDir { .. } => Some(REPLACE_OR_RESTORE.to_owned()),
             Self::OlderCopy { .. } => Some(format!(
-                "if the node runs on another machine, leave this clone off; otherwise {REPLACE_OR_RESTORE}"
+                "if the same node is running on another machine, keep this clone stopped; otherwise {REPLACE_OR_RESTORE}"
             )),
             Self::Removed => Some(
-                "its id is never used again; to add this machine, join with an empty --data-dir and a new token"
+                "a removed node's id cannot be reused; to add this machine again, join with an empty --data-dir and a new token"
                     .to_owned(),
             ),
             Self::Consensus(_) => None,

@@ -177,7 +177,6 @@ impl Node {
     }
 }
 
-/// Writes the first log entry, if this node bootstraps the cluster.
 async fn finish_bootstrap(
     raft: &Raft,
     log: &LogStore,
@@ -368,7 +367,7 @@ async fn join_or_bootstrap(
     enrolled
 }
 
-/// A listener that never accepts. Fills the config field while a join or bootstrap uses the socket.
+/// A placeholder for `NodeConfig::peer_listener` while a join or bootstrap uses the real listener.
 struct NoListener;
 
 impl Listen for NoListener {

@@ -84,7 +84,7 @@ impl Admission for PeerAdmission {
                 node,
                 acknowledged,
                 "a follower's log lacks entries that it acknowledged: its data directory is an older copy, and the \
-                 node cannot take part; hint: stop it; then {REPLACE_OR_RESTORE}"
+                 follower cannot replicate the log; hint: stop the follower, then {REPLACE_OR_RESTORE}"
             );
         }
     }

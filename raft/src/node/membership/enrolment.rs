@@ -31,8 +31,8 @@ use crate::peer::{
 
 const BOOTSTRAP_WITHIN: Duration = Duration::from_secs(2);
 
-/// Time that a single-node cluster waits before it bootstraps, so that peers from an earlier
-/// cluster can connect and reveal that this node has lost its disk.
+/// Delay before a single-node cluster bootstraps. If this node belonged to a cluster and lost its
+/// disk, its former peers can connect during the delay, which prevents the bootstrap.
 const LISTEN_ALONE: Duration = Duration::from_millis(1_500);
 
 /// Timeout of a join request. Long, because the contacted member may have to wait for an election.
@@ -55,7 +55,7 @@ pub(crate) struct Newcomer<'a> {
     pub(crate) dir: Mutex<&'a mut DataDir>,
     /// The peer transport used until this node has a cluster id.
     pub(crate) endpoint: &'a PeerEndpoint,
-    /// Records peers that list this node as a member.
+    /// Rejects peer connections, and records any peer that lists this node as a member.
     pub(crate) nobody: &'a NoMembers,
     /// Set if the data directory could not be written.
     pub(crate) failure: Mutex<Option<DataDirError>>,
@@ -121,7 +121,7 @@ impl Newcomer<'_> {
         }
     }
 
-    /// Replies to a bootstrapping node. Blocks on a write to the data directory.
+    /// Replies to a peer's bootstrap or join request. May block on a write to the data directory.
     fn reply(&self, request: &EnrolRequest) -> EnrolReply {
         let me = self.me;
         let (node, cluster, is_final) = match *request {
@@ -132,7 +132,7 @@ impl Newcomer<'_> {
             }
         };
         if node != me {
-            return EnrolReply::Refused(format!("it was started as node {me}, not as node {node}"));
+            return EnrolReply::Refused(format!("its --node-id is {me}, but {node} was expected"));
         }
         let enrolment = match self.enrolment() {
             Enrolment::Bootstrapping(own) | Enrolment::Member(own) if own == cluster => {
@@ -140,7 +140,7 @@ impl Newcomer<'_> {
             }
             Enrolment::Bootstrapping(_) | Enrolment::Member(_) => {
                 return EnrolReply::Refused(
-                    "it is bootstrapping or belongs to another cluster".to_owned(),
+                    "it already belongs to another cluster, or is bootstrapping one".to_owned(),
                 );
             }
             Enrolment::Proposed(own) if is_final && own == cluster => Enrolment::Member(cluster),

@@ -22,10 +22,10 @@ pub(crate) struct HistoryStore {
     executor: Arc<dyn BlockingExecutor>,
     dir: PathBuf,
     known: Mutex<Known>,
-    /// The version (`Known::changes`) of the peer records that was last written to disk.
+    /// The value of `Known::changes` when the peer records were last written to disk.
     saved: Arc<AtomicU64>,
-    /// Serialises writes of the `peers` file, and stays locked even if the caller is cancelled. A
-    /// concurrent write would remove the temporary file that the other is about to rename.
+    /// Serialises writes of the `peers` file, which share one temporary file. The lock is held
+    /// until a write finishes, even if its caller is cancelled.
     writing: Arc<tokio::sync::Mutex<()>>,
     /// Notified after each peer handshake, and when a peer reports a newer durable log entry.
     pub(crate) news: Notify,
@@ -35,8 +35,8 @@ pub(crate) struct HistoryStore {
 struct Known {
     histories: PeerHistories,
     changes: u64,
-    /// For each peer, the version of this store that recorded the peer's latest restart. The peer's
-    /// handshake waits until that version is on disk.
+    /// For each peer, the value of `changes` when its latest restart was recorded. The peer's
+    /// handshake waits until the records are saved to disk up to that change.
     starts: BTreeMap<NodeId, u64>,
 }
 

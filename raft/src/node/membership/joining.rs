@@ -41,7 +41,7 @@ pub(crate) async fn join(
         return EnrolReply::NotNow("the cluster is still bootstrapping".to_owned());
     }
     if from.info.level < level {
-        return refused("its binary does not support the cluster version");
+        return refused("this node's binary is too old for the cluster version");
     }
     let event = match begin_audit(state, from, role, terms.replaces).await {
         Ok(event) => event,
@@ -148,7 +148,7 @@ async fn conflict(
         };
         if role != Role::Voter || member.role == Role::Learner {
             return Some(format!(
-                "the token replaces node {old}, so neither that node nor this one may be a learner"
+                "the token is for replacing node {old}, so both that node and the joining node must be voters"
             ));
         }
     }
@@ -171,7 +171,7 @@ async fn conflict(
         };
         if !is_replaced {
             return Some(format!(
-                "{ADDRESS_IN_USE}: node {node} has {address}, and the token does not replace it"
+                "{ADDRESS_IN_USE}: node {node} already uses {address}, and the token is not for replacing that node"
             ));
         }
         probes.push(async move { answers_at(endpoint, node, address).await.then_some(node) });

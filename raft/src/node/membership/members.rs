@@ -93,7 +93,6 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, terms: Terms) {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Followed {
-    /// Replication lag in log entries.
     pub(crate) lag: u64,
     /// Time since the last response; `None` if there was none in this term.
     pub(crate) silence: Option<Duration>,
@@ -190,7 +189,6 @@ impl Leader<'_> {
         }
     }
 
-    /// Raises the cluster version, if automatic upgrades are enabled.
     async fn raise_cluster_version(&self, view: &View, probation: &mut Probation) {
         if let Some(time) = self.terms.auto_level_after
             && let Some(level) = probation.passed(view, time, Instant::now())
@@ -198,7 +196,7 @@ impl Leader<'_> {
         {
             tracing::info!(
                 level,
-                "every node runs the new binary; raising the cluster version"
+                "all members support a newer cluster version; raising the cluster version"
             );
             if let Err(why) = self.propose(Action::RaiseLevel(level)).await {
                 tracing::warn!(%why, "failed to raise the cluster version; retrying");
@@ -274,7 +272,7 @@ impl Leader<'_> {
             Step::Refuse(node) => {
                 tracing::warn!(
                     node,
-                    "{ADDRESS_IN_USE}: removing a new node, because the member at its address is back"
+                    "{ADDRESS_IN_USE}: removing a new node, because an existing member with the same address is running again"
                 );
                 self.propose(Action::ChangeMember(plan::leave(node))).await
             }
@@ -282,8 +280,9 @@ impl Leader<'_> {
         }
     }
 
-    /// Waits until a majority of `voters` has stored the current log. A node whose disk has just
-    /// stalled still looks live, and a membership change that depends on it would get stuck.
+    /// Waits until a majority of `voters` has stored the leader's whole log. This keeps a
+    /// membership change from getting stuck on a voter that looks live but whose disk has just
+    /// stalled.
     async fn await_stored_by(&self, voters: &BTreeSet<NodeId>) -> Result<(), String> {
         let last = self.raft.metrics().borrow_watched().last_log_index;
         let is_stored = |now: &RaftMetrics<TypeConfig>| {
@@ -298,7 +297,7 @@ impl Leader<'_> {
             .await;
         stored
             .map(drop)
-            .map_err(|_| "no majority of the new voters has stored the log".to_owned())
+            .map_err(|_| "timed out replicating to a majority of the new voters".to_owned())
     }
 
     /// Changes openraft's membership. Demoted voters remain learners.

@@ -49,8 +49,8 @@ impl Preferences {
     }
 }
 
-/// The delay before leadership is transferred to a node with a higher priority. It grows while such
-/// a node keeps losing leadership. Every node tracks it, as any may be the next leader.
+/// The delay before leadership is transferred to a higher-priority node. It grows if such nodes
+/// repeatedly lose leadership. Every node tracks the delay, because any node may lead next.
 #[derive(Debug)]
 pub(crate) struct TransferBackoff {
     wait: Duration,
@@ -61,7 +61,7 @@ pub(crate) struct TransferBackoff {
 struct Leader {
     node: NodeId,
     since: Instant,
-    /// True if this leader took over from another node and has a higher priority than this node.
+    /// True if `node` replaced an earlier leader and has a higher priority than the local node.
     is_return: bool,
 }
 

@@ -18,7 +18,6 @@ pub(crate) struct ListingQueue(Mutex<State>);
 struct State {
     is_running: bool,
     waiting: HashMap<IdentityId, VecDeque<oneshot::Sender<ListingPermit>>>,
-    /// The round-robin order of the identities that have queued requests.
     order: VecDeque<IdentityId>,
 }
 

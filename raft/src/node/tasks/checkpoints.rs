@@ -11,10 +11,10 @@ use crate::node::lifecycle::shutdown::SharedCheckpoints;
 
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
-/// Number of changed records that adds 1 s to the checkpoint interval, to batch writes under load.
+/// The checkpoint interval grows by 1 s per this many changed records, to batch writes under load.
 const RECORDS_PER_PERIOD: usize = 1_024;
 
-/// The checkpoint delay stops growing at this many changed records (16 s), to bound memory.
+/// Number of changed records at which the checkpoint interval is capped (16 s), to bound memory.
 const RECORDS_MAX: usize = 16 * RECORDS_PER_PERIOD;
 
 /// Periodically requests a checkpoint of the lock table. Sleeps while the checkpoint is up to date.

@@ -12,7 +12,7 @@ use crate::node::consensus::Raft;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Timeout after which a snapshot is requested again.
+/// Time after which a snapshot is requested again if the previous request produced none.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 
 /// Requests a snapshot when the log written since the last snapshot exceeds both `log_bytes_kept`

@@ -12,8 +12,8 @@ use crate::node::membership::history_store::HistoryStore;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 
-/// Interval at which a node tells its peers its newest durable log entry. They can then detect a
-/// restart from a copy of its data directory that is more than two intervals old.
+/// Interval at which a node reports its newest durable log entry to its peers. The reports let them
+/// detect if the node restarts from a copy of its data directory more than two intervals old.
 const EVERY: Duration = Duration::from_millis(500);
 
 /// Reports this node's newest durable, committed entry to the peers, and saves their reports. Runs

@@ -51,8 +51,8 @@ pub(crate) async fn run(state: Arc<NodeState>, log: LogStore, histories: Arc<His
     }
 }
 
-/// Transfers leadership away whenever this node is the leader and its disk is stalled. Runs apart
-/// from stall detection, because Raft may itself be blocked on the disk.
+/// Transfers leadership whenever this node is the leader and its disk is stalled. This is a
+/// separate task so that stall detection continues if the transfer blocks on the disk.
 pub(crate) async fn step_down(state: Arc<NodeState>, raft: Raft) {
     let mut stalled = state.disk_stalled.subscribe();
     let mut handled_vote = None;

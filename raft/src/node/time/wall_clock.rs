@@ -22,8 +22,8 @@ pub(crate) struct WallClock {
     /// The newest wall-clock timestamp (ms) applied after log replay, and the monotonic time at
     /// which it was applied. `None` if there is none yet.
     newest: Option<(u64, Duration)>,
-    /// The lock table's wall-clock time (ms) when log replay finished. Timestamps up to this time
-    /// are old, and do not indicate the current time.
+    /// The lock table's wall-clock time (ms) when log replay finished. Timestamps up to this value
+    /// come from replayed entries, so they cannot be used to estimate the current time.
     replayed_ms: Option<u64>,
     warning: LogThrottle,
 }
@@ -62,8 +62,8 @@ impl WallClock {
             tracing::error!(
                 machine_ms,
                 expected_ms,
-                "this machine's date is more than an hour ahead of the cluster's; licence dates follow it slowly; \
-                 hint: check its clock. To adopt its date immediately, stop all nodes, then start them"
+                "this machine's date is more than an hour ahead of the cluster's; the date used for licence expiry will catch up only gradually; \
+                 hint: check this machine's clock; if it is correct, stop all nodes, then start them to adopt its date at once"
             );
         }
         // Slewing leaves time to correct a wrong date, and eventually reaches a correct one.

@@ -16,7 +16,7 @@ const EVENT_BYTES: usize = 160;
 pub struct EventPosition {
     /// Index of the Raft log entry that produced the preceding event.
     pub log_index: u64,
-    /// Number of events of the entry `log_index` that precede this position.
+    /// Number of events before this position that the log entry at `log_index` produced.
     pub count: u32,
 }
 

@@ -167,7 +167,7 @@ impl Subscribers {
         }
     }
 
-    /// Wakes all subscribers after the events that follow `position` were discarded.
+    /// Wakes all subscribers, to notify them that the events after `position` were discarded.
     pub(super) fn wake_all(&self, position: EventPosition) {
         let of_identity = self.of_identity.values();
         let of_identity = of_identity.flat_map(ByPrefix::signals);

@@ -13,7 +13,7 @@ use super::{LockEventLog, State};
 const BATCH_MAX: usize = 256;
 /// No more events are added to a batch once it exceeds this size in bytes.
 const BATCH_BYTES_MAX: usize = 64 << 10;
-/// Maximum number of events scanned per read, because no log entry can be applied during a scan.
+/// Maximum number of events scanned per read. Log entries cannot be applied during a scan.
 const SEARCH_MAX: usize = 4_096;
 
 /// Selects the events that a subscription receives.
@@ -23,7 +23,7 @@ pub struct EventFilter {
     pub identity: Option<IdentityId>,
     /// Only locks whose keys start with this prefix.
     pub prefix: String,
-    /// True to match only the key that equals `prefix`.
+    /// True to match only the lock whose key equals `prefix` exactly.
     pub is_exact: bool,
     /// True to include lease extensions and session ends. Session events have no key, so they match
     /// only the empty prefix.
@@ -155,8 +155,9 @@ impl Subscription {
         self.position
     }
 
-    /// Returns `true` if `known`, the last position sent to the client, is more than 16,384 events
-    /// old. The caller should then send a newer position, before `known` is evicted.
+    /// Returns `true` if more than 16,384 events follow `known`, the last position sent to the
+    /// client. The caller should then send a newer position, so that the client can still resume
+    /// after older events are evicted.
     pub fn is_outrun(&self, known: EventPosition) -> bool {
         let state = self.log.0.lock();
         state

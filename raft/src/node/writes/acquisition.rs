@@ -37,7 +37,7 @@ enum Stage {
     Refused(NodeError),
     Open {
         operation: OperationHandle,
-        /// If this is a resubmission, the result that ended the earlier wait in the lock's queue.
+        /// If the acquire was requeued, the result with which its previous attempt ended.
         before: Option<Answer>,
     },
     /// Granted, but not yet delivered to the client.

@@ -24,7 +24,7 @@ const BATCH_EVERY: Duration = Duration::from_millis(25);
 /// Maximum number of queued keep-alives. Further ones are rejected.
 const QUEUED_MAX: usize = 16 * KEEP_ALIVES_PER_ENTRY_MAX;
 
-/// A node counts as busy if a batch has this many keep-alives (about 300 per second).
+/// Batch size at which a node counts as busy. Equals about 300 keep-alives per second.
 const BUSY_BATCH: usize = 8;
 
 type Request = ((KeyId, SessionId), oneshot::Sender<Answer>);

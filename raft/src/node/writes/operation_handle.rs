@@ -16,7 +16,7 @@ use crate::node::state::NodeState;
 
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Time after its wait timeout at which a request without a result fails with "outcome unknown".
+/// A request with no result this long after its wait timeout fails with "outcome unknown".
 const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct OperationHandle {
@@ -25,7 +25,7 @@ pub(crate) struct OperationHandle {
     answer: AnswerReceiver,
     leader_by: Instant,
     ends: Instant,
-    /// True if the operation was cancelled while queued for a lock. A later grant is released.
+    /// True if the acquire was cancelled while queued. If it is granted anyway, it is released.
     left_queue: bool,
 }
 

@@ -33,8 +33,8 @@ pub(crate) struct OperationTracker {
     log_throttle: PeerLogThrottle,
 }
 
-/// The input queues of the task that proposes commands to Raft. Two are unbounded channels, but the
-/// limits on pending operations and on forwarded commands bound their length.
+/// The input queues of the task that proposes commands to Raft. `unsent` and `rejected` are
+/// unbounded channels, but the limits on pending operations and forwarded commands bound them.
 pub(crate) struct ProposerQueue {
     /// Sequence numbers of this node's new operations.
     pub(crate) unsent: mpsc::UnboundedReceiver<u64>,
@@ -102,8 +102,8 @@ impl OperationTracker {
             drop(operations);
             if self.log_throttle.allow(self.node, "stopped") {
                 tracing::warn!(
-                    "client disconnects are not propagated while the node stops: a wait ends at its \
-                     timeout, a grant at its lease expiry"
+                    "this node is stopping and cannot report a client disconnect: the client's wait will \
+                     time out, or its lock will be held until the lease expires"
                 );
             }
             return;
@@ -114,7 +114,7 @@ impl OperationTracker {
             self.propose(id);
         } else if self.log_throttle.allow(self.node, "full") {
             tracing::warn!(
-                "too many open operations: client disconnects are propagated with delay"
+                "too many open operations: cleanup after disconnected clients is delayed"
             );
         }
     }

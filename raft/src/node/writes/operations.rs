@@ -31,8 +31,8 @@ use crate::node::leader::leader_hint::LeaderHint;
 /// connection triggers a resend immediately.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
 const RESEND_AFTER_MAX: Duration = Duration::from_secs(8);
-/// Maximum resend timeout while this node rejects clients (it lags, or receives no appends). Long,
-/// because the node cannot see that its commands were applied and would keep resending them.
+/// Maximum resend timeout while this node is lagging or receives no appends. In that state the node
+/// cannot see that its commands were applied, so a short timeout would cause needless resends.
 const RESEND_NOT_SERVING_AFTER_MAX: Duration = Duration::from_mins(1);
 
 pub(crate) type Answer = Result<Decision, NodeError>;
@@ -48,7 +48,7 @@ struct OpenOperation {
     sendings: u32,
     /// True if an earlier send may have reached a Raft log.
     maybe_logged: bool,
-    /// The time since boot after which the operation is not sent; `None` for internal commands.
+    /// Deadline for sending the operation, as time since boot; `None` for internal commands.
     expires: Option<Duration>,
     caller: Option<oneshot::Sender<Answer>>,
     attachment: Option<Attachment>,
@@ -85,7 +85,8 @@ pub(crate) struct Operations {
     answered_below: u64,
     /// Pending operations: `open[i]` has sequence number `answered_below + i`; `None` if finished.
     open: VecDeque<Option<OpenOperation>>,
-    /// Internal commands waiting for room in `open`. Bounded, as clients are rejected meanwhile.
+    /// Internal commands waiting for room in `open`. The queue stays bounded because client
+    /// requests, which give rise to these commands, are rejected while `open` is full.
     internal: VecDeque<Action>,
     waits: HashMap<u64, Wait>,
     cancelled: BTreeMap<u64, Attachment>,
@@ -177,7 +178,7 @@ impl Operations {
 
     /// Returns the command for an operation and marks it as sent to `leader`. `None` if it has
     /// finished or expired, or if it is a client's request and this node is not serving clients.
-    /// `now` must be read just before the call, because the machine may have been suspended.
+    /// Read `now` just before the call: an earlier reading could miss time spent suspended.
     pub(crate) fn send(
         &mut self,
         sequence: u64,
@@ -229,8 +230,8 @@ impl Operations {
         }
     }
 
-    /// Returns the operations to send now, in order: unsent, sent to another leader, or overdue.
-    /// Removes expired operations.
+    /// Returns, in sequence order, the operations that are unsent, were sent to another leader, or
+    /// have reached their resend timeout. Removes expired operations.
     pub(crate) fn due(&mut self, leader: LeaderHint, now: Duration) -> Vec<u64> {
         let base = self.answered_below;
         let resend_max = match leader {
@@ -281,8 +282,8 @@ impl Operations {
         never_proposed && self.take(sequence).is_some()
     }
 
-    /// Cancels an operation whose caller has disconnected. If it was queued for a lock, returns the
-    /// reference to its queue entry, for which the caller must submit `Action::Abandon`.
+    /// Cancels an operation whose client has disconnected. If it was queued for a lock, returns its
+    /// queue entry, which the caller must remove by submitting `Action::Abandon`.
     pub(crate) fn cancel(&mut self, sequence: u64) -> Option<Attachment> {
         if let Some(wait) = self.waits.remove(&sequence) {
             return Some(wait.attachment);

@@ -54,7 +54,7 @@ pub enum PeerRejection {
 }
 
 impl PeerRejection {
-    /// Returns `true` if the rejected node must stop. Valid only from an authenticated peer.
+    /// Returns `true` if the rejected node must stop, provided that the sender is authenticated.
     pub(crate) fn is_final(self) -> bool {
         matches!(self, Self::DiskRefused | Self::OlderCopy | Self::Removed)
     }
@@ -89,7 +89,7 @@ pub trait Admission: Send + Sync + 'static {
     /// Called when a snapshot for `node` could not be read, or `node` rejected it.
     fn on_snapshot_failed(&self, _node: NodeId, _reason: &str) {}
 
-    /// Called when an unauthenticated peer dials this node as a member, but it has no cluster yet.
+    /// Called when this node has no cluster yet, but an unauthenticated peer dials it as a member.
     fn on_claimed(&self, _by: NodeId) {}
 
     /// Returns the cluster version as seen by this node: see [`evermind_lock::level`].

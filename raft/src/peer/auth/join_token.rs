@@ -22,7 +22,7 @@ const LABEL: &[u8] = b"evermind join token 1";
 /// The member that a joining node replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Replaces {
-    /// Replaces the member that has the new node's peer address, if any, once it is unreachable.
+    /// If a member has the new node's peer address, replaces that member once it is unreachable.
     #[default]
     ByAddress,
     /// Replaces the member with this id, at any address, as soon as the new node has caught up.
@@ -42,8 +42,8 @@ pub struct JoinTerms {
     pub uses: u32,
     /// Expiry time, in ms since 1970.
     pub expires_ms: u64,
-    /// The member that the joining node replaces. Covered by the token's HMAC, but serialised
-    /// separately, so that version 0.1.0 can decode the other fields.
+    /// The member that the joining node replaces. The token's HMAC covers this field, but serde
+    /// skips it, so that Evermind 0.1.0 can still decode the other fields.
     #[serde(skip)]
     pub replaces: Replaces,
 }

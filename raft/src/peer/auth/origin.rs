@@ -10,8 +10,8 @@ use evermind_storage::types::Vote;
 
 use super::identity::Contact;
 
-/// Maximum Raft term increase per message, so that a faulty peer cannot overflow the term. An
-/// election takes at least 0.2 s, so a real cluster never reaches this limit.
+/// Maximum Raft term increase per message, so that a faulty peer cannot overflow the term. A real
+/// cluster would need 27 years of elections, at 0.2 s each, to advance this far.
 const TERM_STEP_MAX: u64 = 1 << 32;
 
 /// Maximum increase of a peer's start count (incarnation) between two handshakes.
@@ -36,14 +36,14 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
             if own(of.node, of.incarnation) {
                 Ok(())
             } else {
-                Err("a disconnect of another node's client")
+                Err("a disconnect notice for another node's client")
             }
         }
         Action::DetachNode { node, incarnation } => {
             if own(*node, *incarnation) {
                 Ok(())
             } else {
-                Err("a disconnect of all clients of another node")
+                Err("a disconnect notice for all clients of another node")
             }
         }
         Action::Expire

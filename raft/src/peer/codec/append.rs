@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::frame::frame;
 use super::messages::{Kind, MessageError};
 
-/// An append request above this many bytes is split into several frames. Far below the frame limit.
+/// An append request larger than this is split into several frames, to stay below the frame limit.
 const APPEND_BYTES: usize = 4 << 20;
 
 #[derive(Serialize, Deserialize)]

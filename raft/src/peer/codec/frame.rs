@@ -22,9 +22,9 @@ pub(crate) enum FrameError {
     Io(#[from] io::Error),
 }
 
-/// After this many frames without a pause, the reader yields to the other futures of its task.
+/// The reader yields to other futures in its task after reading this many frames in a row.
 const TURN_FRAMES: usize = 128;
-/// After this many bytes without a pause, the reader yields to the other futures of its task.
+/// The reader yields to other futures in its task after reading this many bytes in a row.
 const TURN_BYTES: usize = 256 << 10;
 
 pub(crate) struct FrameReader<R> {

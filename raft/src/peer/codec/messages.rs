@@ -84,7 +84,7 @@ impl Kind {
         self.with_at(LEVEL_MIN, value)
     }
 
-    /// Builds a frame with a value that needs cluster version `level`.
+    /// Builds a frame that contains `value`, encoded for cluster version `level`.
     pub(crate) fn with_at<T: Serialize>(self, level: u8, value: &T) -> Vec<u8> {
         frame(|out| {
             out.push(self as u8);
@@ -122,7 +122,7 @@ pub(crate) enum Call {
     LeaderPreference(u8),
 }
 
-/// The first cluster version with [`Call::LeaderPreference`].
+/// The first cluster version that supports [`Call::LeaderPreference`].
 pub(crate) const LEADER_PREFERENCE_VERSION: u8 = 2;
 
 impl Call {
@@ -325,7 +325,7 @@ impl From<Result<StreamAppendResult<TypeConfig>, HandlerError>> for AppendResult
 #[derive(Serialize)]
 pub(crate) struct ForwardRef<'a> {
     pub id: u64,
-    /// The leader's last timestamp that the sender has received, in ms since the leader accepted
+    /// The last timestamp that the sender received from the leader, in ms since the leader accepted
     /// the connection. The leader uses it to compute an upper bound on the command's transit time.
     pub heard_ms: u64,
     pub command: &'a Command,
@@ -338,7 +338,8 @@ pub(crate) struct Forward {
     pub command: Command,
 }
 
-/// The leader's reply to the forwarded command `id`. `Accepted` also acknowledges earlier commands.
+/// The leader's reply to the forwarded command `id`. If the leader accepted the command, the reply
+/// also acknowledges all earlier commands.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Forwarded {
     pub id: u64,
@@ -388,7 +389,7 @@ pub(crate) enum SnapshotReply {
     Received(u64),
     /// The snapshot is complete, and is being installed.
     Installing,
-    /// The receiver's Raft vote: higher than the sender's if it rejected the snapshot as stale.
+    /// The receiver's Raft vote. A vote above the sender's means that the snapshot was rejected.
     Done(VoteRecord),
     Failed(String),
 }

@@ -13,8 +13,8 @@ use crate::peer::purpose::Purpose;
 pub(crate) struct AcceptedConnections(Mutex<BTreeMap<(NodeId, Purpose), CancellationToken>>);
 
 impl AcceptedConnections {
-    /// Closes the peer's previous connection for this purpose. The new connection must close when
-    /// the returned token is cancelled.
+    /// Registers a new connection from `node`, and closes its previous connection for `purpose`.
+    /// The caller must close the new connection when the returned token is cancelled.
     pub(crate) fn replace(&self, node: NodeId, purpose: Purpose) -> CancellationToken {
         let token = CancellationToken::new();
         // Several nodes without an id may enrol concurrently.

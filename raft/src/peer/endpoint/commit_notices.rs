@@ -17,17 +17,18 @@ use tokio::time::sleep;
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
-/// Maximum delay of an empty append that only reports a new commit index. A follower's watch events
-/// and stale reads lag by this much more.
+/// Maximum delay of an empty append that only reports a new commit index. The delay adds to the lag
+/// of watch events and stale reads on a follower.
 const DELAY_MAX: Duration = Duration::from_millis(5);
 
-/// For each append stream: the follower, and the newest log index whose commit it is waiting for.
+/// For each append stream, the follower and the highest log index whose commit must be reported to
+/// that follower without delay.
 #[derive(Default)]
 pub(crate) struct CommitNotices(Mutex<Vec<(NodeId, watch::Sender<u64>)>>);
 
 impl CommitNotices {
-    /// Reports the commit of `log_index` without the usual delay to each follower for which `waits`
-    /// returns `true`.
+    /// Tells followers immediately that `log_index` is committed, instead of waiting for the next
+    /// append. Applies only to the followers for which `waits` returns `true`.
     pub(crate) fn hurry(&self, log_index: u64, waits: impl Fn(NodeId) -> bool) {
         let mut streams = self.0.lock();
         streams.retain(|(_, awaited)| !awaited.is_closed());
@@ -36,8 +37,8 @@ impl CommitNotices {
         }
     }
 
-    /// Filters `requests`, dropping an empty append that only reports the commit index if a later
-    /// request follows soon enough to report it.
+    /// Filters the append requests for `follower`. An empty append that only reports a new commit
+    /// index is delayed briefly, and dropped if another request is sent in the meantime.
     pub(crate) fn coalesce<S>(
         &self,
         follower: NodeId,
@@ -64,7 +65,7 @@ impl CommitNotices {
 struct Coalescer<S> {
     requests: Fuse<S>,
     awaited: watch::Receiver<u64>,
-    /// The commit index last sent; `None` before the first request, which is never delayed.
+    /// The last commit index sent to the follower; `None` until the first request is sent.
     reported: Option<u64>,
 }
 

@@ -14,16 +14,16 @@ pub struct PeerConfig {
     pub redial_min: Duration,
     /// Maximum reconnect delay.
     pub redial_max: Duration,
-    /// A connection with an outstanding request is closed after this time without any data. The
-    /// peer's transport answers pings itself, so a slow disk does not trigger it.
+    /// A connection is closed if a request is outstanding and nothing arrives for this long. A slow
+    /// disk on the peer does not cause this, because the peer still answers pings.
     pub stall: Duration,
     /// Ping interval of an idle connection.
     pub keepalive: Duration,
     /// An accepted connection is closed when nothing has arrived for this long.
     pub idle: Duration,
-    /// Idle timeout of connections that forward commands to the leader; the leader also rejects a
-    /// command that was in transit for longer. Must exceed `keepalive`. 8 s for both LAN and
-    /// WAN, because the deduplication of commands relies on this bound.
+    /// Idle timeout of connections that forward commands to the leader. Must exceed `keepalive`.
+    /// The leader also rejects a command that was in transit for longer than this. Command
+    /// deduplication relies on that bound, so the value is 8 s for both LAN and WAN.
     pub forward_idle: Duration,
     /// A connection is closed when a write makes no progress for this long.
     pub write: Duration,

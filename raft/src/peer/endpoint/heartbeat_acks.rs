@@ -6,13 +6,13 @@ use evermind_lock::command::NodeId;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 
-/// Buffer size per subscriber. A subscriber that misses an acknowledgement waits for the next
-/// heartbeat.
+/// Maximum number of unread acknowledgements per subscriber. Beyond it the oldest are lost, which
+/// only makes the subscriber wait for the next heartbeat.
 const UNREAD_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Heartbeat {
-    /// The heartbeat's sequence number. Timestamps would not be unique.
+    /// Orders the heartbeats. A counter is used because two heartbeats can share a timestamp.
     number: u64,
     peer: NodeId,
     term: u64,
@@ -60,8 +60,8 @@ pub(crate) struct FreshAcks {
 }
 
 impl FreshAcks {
-    /// Waits for a heartbeat acknowledgement in `term`, and returns the peer. `None` after
-    /// shutdown.
+    /// Waits until a peer acknowledges a heartbeat of `term`, and returns the peer's id. Returns
+    /// `None` after shutdown.
     pub(crate) async fn next(&mut self, term: u64) -> Option<NodeId> {
         loop {
             match self.acknowledged.recv().await {

@@ -26,7 +26,7 @@ pub struct StatsSnapshot {
     pub dialed: u64,
     /// Connections that were closed because too many were open.
     pub over_limit: u64,
-    /// Connections that were closed because they did not begin with our protocol.
+    /// Connections that were closed because they did not use the Evermind peer protocol.
     pub garbage: u64,
     /// Connections that were closed because their handshake took too long.
     pub too_slow: u64,
@@ -55,8 +55,8 @@ impl PeerStats {
         }
     }
 
-    /// If a warning may be logged now, returns the number that were suppressed before it.
-    /// Unauthenticated clients must not be able to flood the log.
+    /// Rate-limits warnings, so that unauthenticated clients cannot flood the log. Returns `None`
+    /// to suppress this warning, or else the number of warnings suppressed since the last one.
     pub(crate) fn may_warn(&self) -> Option<u64> {
         self.warnings.due(()).map(|times| times - 1)
     }

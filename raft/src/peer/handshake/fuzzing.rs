@@ -120,7 +120,8 @@ async fn complete(
     }
 }
 
-/// Compares two handshake messages as the HMACs do: a hello by its bytes, others by decoded value.
+/// Compares two handshake messages: hello messages byte for byte, because the HMACs cover their
+/// bytes, and other messages by decoded value.
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     one == other
         || match (HandshakeMessage::read(one), HandshakeMessage::read(other)) {

@@ -12,8 +12,8 @@ use crate::peer::codec::frame::frame;
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::purpose::Purpose;
 
-/// The handshake's protocol version, unchanged since 0.1.0. New messages are enabled by the cluster
-/// version, which both sides exchange in the handshake.
+/// The handshake's protocol version, unchanged since 0.1.0. New message types do not change it:
+/// they depend on the cluster version, which both sides exchange in the handshake.
 const PROTOCOL: u16 = 4;
 const MAGIC: [u8; 8] = *b"evermind";
 const HEAD_BYTES: usize = MAGIC.len() + 2;
@@ -78,7 +78,7 @@ impl Hello {
         }
     }
 
-    /// Converts to a description of the peer, which is trustworthy only after its HMAC is verified.
+    /// Returns the sender's node id and details. Trust them only after verifying the sender's HMAC.
     pub(crate) fn into_contact(self) -> Contact {
         Contact {
             node: self.node,

@@ -49,8 +49,8 @@ impl Transcript {
         mac
     }
 
-    /// Returns the HMAC that proves the cluster secret at handshake step `role`; zeros without a
-    /// secret.
+    /// Returns the HMAC with which this node proves, at handshake step `role`, that it has the
+    /// cluster secret `key`. Returns zeros if `key` is `None`.
     pub(super) fn prove(
         &self,
         key: Option<&[u8]>,

@@ -94,7 +94,7 @@ pub(super) async fn run(
     }
 }
 
-/// Serves one append stream to its end. Returns the first request of the next stream.
+/// Serves one append stream. If a new stream supersedes it, returns that stream's first request.
 async fn serve_stream(
     from: NodeId,
     handler: &dyn PeerHandler,

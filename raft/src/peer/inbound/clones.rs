@@ -15,7 +15,7 @@ use crate::peer::outbound::dial;
 use crate::peer::purpose::Purpose;
 
 /// Returns `true` if `peer` reports a restart while its previous process still responds, which
-/// means that its data directory was cloned. Slow only if the probe times out.
+/// means that its data directory was cloned. Waits up to half the dial timeout for that process.
 pub(super) async fn is_clone(endpoint: &PeerEndpoint, peer: Contact) -> bool {
     let node = peer.node;
     let earlier = endpoint.admission.earlier_start(&peer);
@@ -32,7 +32,7 @@ pub(super) async fn is_clone(endpoint: &PeerEndpoint, peer: Contact) -> bool {
         tracing::warn!(
             node,
             address,
-            "refused a clone of a peer that still runs at its address; hint: find the machine that was \
+            "refused a clone of a peer: the original is still running; hint: find the machine that was \
              started with a copy of its data directory"
         );
     }

@@ -34,7 +34,8 @@ use crate::peer::transport::PeerStream;
 
 const REPLIES_MAX: usize = 1_024;
 
-/// Delay for batching the replies to accepted commands. Far below the peer's ping timeout.
+/// Maximum time that the leader delays acknowledging a forwarded command, to batch replies. Must be
+/// far below the time after which the sender considers the connection stalled.
 const FORWARD_REPLY_AFTER: Duration = Duration::from_millis(20);
 
 pub(super) struct InboundConnection {
@@ -209,7 +210,7 @@ struct Receiver {
     frames: FrameReader<ReadHalf<PeerStream>>,
     liveness: LivenessRecorder,
     idle: Duration,
-    /// Interval of keep-alive pongs while the peer is sending.
+    /// Interval of unsolicited pongs, sent as keep-alives while data arrives from the peer.
     pong_every: Duration,
     clock: ConnectionClock,
     replies: FrameWriter,
@@ -318,10 +319,10 @@ async fn handle_call(from: NodeId, handler: &dyn PeerHandler, call: Call) -> Rep
     reply.unwrap_or_else(|error| Reply::failed(&error))
 }
 
-/// Passes commands to the leader's queue in sending order.
+/// Passes forwarded commands to the leader's queue, in the order in which they were sent.
 ///
-/// A command that was in transit for longer than `underway_max` is rejected: a retry through
-/// another node may have been applied, and its deduplication record may already be deleted.
+/// Rejects a command that was in transit for longer than `underway_max`, as it could apply twice:
+/// a retry through another node may have been applied, and its deduplication record deleted.
 async fn forward(
     from: &Contact,
     clock: ConnectionClock,

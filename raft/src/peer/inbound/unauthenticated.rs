@@ -46,7 +46,7 @@ impl UnauthenticatedConnections {
         }
     }
 
-    /// Registers a connection. Also returns `true` if it evicted another connection.
+    /// Registers a connection. The returned flag is `true` if another was evicted to make room.
     pub(super) fn enter(self: &Arc<Self>, from: IpAddr) -> (UnauthenticatedConnection, bool) {
         let mut state = self.state.lock();
         let has_replaced = state.make_room(from, self.max, self.max_per_address);
@@ -91,7 +91,8 @@ impl State {
 }
 
 impl UnauthenticatedConnection {
-    /// Frees the slot after authentication, and exempts the IP address from the per-address limit.
+    /// Stops counting this connection as unauthenticated, and exempts its IP address from the
+    /// per-address limit on unauthenticated connections.
     pub(super) fn authenticated(self) {
         let mut state = self.all.state.lock();
         state.peer_addresses.retain(|ip| *ip != self.from);

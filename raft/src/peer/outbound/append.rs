@@ -202,7 +202,7 @@ where
         }
     }
 
-    /// Sends the next unsent frame, if a slot within the in-flight limit is reserved for it.
+    /// Sends the next queued frame. Does nothing unless `self.permit` holds an in-flight slot.
     async fn send(&mut self) -> Result<(), AppendError> {
         if self.permit.is_none() {
             return Ok(());

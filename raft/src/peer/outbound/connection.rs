@@ -45,7 +45,7 @@ pub(in crate::peer) struct RequestSender {
     activity: Arc<Activity>,
 }
 
-/// Wakes the reader of an idle connection when a request is sent, to start the reply timeout.
+/// Wakes an idle connection's reader when a request is sent, so that it starts the reply timeout.
 #[derive(Default)]
 struct Activity {
     is_new: AtomicBool,
@@ -66,7 +66,6 @@ impl Activity {
 }
 
 impl RequestSender {
-    /// Sends a request. Waits while the queue is full.
     pub(super) async fn send(&self, frame: Vec<u8>) -> Result<(), Closed> {
         self.activity.note();
         self.writer.send(frame).await
@@ -167,9 +166,9 @@ struct Receiver<'a, R> {
 }
 
 impl<R: AsyncRead + Unpin> Receiver<'_, R> {
-    /// A connection with an outstanding request is pinged after half of [`PeerConfig::stall`]
-    /// without a frame, and closed after the other half. An idle connection is pinged every
-    /// [`PeerConfig::keepalive`].
+    /// Reads frames until the connection fails. While a request is outstanding, pings the peer
+    /// after a silence of half of [`PeerConfig::stall`], and fails after all of it. Otherwise,
+    /// pings the peer every [`PeerConfig::keepalive`].
     async fn run<P: OutboundProtocol>(&mut self, protocol: &P) -> ConnectionError {
         let half_stall = self.config.stall / 2;
         let mut heard_at = Instant::now();

@@ -103,13 +103,13 @@ pub(in crate::peer) async fn dial(
             address,
             source,
             reason = %error,
-            "the peer is unreachable at its DNS addresses; using the IP address that it connects from"
+            "the peer is unreachable at its DNS addresses; using the source IP of its last connection"
         );
     }
     Ok(peer)
 }
 
-/// Connects to `target`, which is an IP address of `address`.
+/// Connects to `target`, an `ip:port` of the peer at `address`, and runs the handshake.
 async fn authenticate(
     endpoint: &PeerEndpoint,
     address: &str,

@@ -81,8 +81,8 @@ impl Forwards {
         Ok(())
     }
 
-    /// Stops tracking command `id`, and all earlier ones if accepted. If rejected, returns its
-    /// failure callback.
+    /// Stops tracking command `id`. If it was accepted, also stops tracking all earlier commands;
+    /// if it was rejected, returns its failure callback.
     fn decided(&self, id: u64, is_accepted: bool) -> Option<OnFailure> {
         let mut in_flight = self.in_flight.lock();
         let open = in_flight.as_mut()?;

@@ -29,7 +29,7 @@ use crate::peer::codec::append::append_body;
 use crate::peer::codec::messages::{Call, Reply};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// Maximum delay before openraft retries an unreachable peer. Reset when the peer reconnects.
+/// Maximum delay before openraft retries an unreachable peer.
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
 /// Creates openraft's network client for each peer. `S` is the snapshot type.
@@ -132,7 +132,7 @@ impl<S: SnapshotSource> PeerNetwork<S> {
     fn reverted(&self, acknowledged: u64) -> RPCError<TypeConfig> {
         let endpoint = self.client.endpoint();
         endpoint.admission.on_reverted(self.target, acknowledged);
-        Unreachable::from_string("its log lacks acknowledged entries").into()
+        Unreachable::from_string("the peer lost acknowledged log entries").into()
     }
 
     fn timeout(&self, action: RPCTypes, timeout: Duration) -> Timeout<TypeConfig> {

@@ -15,13 +15,13 @@ use crate::peer::task::Task;
 /// If a connection lasted this long, the reconnect is attempted without delay.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
-/// Grace period after startup in which an unreachable peer is not logged: it may still be starting.
+/// Time after startup in which unreachable peers are not logged, as they may still be starting.
 const START_TOGETHER: Duration = Duration::from_secs(3);
 
 const UNREACHABLE: &str = "unreachable";
 
 enum State<P> {
-    /// The first connection attempt, or the first reconnect after a stable connection.
+    /// A connection attempt is in progress, at startup or after a stable connection was lost.
     Connecting,
     Up(Arc<P>),
     /// The last connection attempt failed for this reason, and will be retried.
@@ -49,8 +49,8 @@ impl<P: OutboundProtocol> Reconnecting<P> {
         }
     }
 
-    /// Returns the connection, waiting up to `within` for the first attempt. Fails immediately
-    /// while the peer is unreachable.
+    /// Returns the connection. If it is still being established, waits up to `within`. Fails
+    /// immediately if the last connection attempt failed.
     pub(in crate::peer) async fn ready(&self, within: Duration) -> Result<Arc<P>, Arc<str>> {
         if let Some(protocol) = self.current() {
             return Ok(protocol);

@@ -20,7 +20,6 @@ use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::limits::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_CHUNKS_IN_FLIGHT_MAX};
 use crate::peer::purpose::Purpose;
 
-/// Capacity of the queue of snapshot replies. Far above the number of chunks in flight.
 const REPLIES_MAX: usize = 64;
 
 /// A snapshot that can be sent.

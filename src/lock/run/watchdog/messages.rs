@@ -42,10 +42,10 @@ impl KillSchedule {
 /// A message from `lock run` to its watchdog, the child process that starts and kills the command.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::lock) enum Request {
-    /// Start the command. Always the first request; `lock run` passes its stdin just before it.
+    /// Start the command. Always the first request, sent right after the stdin file descriptor.
     Start {
         words: Vec<Vec<u8>>,
-        /// The process group of `lock run`, if the watchdog process is in a different group.
+        /// The process group for the command to join. `None` keeps it in the watchdog's group.
         group: Option<i32>,
         blocked: Vec<i32>,
         schedule: KillSchedule,

@@ -30,7 +30,7 @@ const LEFTOVER_GRACE: Duration = Duration::from_secs(2);
 const ORPHAN_GRACE: Duration = Duration::from_secs(5);
 /// Maximum time to wait for processes to exit after SIGKILL.
 pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum sleep between lease checks. Unlike leases, poll(2) pauses during a system suspend.
+/// Maximum sleep between lease checks. A system suspend pauses the poll(2) timeout, but not leases.
 const TICK: Duration = Duration::from_millis(200);
 /// Poll interval while the command's descendants are exiting; no event reports that all are gone.
 const TICK_AT_THE_END: Duration = Duration::from_millis(10);
@@ -140,7 +140,7 @@ impl Supervisor {
         }))
     }
 
-    /// Runs until every process that must be terminated has exited.
+    /// Supervises the command until it exits, then terminates the processes that it left running.
     fn run(&mut self, signals: &SignalFd) -> io::Result<()> {
         let mut has_guard = true;
         loop {
@@ -231,7 +231,7 @@ impl Supervisor {
             || self.kill_leftovers_at.is_some_and(|at| now >= at)
     }
 
-    /// Records the unkillable processes and daemons that are still running. Always returns `true`.
+    /// Records the processes still running: daemons, and the unkillable `stuck`. Returns `true`.
     fn finish(&mut self, stuck: Vec<ProcessStat>) -> bool {
         self.leftovers.stuck = stuck.into_iter().map(|stat| stat.process).collect();
         let stuck = &self.leftovers.stuck;

@@ -13,8 +13,8 @@ use crate::state_machine::shared_table::{Changed, FrozenState, SharedTable};
 use crate::state_machine::table::{TableError, TableStore, WriteBatch};
 use crate::types::LogId;
 
-/// Maximum changes written as one atomic batch, because sled keeps a batch's replaced values in
-/// memory. A larger checkpoint is marked as unfinished and written one change at a time.
+/// Maximum number of changes in one atomic batch. The limit bounds sled's memory use. A checkpoint
+/// with more changes is marked as unfinished, and then written one change at a time.
 const BATCH_CHANGES_MAX: usize = 1024;
 
 /// The result of [`Checkpointer::step`].
@@ -44,15 +44,15 @@ enum Contents {
     /// The changed records, encoded; `None` for a deleted key. Encoded eagerly, because holding a
     /// copy-on-write view of the lock table makes writes to the table more expensive.
     Changes(Vec<(Vec<u8>, Option<Vec<u8>>)>),
-    /// All records. Used only when the store does not match the table and must be rewritten.
+    /// All records. Used when the stored checkpoint does not match the lock table.
     Whole(Box<Frozen>),
 }
 
 /// Writes incremental checkpoints of the lock table.
 ///
-/// A checkpoint contains the records that changed since the previous one and the log index that the
-/// table now covers. Records that were added and removed in between cost nothing. Only entries that
-/// the log has synced are covered, so after a power cut the log never ends before the checkpoint.
+/// Each checkpoint writes the last applied log index and the records that changed since the
+/// previous checkpoint. A record added and removed between two checkpoints is never written. A
+/// checkpoint covers only synced log entries, so it is never ahead of the log after a power cut.
 pub struct Checkpointer {
     shared: Arc<SharedTable>,
     store: Box<dyn TableStore>,
@@ -67,8 +67,8 @@ pub struct Checkpointer {
 }
 
 impl Checkpointer {
-    /// Creates a checkpointer that writes to `store`. `stored` is the digest of its records, or
-    /// `None` if they do not match the lock table and must all be rewritten.
+    /// Creates a checkpointer that writes to `store`. `stored` is the digest of the records in
+    /// `store`, or `None` if those records do not match the lock table and must all be rewritten.
     pub(in crate::state_machine) fn new(
         shared: Arc<SharedTable>,
         store: Box<dyn TableStore>,
@@ -194,8 +194,8 @@ impl Checkpointer {
         Ok(records)
     }
 
-    /// Marks the checkpoint as unfinished. If the process exits now, the next start ignores the
-    /// checkpoint and rebuilds the table from the snapshot and the log.
+    /// Marks the checkpoint as unfinished. If the process exits while the mark is set, the next
+    /// startup ignores the checkpoint and rebuilds the table from the snapshot and the log.
     fn mark_unfinished(&mut self) -> Result<Option<Vec<u8>>, TableError> {
         let covered = match self.store.get(META_KEY)? {
             Some(covered) => Some(covered),

@@ -26,15 +26,15 @@ pub(in crate::state_machine) struct RestoredTable {
 /// The opened checkpoint database and the lock table loaded from it.
 pub(in crate::state_machine) struct CheckpointOnDisk {
     pub(in crate::state_machine) store: Box<dyn TableStore>,
-    /// `None` if the checkpoint is empty or unfinished.
+    /// The lock table loaded from the checkpoint; `None` if the checkpoint is empty or unfinished.
     pub(in crate::state_machine) table: Option<RestoredTable>,
-    /// The newest entry covered by the last completed checkpoint, known even if a later checkpoint
-    /// is unfinished. The log or an installed snapshot must reach this entry.
+    /// The newest entry covered by the last completed checkpoint. It is set even if a later
+    /// checkpoint is unfinished. The log or a snapshot from a leader must reach this entry.
     pub(in crate::state_machine) covered: Option<LogId>,
 }
 
 /// Opens and reads the checkpoint. An unreadable checkpoint is moved aside and replaced by an empty
-/// one: rebuilding only costs time, but a wrong checkpoint would corrupt the table.
+/// one. This is safe, because the lock table can be rebuilt from the snapshot and the log.
 pub(in crate::state_machine) fn load(
     options: &StateMachineOptions,
 ) -> Result<CheckpointOnDisk, StateOpenError> {
@@ -46,7 +46,7 @@ pub(in crate::state_machine) fn load(
     // 1. The engine may panic on a damaged directory. The marker lets the next start detect that.
     let marker = OpeningMarker::new(&*options.disk, dir);
     if marker.exists().map_err(io)? {
-        set_aside(options, &"the process crashed while opening it").map_err(io)?;
+        set_aside(options, &"the process crashed while opening the checkpoint").map_err(io)?;
         marker.remove().map_err(io)?;
     }
     marker.create().map_err(io)?;

@@ -21,7 +21,7 @@ use crate::state_machine::meta::StateMeta;
 use crate::state_machine::record::RawRecord;
 use crate::state_machine::shared_table::{FrozenState, StateMachineHandle};
 
-/// Minimum size of a stream's chunks, except the last. Encoding one takes less than 1 ms.
+/// Minimum bytes in each chunk of a backup stream but the last. A chunk takes under 1 ms to encode.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// Limits creating or verifying a backup to 5 % of a CPU core, so that it does not delay requests.
@@ -173,7 +173,7 @@ impl BackupFile {
     }
 
     /// Verifies the backup's checksums, record count and digest; fails if it is damaged or
-    /// unreadable. Blocks, and uses at most 5 % of a CPU core, to spare a node on this machine.
+    /// unreadable. Blocks. Uses at most 5 % of a CPU core, to avoid slowing a local node.
     pub fn verify(&self) -> Result<(), SnapshotError> {
         let (_, mut reader) = read(&*self.file)?;
         let (mut throttle, mut records) = (ThreadExecutor.throttle(SLOWDOWN), 0);

@@ -59,7 +59,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         //    the log would look like a damaged log at the next start.
         if !self.table.durable(upto).await {
             return Err(io::Error::other(
-                "the log stopped before it had synced the entries of the snapshot",
+                "the log writer stopped before syncing the entries that the snapshot covers",
             ));
         }
         // 4. Commit the file. From here on openraft may purge the covered entries.

@@ -90,7 +90,6 @@ impl SnapshotFile {
         }
     }
 
-    /// Returns the same snapshot under its permanent name.
     pub(super) fn renamed(&self, path: PathBuf) -> Self {
         if let Some(temp) = &self.temp {
             temp.keep();
@@ -142,7 +141,7 @@ impl SnapshotFile {
         self.len == 0
     }
 
-    /// Returns the path of the file. A newer snapshot may have replaced it since.
+    /// Returns the path of the file. The path may no longer exist if there is a newer snapshot.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -159,11 +158,11 @@ impl SnapshotFile {
         .await
     }
 
-    /// Reads the whole file again and verifies its checksums, without blocking the thread.
+    /// Reads the whole file and verifies its checksums, without blocking the thread.
     ///
     /// # Errors
-    /// If the file is damaged or unreadable. The next snapshot build then replaces the file, even
-    /// if no entries were applied since.
+    /// If the file is damaged or unreadable. After such an error, the next snapshot build replaces
+    /// the file, even if no new entries have been applied.
     pub async fn verify(&self) -> Result<(), SnapshotError> {
         let file = Arc::clone(&self.file);
         let checked = offload(&*self.executor, "snapshot-build", move || check(&*file)).await;
@@ -184,7 +183,6 @@ impl SnapshotFile {
     }
 }
 
-/// Loads the lock table from the records of a snapshot or a backup. Blocks.
 pub(super) fn load(reader: SnapshotReader<'_>) -> io::Result<LockTable> {
     let mut records = SnapshotRecords {
         reader,

@@ -31,9 +31,10 @@ pub(super) type Magic = [u8; 8];
 const FRAME_HEAD_BYTES: usize = 9;
 /// Payload size in bytes at which the snapshot writer starts a new checksummed frame.
 const FRAME_BYTES: usize = 256 << 10;
-/// Maximum frame payload: a full frame plus the largest record that the codec allows.
+/// Maximum payload of a frame, in bytes: [`FRAME_BYTES`] plus one record of the maximum size.
 const FRAME_BYTES_MAX: usize = FRAME_BYTES + codec::VALUE_BYTES_MAX * 2 + 64;
-/// Bytes written between syncs of a snapshot, so that a log sync never waits for much dirty data.
+/// Bytes written between syncs of a snapshot file. Frequent syncs keep the amount of unwritten data
+/// small, so that it does not delay a sync of the log.
 const SYNC_EVERY_BYTES: u64 = 1 << 20;
 
 const HEADER: u8 = 1;
@@ -72,7 +73,6 @@ pub enum SnapshotError {
 
 pub(super) type RawRef<'a> = (&'a [u8], &'a [u8]);
 
-/// A file that is written sequentially, with periodic syncs.
 pub(super) struct FileOutput {
     file: Arc<dyn DiskFile>,
     offset: u64,
@@ -118,7 +118,6 @@ pub(super) struct SnapshotWriter<W> {
 }
 
 impl<W: io::Write> SnapshotWriter<W> {
-    /// Starts a snapshot or a backup by writing `magic` and `header`.
     pub(super) fn start(out: W, magic: Magic, header: &impl Serialize) -> io::Result<Self> {
         let mut writer = Self {
             out,
@@ -187,7 +186,6 @@ pub(super) struct SnapshotReader<'a> {
     len: u64,
     offset: u64,
     payload: Vec<u8>,
-    /// The number of payload bytes already read.
     used: usize,
     count: u64,
     digest: Digest,
@@ -200,7 +198,8 @@ impl<'a> SnapshotReader<'a> {
         Self::start_with(file, SNAPSHOT, "not a snapshot")
     }
 
-    /// Reads a file's header. Fails with the message `other` unless its magic number is `expected`.
+    /// Reads a file's header. If the file's magic number is not `expected`, fails with `other` as
+    /// the error message.
     pub(super) fn start_with<H: DeserializeOwned>(
         file: &'a dyn DiskFile,
         expected: Magic,

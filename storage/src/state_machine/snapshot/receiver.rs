@@ -12,10 +12,12 @@ use crate::blocking::BlockingExecutor;
 use crate::blocking::offload;
 use crate::disk::{Disk, write_all_at};
 
-/// Maximum length of a received snapshot, in bytes: 8 GiB, several times the largest table.
+/// Maximum size of a received snapshot, in bytes: 8 GiB, several times the size of the largest
+/// supported lock table.
 pub const SNAPSHOT_BYTES_MAX: u64 = 8 << 30;
 
-/// Bytes received between syncs of a snapshot, so that a log sync never waits for much dirty data.
+/// Bytes received between syncs of a snapshot file. Frequent syncs keep the amount of unwritten
+/// data small, so that it does not delay a sync of the log.
 const SYNC_EVERY_BYTES: u64 = 8 << 20;
 
 /// Writes the bytes of a snapshot to a temporary file without blocking the thread. The file is

@@ -20,14 +20,15 @@ use crate::state_machine::record::RawRecord;
 use crate::state_machine::shared_table::FrozenState;
 use crate::types::LogId;
 
-/// Limits a snapshot build to 25 % of a CPU core. A slower build could fall behind log growth.
+/// Limits a snapshot build to 25 % of a CPU core. With a lower limit, the log could grow faster
+/// than snapshots allow it to be purged.
 const BUILD_SLOWDOWN: u32 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::state_machine) enum SnapshotOrigin {
-    /// The snapshot was built from this node's own lock table, so the local log had all entries.
+    /// The snapshot was built on this node, so the local log reached the snapshot's last entry.
     Built,
-    /// Received from a leader: this node's log may never have had the entries.
+    /// The snapshot was received from a leader, so it may cover entries never stored in this log.
     Installed,
 }
 
@@ -78,14 +79,12 @@ const THROTTLE_EVERY_RECORDS: usize = 256;
 
 pub(in crate::state_machine) struct SnapshotsOnDisk {
     pub(in crate::state_machine) newest: Option<(SnapshotName, SnapshotFile)>,
-    /// Damaged snapshots newer than `newest`.
     pub(in crate::state_machine) damaged: Vec<(SnapshotName, PathBuf, SnapshotError)>,
-    /// Snapshots older than `newest`.
     older: Vec<PathBuf>,
 }
 
 impl SnapshotsOnDisk {
-    /// Returns the name and path of the newest snapshot and of all damaged newer ones.
+    /// Returns the names and paths of the newest intact snapshot and all newer, damaged snapshots.
     pub(in crate::state_machine) fn names(&self) -> impl Iterator<Item = (&SnapshotName, &Path)> {
         let newest = self.newest.iter();
         let newest = newest.map(|(name, file)| (name, file.path.as_path()));

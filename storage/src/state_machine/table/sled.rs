@@ -14,8 +14,8 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 /// The number of damaged directories to keep.
 const ASIDE_MAX: usize = 2;
 
-/// The checkpoint storage engine based on sled 0.34. Its flush does not sync the device, and it may
-/// panic on a damaged directory. Both are acceptable, because a checkpoint can be rebuilt.
+/// The checkpoint storage engine based on sled 0.34. sled does not sync the disk on a flush, and
+/// may panic on a damaged directory. Both are acceptable, because a checkpoint can be rebuilt.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SledTables;
 
@@ -30,8 +30,8 @@ impl SledTable {
     }
 }
 
-/// sled panics if it cannot sync its file on close, and a panic aborts the process. A node whose
-/// disk fails must report that error instead, so a file that cannot be synced is never closed.
+/// Leaves the database open if its file cannot be synced. Closing it would make sled panic, which
+/// would abort the process before the node could report the disk error.
 impl Drop for SledTable {
     fn drop(&mut self) {
         let synced = File::open(&self.file).and_then(|file| file.sync_all());

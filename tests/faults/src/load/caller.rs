@@ -54,6 +54,7 @@ impl Operation {
             Op::Release => Request::json("/lock/release", &json!({"key": key, "uuid": uuid})),
             Op::Read => Request::get(format!("/v1/locks/{key}")),
             Op::List => Request::get(format!("/v1/locks?prefix={key}")),
+            Op::Session(_) => unreachable!("the load has no sessions"),
         };
         let request = request.bearer(api_key);
         let Some(name) = &self.idempotency else {

@@ -25,7 +25,7 @@ pub(super) struct View {
     pub(super) lost: BTreeSet<NodeId>,
     /// Nodes unresponsive for long enough to be replaced automatically by a learner.
     pub(super) dead: BTreeSet<NodeId>,
-    /// Nodes whose clients are still queued for a lock.
+    /// Nodes that cannot be removed from the member list yet, as their clients wait for locks.
     pub(super) busy: BTreeSet<NodeId>,
 }
 
@@ -199,8 +199,8 @@ impl View {
         old.find(|old| self.lost.contains(old))
     }
 
-    /// Returns a departing voter that should stay after all: its replacement was removed before
-    /// being promoted, and the voter itself has not been unreachable for long.
+    /// Returns a voter whose removal should be cancelled, because its replacement was removed
+    /// before promotion. Excludes voters that have been unreachable for a long time (`lost`).
     fn deserted(&self) -> Option<NodeId> {
         let leaving = self.wanted(|member| member.role == Role::Leaving);
         let failed = leaving.difference(&self.voters);

@@ -6,14 +6,14 @@ use tokio::time::Instant;
 
 use super::plan::View;
 
-/// A newer cluster version that all members support, and the time since which they have.
+/// A pending upgrade: the new cluster version, and the time since which all members support it.
 #[derive(Debug, Default)]
 pub(super) struct Probation(Option<(u8, Instant)>);
 
 impl Probation {
-    /// Returns the new cluster version once all members are up and have supported it for `time`. A
-    /// member that stays unreachable restarts the period: the new binary may be the cause, and the
-    /// operator may need to roll back.
+    /// Returns the new cluster version once all members are up and have supported it for `time`.
+    /// The period restarts if a member stays unreachable, because the new binary may have broken
+    /// that member, and a rollback is possible only before the version is raised.
     pub(super) fn passed(&mut self, view: &View, time: Duration, now: Instant) -> Option<u8> {
         let before = self.0.take();
         let level = view

@@ -35,11 +35,10 @@ pub(super) struct Resumable {
 }
 
 impl Resumable {
-    /// Returns the command that requeues a wait which was dropped because this node seemed dead,
-    /// and the remaining wait time. `waited` is the time since the request arrived.
-    ///
-    /// `None` for any other `answer`, after the wait timeout, or if the request may already have
-    /// taken effect.
+    /// Requeues an acquire that the leader dropped because this node seemed dead. Returns the
+    /// command to submit and the remaining wait time. `waited` is the time since the request
+    /// arrived. Returns `None` if `answer` reports anything other than such a drop, if the wait has
+    /// timed out, or if the request may already have taken effect.
     pub(super) fn resume(&self, answer: &Answer, waited: Duration) -> Option<(Resume, Duration)> {
         let window = Duration::from_millis(self.acquire.window_ms);
         let rest = window.checked_sub(waited).filter(|rest| !rest.is_zero())?;

@@ -9,7 +9,7 @@ use super::{Answer, Operations, Wait};
 /// Commands to submit after a batch of entries was applied.
 #[derive(Default)]
 pub(crate) struct FollowUps {
-    /// Grants and queue positions whose client has disconnected.
+    /// Grants to release and queued acquires to remove, because their clients have disconnected.
     pub(crate) abandon: Vec<Attachment>,
     /// Queued acquires that the leader marked as disconnected although their clients are connected.
     pub(crate) reattach: Vec<Attachment>,

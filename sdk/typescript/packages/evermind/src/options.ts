@@ -43,7 +43,7 @@ const ACQUIRE = {
   'retry-attempts': {
     type: 'string',
     value: 'N',
-    help: 'Alternative to --wait, as in the HTTP API: number of retries',
+    help: 'Number of retries, as in the HTTP API; an alternative to --wait',
   },
   'retry-delay': { type: 'string', value: 'TIME', help: 'Delay before each retry' },
   'retry-jitter': { type: 'string', value: 'TIME', help: 'Maximum random delay added to each retry' },

@@ -28,7 +28,7 @@ export async function run(words: readonly string[]): Promise<void> {
   if (request.lease < LEASE_MIN) {
     throw Failure.usage(
       '--lease must be at least 1s for this command',
-      'the lease is extended while the command runs, so a short one has no benefit',
+      'the lease is extended while the command runs, so a shorter lease has no benefit',
     );
   }
   const evermind = client(args);

@@ -35,12 +35,11 @@ export interface paths {
         put?: never;
         /**
          * Acquire a lock, or wait for it
-         * @description If the lock is held, the request waits in the lock's queue. The maximum wait (the waiting
-         *     window) is `retryAttempts` times `retryDelay` plus a random 0 to `retryJitter` per attempt, and
-         *     at most 10 minutes. The server does not poll: a release grants the lock to the next waiter in
-         *     the same step. Repeating the request with the holder's uuid returns the existing grant. A client
-         *     that loses its connection keeps its queue position if it repeats the request with the same uuid
-         *     within 3 s.
+         * @description If the lock is held, the request waits in the lock's queue. The maximum wait is `retryAttempts`
+         *     x (`retryDelay` + a random 0 to `retryJitter`) ms, and at most 10 minutes. The server does not
+         *     poll: a release grants the lock to the next waiter in the same step. Repeating the request with
+         *     the holder's uuid returns the existing grant. A client that loses its connection keeps its queue
+         *     position if it repeats the request with the same uuid within 3 s.
          *
          *     The client may rely on the lock for `waited` + `expiresIn` ms, counted from just before it sent
          *     the request, minus 1% for clock drift.
@@ -428,7 +427,7 @@ export interface paths {
          * Get advice on lock settings
          * @description `settings` covers the waits that this node has served, and suggests retry settings that wait
          *     equally long but are charged fewer attempts. `evermind optimize` sums these over all nodes.
-         *     `locks` covers the whole cluster, and lists the locks whose lease, waiting window or key should
+         *     `locks` covers the whole cluster, and lists the locks whose lease, maximum wait or key should
          *     change.
          */
         get: operations["getRetryCosts"];
@@ -853,7 +852,7 @@ export interface components {
             lease?: number;
             /**
              * Format: int64
-             * @description The number of retries. With `retryDelay` it sets the maximum wait in the queue.
+             * @description The number of retries. The maximum wait is `retryAttempts` x `retryDelay` ms, plus jitter.
              */
             retryAttempts: number;
             /**
@@ -886,7 +885,7 @@ export interface components {
         /**
          * @description A request to acquire a lock. Either `key` or `keys` is required. Any other field can be null,
          *     which selects its default. `retryAttempts` x (`retryDelay` + `retryJitter`) must not exceed
-         *     600000 ms.
+         *     600000 ms, or 60000 ms with `keys`.
          * @example {
          *       "key": "nightly-report",
          *       "lease": 30000
@@ -894,14 +893,14 @@ export interface components {
          */
         AcquireRequest: {
             /**
-             * @description The lock key: 1 to 512 bytes of UTF-8 without control characters. Each identity has its own
-             *     key space.
+             * @description The lock key: 1 to 512 bytes of UTF-8 without control characters. Each identity (tenant) has
+             *     its own key space.
              */
             key?: string | null;
             /**
              * @description Instead of `key`: 2 to 64 distinct keys, at most 4096 bytes in total. The locks are granted
-             *     atomically, with one uuid, one fencing token and one lease. Each key is charged like a
-             *     separate acquire.
+             *     atomically, with one uuid, one fencing token and one lease. Each key counts against the
+             *     quota like a separate acquire.
              */
             keys?: string[] | null;
             /**
@@ -912,8 +911,8 @@ export interface components {
             lease?: number | null;
             /**
              * Format: int64
-             * @description The number of retries, up to 1000. With `retryDelay` it sets the maximum wait in the queue.
-             *     With 0 the request fails immediately if the lock is held.
+             * @description The number of retries, up to 1000. The request waits in the queue for up to `retryAttempts`
+             *     x `retryDelay` ms, plus jitter. With 0 it fails immediately if the lock is held.
              * @default 10
              */
             retryAttempts?: number | null;
@@ -977,8 +976,8 @@ export interface components {
             permits?: number | null;
             /**
              * Format: int64
-             * @description The maximum time that the lock can be held, including extensions, in ms. Must be at least
-             *     `lease`.
+             * @description The maximum time that the lock can be held, including extensions, in ms: at least `lease`,
+             *     and at most 24 h.
              */
             maxHold?: number | null;
             /**
@@ -1004,8 +1003,8 @@ export interface components {
             acquired: true;
             /**
              * Format: int64
-             * @description The attempts charged to the licence's quota: 1 if the lock was free, otherwise the number
-             *     that a polling client would have made. A multi-key lock is charged for each key.
+             * @description The attempts charged to the licence's quota: 1 for the request, plus 1 for each retry
+             *     interval that the request waited. A multi-key lock is charged for each key.
              */
             lockAcquisitionAttempts: number;
             /** @description The parameters of the request, with defaults filled in. */
@@ -1036,8 +1035,8 @@ export interface components {
             fenceFrom?: number;
         };
         /**
-         * @description The retry settings that give the same maximum wait for the fewest attempts. `evermind optimize`
-         *     recommends them only after at least 200 waits.
+         * @description The retry settings that keep the maximum wait unchanged and use the least quota. `evermind
+         *     optimize` recommends them only after at least 200 waits.
          */
         AdvisedSettings: {
             /**
@@ -1057,7 +1056,7 @@ export interface components {
             retryJitter: number;
             /**
              * Format: int64
-             * @description The attempts that would have been charged with these settings.
+             * @description The number of acquire attempts that the quota would have been charged with these settings.
              */
             attempts: number;
         };
@@ -1118,7 +1117,7 @@ export interface components {
             /**
              * Format: int32
              * @description The number of times that the client retried after a refusal, with the same owner or uuid.
-             *     `end` describes the last attempt.
+             *     The field `end` has the outcome of the last attempt.
              */
             repeats: number;
             /**
@@ -1129,7 +1128,7 @@ export interface components {
             /** @description True if the acquire was refused without waiting. */
             polled: boolean;
         };
-        /** @description The latest consecutive acquires of one lock, for replay with other settings. */
+        /** @description A trace of the latest acquires of one lock, used to simulate other lease and wait settings. */
         Arrivals: {
             /** @description Up to 4,096 acquires, oldest first. Empty if the node does not record them for this lock. */
             arrivals: components["schemas"]["Arrival"][];
@@ -1157,8 +1156,8 @@ export interface components {
             /** @description The target of the change, and the new values. */
             details: string;
             /**
-             * @description `done` (followed by the id of anything created), or an error code. Null if the outcome is
-             *     unknown, in which case the change may have taken effect.
+             * @description The result: `done`, followed by the id of any created object, or an error code. Null if the
+             *     outcome is unknown, in which case the change may have taken effect.
              */
             outcome: string | null;
         };
@@ -1226,7 +1225,7 @@ export interface components {
             timing: "lan" | "wan";
             /**
              * Format: int64
-             * @description The time in ms until a cluster restored from a backup grants locks again; 0 if it does now.
+             * @description The remaining time in ms for which a cluster restored from a backup grants no locks, else 0.
              */
             holdOffMs: number;
             /**
@@ -1333,7 +1332,7 @@ export interface components {
             uuid: string;
             /**
              * Format: int64
-             * @description The time to add to the remaining lease, in ms. The result must not exceed 24 h.
+             * @description The time to add to the remaining lease, in ms. The new remaining lease must not exceed 24 h.
              */
             extendBy: number;
             /**
@@ -1411,13 +1410,13 @@ export interface components {
             ttl?: number | null;
             /**
              * Format: int64
-             * @description The member that the new node replaces once it has caught up. Requires `uses` to be 1. By
-             *     default, a new node replaces a lost member that had the same address.
+             * @description The id of the member that the new node replaces once it has caught up. Requires `uses` to be
+             *     1. By default, a new node replaces a failed member that had the same address.
              */
             replaces?: number | null;
             /**
-             * @description If true, a node with the address of an existing member is rejected. Cannot be combined with
-             *     `replaces`.
+             * @description If true, a joining node is rejected if an existing member has its address. Cannot be
+             *     combined with `replaces`.
              * @default false
              */
             noReplace?: boolean | null;
@@ -1435,8 +1434,8 @@ export interface components {
             expiresAt: string;
             /**
              * Format: int64
-             * @description The id that the new node will get, needed for its certificate. Absent if several nodes can
-             *     join with the token.
+             * @description The id reserved for the new node, needed for its TLS certificate. Absent if the token has
+             *     several uses, or if the cluster version is too low for reservations.
              */
             node?: number | null;
         };
@@ -1517,16 +1516,16 @@ export interface components {
             /** @description The hold times of the grants that were never extended. */
             holds: components["schemas"]["Times"];
             /**
-             * @description The wait times of acquires; 0 if the lock was free. The time of a failed acquire is treated
-             *     as a lower bound (a censored sample).
+             * @description The wait times of acquires; 0 if the lock was free. For a failed acquire, the time until it
+             *     failed counts as a lower bound (a censored sample).
              */
             waits: components["schemas"]["Times"];
-            /** @description The intervals between a grant, its extensions and its release. */
+            /** @description The intervals between a holder's consecutive requests: acquire, extends and release. */
             extensions: components["schemas"]["Times"];
             /**
              * Format: int64
-             * @description The assumed failover time in ms: the longest recent failover, and at least the timing
-             *     profile's estimate. Recommended leases cover twice this time.
+             * @description The leader failover time that lease advice assumes, in ms: the longest recent failover, or
+             *     the `lan` or `wan` estimate if that is higher. Recommended leases cover twice this time.
              */
             failover: number;
             /** @description The recommended changes, most important first. Empty with fewer than 200 acquires. */
@@ -1541,7 +1540,7 @@ export interface components {
         LeaderRequest: {
             /**
              * Format: int64
-             * @description The new leader. The default is the node with the longest log.
+             * @description The node id of the new leader. The default is the voter with the longest log.
              */
             node?: number | null;
             /**
@@ -1567,7 +1566,7 @@ export interface components {
              * @enum {string}
              */
             status: "active" | "expired" | "revoked";
-            /** @description True for the licence of the bootstrap API key in the nodes' configuration. */
+            /** @description True if the cluster created this licence for an API key in the nodes' configuration. */
             builtIn: boolean;
             /**
              * Format: int64
@@ -1704,8 +1703,8 @@ export interface components {
             /** @description The property that the change improves: `latency` or `safety`. */
             goal: string;
             /**
-             * @description `high` with at least 2,000 grants, enough to estimate the 99.9th percentile; otherwise
-             *     `low`.
+             * @description The confidence in the advice: `high` if it is based on at least 2,000 grants, enough to
+             *     estimate the 99.9th percentile; otherwise `low`.
              */
             confidence: string;
         };
@@ -1729,27 +1728,27 @@ export interface components {
             /**
              * @description The event type.
              *
-             *     - `held`: The lock was already held when the stream started (part of the snapshot).
+             *     - `held`: The lock was already held when the stream started. Sent only with `snapshot=true`.
              *     - `granted`: The lock was granted.
              *     - `released`: The holder released the lock.
              *     - `expired`: The holder's lease expired.
              *     - `force_released`: The lock was force-released.
              *     - `queued`: A request joined the queue.
              *     - `wait_ended`: A request left the queue without getting the lock.
-             *     - `extended`: A lease was extended. Sent only if listed in `types`.
-             *     - `session_ended`: A session expired or was closed. Sent only if listed in `types`.
-             *     - `progress`: All events up to `cursor` have been sent.
+             *     - `extended`: A lease was extended. Sent only if requested in the `types` parameter.
+             *     - `session_ended`: A session expired or was closed. Sent only if requested in the `types` parameter.
+             *     - `progress`: A heartbeat: all events up to its `cursor` have been sent.
              *     - `lagged`: Events were lost because the client fell too far behind. The stream closes.
              *     - `error`: The API key is no longer valid. The stream closes.
              * @enum {string}
              */
             type: "held" | "granted" | "released" | "expired" | "force_released" | "queued" | "wait_ended" | "extended" | "session_ended" | "progress" | "lagged" | "error";
             /**
-             * @description The `after` parameter that resumes the stream after this event, on any node. Absent from
+             * @description The position of this event. Pass it as `after` to resume the stream on any node. Absent from
              *     `held`, `lagged` and `error` events.
              */
             cursor?: string;
-            /** @description The identity that the lock belongs to. Set only on the admin stream. */
+            /** @description The identity (lock namespace) that the lock belongs to. Set only on the admin stream. */
             identity?: string;
             /** @description The lock key. Absent from `session_ended` events and control messages. */
             key?: string;
@@ -1760,8 +1759,8 @@ export interface components {
             fencingToken?: number;
             /**
              * Format: int64
-             * @description The waiter's queue ticket. Set on `queued` and `wait_ended` events, and on `granted` if the
-             *     request waited.
+             * @description The waiter's ticket (queue sequence number). Set on `queued` and `wait_ended` events, and on
+             *     `granted` if the request waited.
              */
             ticket?: number;
             /**
@@ -1798,13 +1797,13 @@ export interface components {
             };
             /**
              * Format: int64
-             * @description The time of the event in ms of cluster time. This is not a wall-clock time: only differences
-             *     are meaningful.
+             * @description The time of the event on the cluster's replicated clock, in ms. This is not a wall-clock
+             *     time: only differences are meaningful.
              */
             clusterMs?: number;
             /**
              * Format: int64
-             * @description The HTTP status that a new request would get, 401 or 403. Set on `error` events.
+             * @description Set on `error` events: the HTTP status of the authentication failure, 401 or 403.
              */
             status?: number;
         };
@@ -1910,7 +1909,7 @@ export interface components {
             holderCount?: number;
             /**
              * Format: int64
-             * @description Set for a shared lock: the `fenceFrom` value of its holders.
+             * @description Set for a shared lock: the lowest fencing token that the protected resource should accept.
              */
             fenceFrom?: number;
             /**
@@ -2043,7 +2042,7 @@ export interface components {
             released?: false | null;
             /**
              * Format: int64
-             * @description Set for an acquire: the attempts charged to the licence, or null if the outcome is unknown.
+             * @description Set for an acquire: the attempts charged to the quota, or null if the outcome is unknown.
              */
             lockAcquisitionAttempts?: number | null;
             /** @description Set for a valid acquire: its parameters, with defaults filled in. */
@@ -2086,9 +2085,9 @@ export interface components {
              * @description Set for `lock_held` if the holder's lease has expired: the remaining `lockDelay` in ms.
              */
             delay?: number;
-            /** @description Set for `cursor_gone`: the oldest cursor from which this node can resume. */
+            /** @description Set for `cursor_gone`: the oldest cursor from which this node can resume an event stream. */
             oldest?: string;
-            /** @description Set together with `oldest`: the newest cursor on this node. */
+            /** @description Set for `cursor_gone`: the cursor of the newest lock event on this node. */
             newest?: string;
         };
         /**
@@ -2114,8 +2113,8 @@ export interface components {
          *     | `invalid_request` | 400 | soft | The request is invalid |
          *     | `idempotency_mismatch` | 422 | soft | The Idempotency-Key was used for another request |
          *     | `client_expired` | 409 | soft | The client id is unknown or has expired; this request was not applied |
-         *     | `operation_stale` | 409 | soft | The client has settled this operation; this request was not applied |
-         *     | `unsupported_media_type` | 415 |  | The body is not plain JSON |
+         *     | `operation_stale` | 409 | soft | The client has already acknowledged or abandoned this operation; this request was not applied |
+         *     | `unsupported_media_type` | 415 |  | The body is not uncompressed JSON |
          *     | `body_too_large` | 413 |  | The body is too large |
          *     | `request_timeout` | 408 |  | The body did not arrive in time |
          *     | `unauthorized` | 401 |  | The key or token is missing or invalid |
@@ -2179,14 +2178,14 @@ export interface components {
             /** @description Always null. */
             message: null;
         };
-        /** @description The quota that waiting requests used on one node, and the locks that have tuning advice. */
+        /** @description The quota used by waiting acquires on one node, and the locks that have tuning advice. */
         RetryCosts: {
             /**
              * Format: int64
              * @description The period covered, in ms: the node's uptime, at most 2 h.
              */
             sinceMs: number;
-            /** @description The costs, grouped by retry settings. Empty if the query has a `goal` other than `cost`. */
+            /** @description The quota usage, grouped by retry settings. Empty if the query's `goal` is not `cost`. */
             settings: components["schemas"]["SettingsCost"][];
             /** @description The locks that have tuning advice. */
             locks: components["schemas"]["LockStatistics"];
@@ -2247,7 +2246,7 @@ export interface components {
             expiresIn: number;
             /**
              * @description True if the client should send its next keep-alive to another node, because this node is the
-             *     leader and is busy with keep-alives. This keep-alive was still applied.
+             *     leader and is overloaded. This keep-alive was still applied.
              */
             preferOtherNode: boolean;
         };
@@ -2280,12 +2279,12 @@ export interface components {
             refused: number;
             /**
              * Format: int64
-             * @description The attempts charged for these waits.
+             * @description The number of acquire attempts that these waits charged to the licence's quota.
              */
             attempts: number;
             /** @description One of the keys that the requests waited for. */
             lastKey: string;
-            /** @description The cheapest settings with the same maximum wait. */
+            /** @description The retry settings that would wait equally long and use the least quota. */
             advised: components["schemas"]["AdvisedSettings"];
         };
         /** @description One holder of a shared lock or a semaphore. */
@@ -2415,7 +2414,7 @@ export interface components {
             limit?: number;
             /**
              * Format: int64
-             * @description The waiter's queue ticket, needed to evict it. Tickets are unique in the cluster and
+             * @description The waiter's sequence number, needed to evict it. Tickets are unique in the cluster and
              *     increase in queue order.
              */
             ticket: number;
@@ -3211,7 +3210,7 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `unsupported_media_type`: The body is not plain JSON */
+        /** @description `unsupported_media_type`: The body is not uncompressed JSON */
         UnsupportedMediaType: {
             headers: {
                 "Evermind-Region": components["headers"]["Region"];
@@ -3222,7 +3221,7 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `unsupported_media_type`: The body is not plain JSON */
+        /** @description `unsupported_media_type`: The body is not uncompressed JSON */
         UnsupportedMediaTypeLogged: {
             headers: {
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
@@ -3848,7 +3847,7 @@ export interface operations {
             path: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
-                /** @description The waiter's queue ticket. */
+                /** @description The waiter's ticket (queue sequence number). */
                 ticket: number;
             };
             cookie?: never;
@@ -3887,7 +3886,7 @@ export interface operations {
                 identity: string;
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
-                /** @description The waiter's queue ticket. */
+                /** @description The waiter's ticket (queue sequence number). */
                 ticket: number;
             };
             cookie?: never;
