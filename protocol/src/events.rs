@@ -23,6 +23,12 @@ string_enum! {
         Queued = "queued",
         /// A request left the queue without getting the lock.
         WaitEnded = "wait_ended",
+        /// The `lockDelay` after an expired lease has ended, so the lock can be granted again.
+        DelayEnded = "delay_ended",
+        /// An exclusive grant became a shared one.
+        Downgraded = "downgraded",
+        /// The limit of a semaphore was changed to `limit`.
+        LimitChanged = "limit_changed",
         /// A lease was extended. Sent only if requested in the `types` parameter.
         Extended = "extended",
         /// A session expired or was closed. Sent only if requested in the `types` parameter.
@@ -57,6 +63,8 @@ string_enum! {
         Expired = "expired",
         /// The session was closed.
         Closed = "closed",
+        /// The session was closed by an operator, or by an API key with the `force` permission.
+        ForceClosed = "force_closed",
     }
 }
 
@@ -99,8 +107,8 @@ pub struct LockEvent<S = String, M = Metadata> {
     #[serde(rename = "expiresIn", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub expires_in_ms: Option<u64>,
-    /// The time for which the lock was held, in ms. Set on the event that ends a grant, if the node
-    /// still has the matching `granted` event.
+    /// The time for which the lock was held, in ms. Set on the event that ends a grant, unless the
+    /// grant is from before cluster version 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub held_ms: Option<u64>,

@@ -31,7 +31,7 @@ pub struct WaiterInfo<S = String, M = Metadata> {
     /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
     pub share: Share,
-    /// Set for a multi-key request: all its keys.
+    /// Set for a multi-key request: its keys, except those outside the prefix of the API key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
     pub keys: Option<Vec<S>>,

@@ -194,6 +194,11 @@ pub struct ReleaseRequest {
     /// The uuid that holds or waits for the lock.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$"))]
     pub uuid: String,
+    /// Keeps the lock closed to all clients for this many ms, up to 24 h, but never beyond its
+    /// lease or its session. The uuid stops holding the lock immediately.
+    #[serde(rename = "after", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 0, maximum = 86400000, default = 0))]
+    pub after_ms: Option<u64>,
     /// If true, most errors are returned with HTTP status 200.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]

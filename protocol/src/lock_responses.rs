@@ -35,7 +35,8 @@ pub struct GrantConfig<K = String, Keys = Vec<String>, U = String, O = String> {
     pub uuid: U,
     /// True if the request required FIFO order.
     pub fifo: bool,
-    /// The owner label, if the request had one.
+    /// Set if the request had `owner`: the owner label that other clients see. That is the label of
+    /// the uuid's first request, if the uuid already held the lock or waited for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub owner: Option<O>,
@@ -79,6 +80,7 @@ pub struct Grant<C = GrantConfig> {
     #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
     pub expires_in_ms: u64,
     /// The time that the request waited in the queue, in ms. 0 if the uuid already held the lock.
+    /// Can exceed the maximum wait, if the lock became free in time but was granted later.
     #[serde(rename = "waited")]
     pub waited_ms: u64,
     /// Set if the request had `mode`: the lowest fencing token that the protected resource should
@@ -149,6 +151,18 @@ pub struct LockInfo<S = String, M = Metadata> {
     #[serde(rename = "expiresIn")]
     #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
     pub expires_in_ms: u64,
+    /// The time since the grant, in ms. Absent for a grant from before cluster version 2.
+    #[serde(rename = "heldFor", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub held_for_ms: Option<u64>,
+    /// The id of the API key that acquired the lock, for example `key_7`. Absent for a grant from
+    /// before cluster version 2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub api_key: Option<String>,
+    /// True if the holder has released the lock with `after`: it stays closed for `expiresIn` ms.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub released: bool,
     /// The number of requests waiting for the lock.
     pub waiting: u64,
     /// True if the holder's request required FIFO order.
@@ -164,7 +178,7 @@ pub struct LockInfo<S = String, M = Metadata> {
     /// The mode of a shared lock, or the total number of permits held on a semaphore.
     #[serde(flatten)]
     pub share: Share,
-    /// Set for a multi-key lock: all its keys.
+    /// Set for a multi-key lock: its keys, except those outside the prefix of the API key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
     pub keys: Option<Vec<S>>,
@@ -198,6 +212,18 @@ pub struct SharedHolder<S = String, M = Metadata> {
     #[serde(rename = "expiresIn")]
     #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
     pub expires_in_ms: u64,
+    /// The time since the grant, in ms. Absent for a grant from before cluster version 2.
+    #[serde(rename = "heldFor", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub held_for_ms: Option<u64>,
+    /// The id of the API key that acquired the lock, for example `key_7`. Absent for a grant from
+    /// before cluster version 2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub api_key: Option<String>,
+    /// True if the holder has released the lock with `after`: it stays closed for `expiresIn` ms.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub released: bool,
     /// Set for a semaphore: the number of permits held.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u32))]

@@ -67,6 +67,16 @@ pub struct ProblemBody<S = String, C = GrantConfig, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub max_hold_left: Option<u64>,
+    /// Set for `max_hold` if a waiting writer limits this reader, not the reader's own `maxHold`.
+    /// The limit is lifted if the writer stops waiting, so retry the extend while the lease lasts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = BlockingWaiter))]
+    pub writer: Option<BlockingWaiter<S>>,
+    /// Set for `lock_held` and `lock_not_found` if the lock has no holder, but is reserved for this
+    /// multi-key request, which still waits for its other locks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = BlockingWaiter))]
+    pub reserved: Option<BlockingWaiter<S>>,
     /// Set for `limit_mismatch`: the current limit of the semaphore.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u32))]
@@ -112,4 +122,16 @@ pub struct LockHolder<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = std::collections::HashMap<String, serde_json::Value>))]
     pub metadata: Option<M>,
+}
+
+/// The waiting request that is the cause of an error response.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
+pub struct BlockingWaiter<S = String> {
+    /// The waiter's ticket (queue sequence number), as in the list of waiters.
+    pub ticket: u64,
+    /// The waiter's owner label, if it sent one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub owner: Option<S>,
 }

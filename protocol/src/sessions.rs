@@ -51,6 +51,10 @@ pub struct SessionIdRequest {
 pub struct Session {
     /// The session id. Keep it secret: it is required to use or close the session.
     pub id: String,
+    /// The session's public name, for example `ses_7`, as in the list of sessions. Not a secret.
+    /// Absent if the session has already ended when the response is built.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
     /// The time in ms until the session expires without another keep-alive, counted from when the
     /// cluster applied the request.
     #[serde(rename = "expiresIn")]
@@ -61,4 +65,83 @@ pub struct Session {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub prefer_other_node: bool,
+    /// The number of the session's grants that were force-released since it was opened. Absent
+    /// if 0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub force_release_count: u64,
+    /// The newest 64 of the force-released grants, except those outside the prefix of the API key.
+    /// Each is reported for the session's `ttl`, and at least 10 minutes. Absent if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(max_items = 64))]
+    pub force_released: Vec<ForceReleasedLock>,
+}
+
+#[allow(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
+/// A lock that a session has lost, because another client or an operator force-released it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct ForceReleasedLock {
+    /// The lock key. For a multi-key lock, the first key in byte order.
+    pub key: String,
+    /// The fencing token of the released grant.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::fencing_token))]
+    pub fencing_token: u64,
+    /// The reason that was given for the forced release.
+    pub reason: String,
+}
+
+/// An open session in a listing. The session's id is secret and is never included.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = SessionView, bound = ""))]
+#[serde(rename_all = "camelCase")]
+pub struct SessionInfo<S = String, M = Metadata> {
+    /// The session's public name, for example `ses_7`, needed to close the session by force.
+    pub name: String,
+    /// The identity (lock namespace) that the session belongs to. Set only for the operator.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub identity: Option<S>,
+    /// The id of the API key that opened the session, for example `key_7`.
+    pub api_key: String,
+    /// The session's time to live after a keep-alive, in ms.
+    #[serde(rename = "ttl")]
+    #[cfg_attr(feature = "openapi", schema(minimum = 1000, maximum = 86400000))]
+    pub ttl_ms: u64,
+    /// The time in ms until the session expires without another keep-alive.
+    #[serde(rename = "expiresIn")]
+    #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
+    pub expires_in_ms: u64,
+    /// The time since the session was opened, in ms.
+    #[serde(rename = "openFor")]
+    pub open_for_ms: u64,
+    /// The number of locks that the session holds or waits for. A multi-key lock counts once.
+    pub locks: u64,
+    /// The session's owner label, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub owner: Option<S>,
+    /// The session's metadata, if it has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = std::collections::HashMap<String, serde_json::Value>))]
+    pub metadata: Option<M>,
+}
+
+/// One page of open sessions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
+pub struct SessionsPage<S = String, M = Metadata> {
+    /// The sessions, sorted by identity and then oldest first. Can be empty before the last page.
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<SessionInfo>))]
+    pub sessions: Vec<SessionInfo<S, M>>,
+    /// The `cursor` parameter for the next page. Null on the last page.
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub cursor: Option<String>,
 }
