@@ -60,7 +60,8 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
             hash,
             terms,
         } => {
-            let created = (state.accounts).create_key(&licence, hash, terms, state.wall_ms);
+            let level = state.level();
+            let created = (state.accounts).create_key(&licence, hash, terms, level, state.wall_ms);
             return created.map(Outcome::ApiKeyCreated);
         }
         Action::BeginAudit(entry) => {
@@ -70,6 +71,7 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::ReserveNode { token } => {
             return state.cluster.reserve(token).map(Outcome::NodeReserved);
         }
+        Action::CloseSession(close) => session::force_close(t, close)?,
         Action::EvictWaiter(evict) => force::evict(t, evict)?,
         Action::AddApiKey { hash, identity } => accounts::add_api_key(t, hash, &identity)?,
         Action::UpdateLicence(update) => accounts::update_licence(t, update)?,
@@ -99,7 +101,7 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
 /// Refused while client requests on that node wait for locks. The leader first marks those requests
 /// as disconnected, so that their queue entries expire.
 fn remove_member(t: &mut Transition<'_>, node: NodeId) -> Result<(), Refusal> {
-    if t.state.attachments.has_requests_of(node) {
+    if t.state.has_requests_of(node) {
         return Err(Refusal::Member(MemberRefusal::HasWaits));
     }
     t.state.cluster.remove(node)?;

@@ -46,6 +46,7 @@
 //!     caller: KeyId(1),
 //!     keys: Key::new("backup")?.into(),
 //!     holder: Holder::new("first")?,
+//!     after_ms: 0,
 //!     idempotency: None,
 //! }));
 //! // The wait of the third entry ended: `second` holds the lock, with a higher fencing token.

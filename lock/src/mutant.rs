@@ -72,6 +72,19 @@
 //! | `pin-lost-over-snapshot` | a node that restarts or installs a snapshot after the limit of a semaphore was changed | W3 W5 |
 //! | `wait-above-limit-kept` | a lower limit while a client waits for more permits | W3 |
 //! | `name-without-body` | an idempotency key that is reused with another request | W4 |
+//! | `session-expires-early` | a session's lock that another client waits for | M |
+//! | `keep-alive-not-applied` | a client that sends keep-alives late, while another waits for its lock | M |
+//! | `keep-alive-of-ended-session` | a keep-alive after its session has ended | M |
+//! | `forced-release-not-reported` | a forced release of a session's lock, then a keep-alive | R |
+//! | `second-key-not-locked` | an acquire of the second key of a multi-key grant | M |
+//! | `max-hold-ignored` | an extend past `maxHold` | H |
+//! | `session-ignores-max-hold` | a session's lock with `maxHold` | H |
+//! | `delay-skipped` | an expired lease with `lockDelay`, and a waiter | D |
+//! | `after-ignored` | a release with `after`, and a waiter | D |
+//! | `settled-wait-granted` | a client that settles a waiting acquire and stays connected | W4 |
+//! | `restore-skips-hold-off` | a lock that was granted after the backup, and a restore | M |
+//! | `restore-reuses-tokens` | a grant after the backup, and one after the restore | F1 F2 |
+//! | `restore-drops-locks` | a holder that extends its lease across a restore | M |
 
 use std::fmt;
 use std::hint::black_box;
@@ -163,6 +176,19 @@ mutants! {
     PinLostOverSnapshot = "pin-lost-over-snapshot": "loading a snapshot drops the semaphore limits set by administrative requests";
     WaitAboveLimitKept = "wait-above-limit-kept": "a waiter stays queued after the semaphore's limit is lowered below the permits it needs";
     NameWithoutBody = "name-without-body": "an idempotency key is accepted for a request that differs from the original";
+    SessionExpiresEarly = "session-expires-early": "a session expires after half of its TTL";
+    KeepAliveNotApplied = "keep-alive-not-applied": "every second keep-alive is acknowledged without renewing its session";
+    KeepAliveOfEndedSession = "keep-alive-of-ended-session": "a keep-alive of an expired or closed session is acknowledged";
+    ForcedReleaseNotReported = "forced-release-not-reported": "keep-alives do not report the forced release of a session's lock";
+    SecondKeyNotLocked = "second-key-not-locked": "an acquire of one key is acknowledged although a multi-key grant has it as a later key";
+    MaxHoldIgnored = "max-hold-ignored": "a lease can be extended past its maximum hold time";
+    SessionIgnoresMaxHold = "session-ignores-max-hold": "a session's lock outlasts its maximum hold time";
+    DelaySkipped = "delay-skipped": "a lock is granted again at once after its lease expires, despite its lock delay";
+    AfterIgnored = "after-ignored": "a release with a delay frees the lock at once";
+    SettledWaitGranted = "settled-wait-granted": "a waiting acquire is granted after its client has abandoned it";
+    RestoreSkipsHoldOff = "restore-skips-hold-off": "a restored cluster grants locks at once";
+    RestoreReusesTokens = "restore-reuses-tokens": "a restored cluster continues with the fencing token of the backup";
+    RestoreDropsLocks = "restore-drops-locks": "a restored cluster has none of the locks in the backup";
 }
 
 impl Mutant {

@@ -23,10 +23,11 @@ use sessions::Sessions;
 
 use crate::claim::LockMode;
 use crate::collections::HashKey;
-use crate::ids::SessionId;
-use crate::key_set::LockKeys;
+use crate::ids::{NodeId, SessionId};
+use crate::key_set::{KeySet, LockKeys};
+use crate::level::{ClusterVersion, LEVEL_2};
 use crate::lock_event::{AcquireParams, LockChange, LockEvent, LockUse};
-use crate::names::{Holder, Resource};
+use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::Refusal;
 
 pub(crate) mod accounts;
@@ -62,6 +63,37 @@ pub(crate) struct State {
     pub(crate) lock_events: Vec<LockEvent>,
 }
 
+/// The holder or waiter that an event concerns.
+#[derive(Clone, Copy)]
+pub(crate) struct Subject<'a> {
+    pub(crate) holder: &'a Holder,
+    pub(crate) mode: LockMode,
+    pub(crate) keys: Option<&'a KeySet>,
+    /// The acquire, if the event is about one.
+    pub(crate) waiter: Option<&'a Waiter>,
+    /// See [`LockEvent::held_ms`].
+    pub(crate) held_ms: Option<u64>,
+}
+
+impl<'a> Subject<'a> {
+    pub(crate) fn holder(holder: &'a Holder, mode: LockMode, keys: Option<&'a KeySet>) -> Self {
+        Self {
+            holder,
+            mode,
+            keys,
+            waiter: None,
+            held_ms: None,
+        }
+    }
+
+    pub(crate) fn waiter(waiter: &'a Waiter) -> Self {
+        Self {
+            waiter: Some(waiter),
+            ..Self::holder(&waiter.holder, waiter.mode(), waiter.keys())
+        }
+    }
+}
+
 impl State {
     pub(crate) fn new(hash_key: HashKey) -> Self {
         Self {
@@ -84,38 +116,54 @@ impl State {
         }
     }
 
-    /// Emits a lock event for watchers. `waiter` supplies the acquire's parameters, if any.
-    pub(crate) fn note(
+    /// Returns the cluster version.
+    #[inline]
+    pub(crate) fn level(&self) -> ClusterVersion {
+        self.cluster.settings().level
+    }
+
+    /// Emits an event for each key of a claim, whose first lock is `lead`.
+    pub(crate) fn note(&mut self, lead: &Resource, subject: Subject<'_>, change: LockChange) {
+        let description = self.descriptions.get(lead, subject.holder);
+        let has_details = description.is_some() || subject.mode != LockMode::Exclusive;
+        let asked = subject.waiter.map(|waiter| waiter.params(description));
+        for resource in lead.each(subject.keys) {
+            self.lock_events.push(LockEvent {
+                resource: resource.into_owned(),
+                change,
+                at_ms: self.now_ms,
+                held_ms: subject.held_ms,
+                details: has_details
+                    .then(|| Box::new((description.cloned().unwrap_or_default(), subject.mode))),
+                asked: asked.unwrap_or_default(),
+            });
+        }
+    }
+
+    /// Emits an event that names no holder or waiter.
+    pub(crate) fn note_lock(
         &mut self,
         resource: &Resource,
-        holder: &Holder,
-        mode: LockMode,
-        waiter: Option<&Waiter>,
         change: LockChange,
+        asked: AcquireParams,
     ) {
-        let description = self.descriptions.get(resource, holder);
-        let has_details = description.is_some() || mode != LockMode::Exclusive;
         self.lock_events.push(LockEvent {
             resource: resource.clone(),
             change,
             at_ms: self.now_ms,
-            details: has_details
-                .then(|| Box::new((description.cloned().unwrap_or_default(), mode))),
-            asked: waiter.map_or_else(AcquireParams::default, |waiter| waiter.params(description)),
+            held_ms: None,
+            details: None,
+            asked,
         });
     }
 
-    /// Emits a lock event for each key that a waiter requested.
+    /// Passes the changes of contention from the locks to the session index.
     #[inline]
-    pub(crate) fn note_waiter(&mut self, resource: &Resource, waiter: &Waiter, change: LockChange) {
-        for resource in resource.each(waiter.keys()) {
-            self.note(
-                &resource,
-                &waiter.holder,
-                waiter.mode(),
-                Some(waiter),
-                change,
-            );
+    pub(crate) fn index_contentions(&mut self) {
+        if !self.locks.contentions.is_empty() {
+            for change in self.locks.contentions.drain(..) {
+                self.sessions.note_contention(change);
+            }
         }
     }
 
@@ -125,31 +173,20 @@ impl State {
             return;
         };
         self.lock_events.push(LockEvent {
+            change: LockChange::SessionEnded(session.end()),
             resource: Resource::of_identity(session.identity),
-            change: LockChange::SessionEnded {
-                is_closed: session.closed_ms.is_some(),
-            },
             at_ms: self.now_ms,
+            held_ms: None,
             details: Some(Box::new((session.description, LockMode::Exclusive))),
             asked: AcquireParams::default(),
-        });
-    }
-
-    /// Emits an event that only statistics use.
-    pub(crate) fn note_use(&mut self, resource: &Resource, used: LockUse, asked: AcquireParams) {
-        self.lock_events.push(LockEvent {
-            resource: resource.clone(),
-            change: LockChange::Used(used),
-            at_ms: self.now_ms,
-            details: None,
-            asked,
         });
     }
 
     /// Emits a statistics event if an extend or release was refused because its grant is gone.
     pub(crate) fn note_if_late(&mut self, resource: &Resource, refusal: &Refusal) {
         if matches!(refusal, Refusal::LockNotFound | Refusal::NotOwner) {
-            self.note_use(resource, LockUse::CameTooLate, AcquireParams::default());
+            let change = LockChange::Used(LockUse::CameTooLate);
+            self.note_lock(resource, change, AcquireParams::default());
         }
     }
 
@@ -202,16 +239,41 @@ impl State {
         })
     }
 
+    /// Returns the keys of the multi-key claim with which a uuid holds or waits for a lock.
+    pub(crate) fn keys_of(&self, resource: &Resource, holder: &Holder) -> Option<&KeySet> {
+        let lock = self.locks.get(resource)?;
+        match lock.grants.of(holder) {
+            Some(_) => lock.grants.keys(),
+            None => lock.queue.of(holder)?.keys(),
+        }
+    }
+
+    /// Returns `true` if waiting requests of a node prevent its removal from the cluster. From
+    /// cluster version 2, disconnected requests do not: a client could keep them listed for ever.
+    pub(crate) fn has_requests_of(&self, node: NodeId) -> bool {
+        self.attachments.has_attached_of(node)
+            || self.level() < LEVEL_2 && self.attachments.has_detached_of(node)
+    }
+
+    /// Returns `true` if a numbered acquire waits although its client has abandoned it. Cluster
+    /// version 1 lets such an acquire wait.
+    #[inline]
+    pub(crate) fn has_settled_waits(&self) -> bool {
+        crate::mutant!(SettledWaitGranted: return false);
+        self.requests.clients.has_settled_waits() && self.level() >= LEVEL_2
+    }
+
     /// Returns the cluster time after which a grant expires, in ms.
     pub(crate) fn end_ms(&self, lock: &Lock, grant: &Grant) -> u64 {
         self.sessions.end_ms(&lock.grants, grant)
     }
 
-    /// Returns the remaining time of a grant, in ms; `None` if it is no longer held.
+    /// Returns the remaining time of a grant, in ms; `None` if its client no longer holds it.
     pub(crate) fn left_ms(&self, resource: &Resource, fencing_token: u64) -> Option<u64> {
         let lock = self.locks.get(resource)?;
         let grant = lock.grants.with_token(fencing_token)?;
-        self.end_ms(lock, grant).checked_sub(self.now_ms)
+        let left_ms = self.end_ms(lock, grant).checked_sub(self.now_ms);
+        left_ms.filter(|_| !grant.holder.is_released())
     }
 
     /// Returns the fencing token and the remaining lease of the oldest holder.
@@ -224,31 +286,28 @@ impl State {
 
     /// Returns `true` if grants or cleanup are pending that do not depend on a deadline.
     pub(crate) fn has_follow_ups(&self) -> bool {
-        self.locks.first_grantable().is_some()
+        !self.locks.index.grantable.is_empty()
             || self.attachments.has_stale()
             || !self.revocations.is_empty()
-            || self.has_over_session()
+            || self.has_settled_waits()
+            || self.has_over_session(None)
     }
 
     /// Returns the earliest expiry of a lease, session or queue entry. Deduplication records are
     /// excluded, so that their expiry causes no log writes in an idle cluster.
     pub(crate) fn first_deadline_ms(&self) -> Option<u64> {
-        let session_ms = self.sessions.first_over_ms();
-        let last_ms = session_ms.map(|over_ms| over_ms.saturating_sub(1));
-        let first_ms = self.locks.first_deadline_ms();
-        first_ms.into_iter().chain(last_ms).min()
+        let session_ms = self.sessions.index.ends.first(None).map(|(_, ms, _)| ms);
+        let first_ms = self.locks.index.first_deadline_ms();
+        first_ms.into_iter().chain(session_ms).min()
     }
 
-    /// Returns `true` if an expired or closed session has not been removed yet.
-    pub(crate) fn has_over_session(&self) -> bool {
-        self.sessions.first_over(self.now_ms).is_some()
-    }
-
-    /// Finds a lock that has waiters and is still held by the first expired or closed session.
-    /// Returns the lock and the grant's fencing token.
-    pub(crate) fn contended_of_session(&self) -> Option<(&Resource, u64)> {
-        let session = self.sessions.first_over(self.now_ms)?;
-        self.locks.contended_of(session)
+    /// Returns `true` if an expired or closed session is still stored: of this identity, or of any.
+    pub(crate) fn has_over_session(&self, identity: Option<&IdentityId>) -> bool {
+        self.sessions
+            .index
+            .ends
+            .due(identity, self.now_ms)
+            .is_some()
     }
 
     /// Returns `true` if any expiry or grant is overdue.

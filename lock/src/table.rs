@@ -3,7 +3,7 @@
 use crate::collections::HashKey;
 use crate::command::{Action, Command, Operation, Stamp};
 use crate::commands;
-use crate::limits::{COMMAND_BUDGET, EXPIRE_BUDGET};
+use crate::limits::{CLEANUP_BUDGET, COMMAND_BUDGET, EXPIRE_BUDGET};
 use crate::lock_event::LockEvent;
 use crate::outcome::{Decision, Event};
 use crate::state::State;
@@ -14,6 +14,7 @@ mod invariants;
 mod listing;
 mod read;
 mod restored;
+mod sessions;
 mod snapshot;
 #[cfg(test)]
 mod snapshot_tests;
@@ -146,6 +147,8 @@ impl LockTable {
             events,
             budget,
             free_readers: 0,
+            cleanup_budget: CLEANUP_BUDGET,
+            is_cleanup_pending: false,
         };
         t.revoke_expired();
         t.expire_all_due();
@@ -160,6 +163,7 @@ impl LockTable {
         if was_too_much || t.state.has_follow_ups() {
             t.expire_all_due();
         }
+        t.state.index_contentions();
         #[cfg(debug_assertions)]
         {
             let has_budget = t.budget > 0;

@@ -1,6 +1,7 @@
 //! The application of one log entry: the state, the emitted events and the remaining budget.
 //!
-//! The files build on each other in this order: [`waits`], [`overdue`], [`grants`], [`expire_due`].
+//! The files build on each other in this order: [`waits`], [`overdue`], [`grants`], [`expire_due`],
+//! [`backlog`].
 //! The commands use them all.
 
 use crate::command::Operation;
@@ -11,6 +12,7 @@ use crate::names::Resource;
 use crate::outcome::{Decision, Event, Outcome};
 use crate::state::State;
 
+mod backlog;
 mod expire_due;
 mod grants;
 #[cfg(evermind_mutants)]
@@ -32,6 +34,10 @@ pub(crate) struct Transition<'a> {
     /// The number of shared-lock grants that this entry may make outside its work budget, so that
     /// one release can wake all readers of a typical queue.
     pub(crate) free_readers: u32,
+    /// The expired grants and waits that the command may still remove to decide its own outcome.
+    pub(crate) cleanup_budget: u32,
+    /// True if the command found more expired grants or waits than `cleanup_budget` allows.
+    pub(crate) is_cleanup_pending: bool,
 }
 
 impl Transition<'_> {

@@ -111,6 +111,17 @@ impl<K: Ord, V> AdaptiveMap<K, V> {
         }
     }
 
+    /// Returns the highest key that is less than `key`.
+    pub(crate) fn last_below(&self, key: &K) -> Option<&K> {
+        match self {
+            AdaptiveMap::List(list) => {
+                let below = list.partition_point(|(k, _)| k < key);
+                Some(&list[below.checked_sub(1)?].0)
+            }
+            AdaptiveMap::Tree(tree) => Some(tree.range(..key).next_back()?.0),
+        }
+    }
+
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         match self {
             AdaptiveMap::List(list) => {

@@ -9,12 +9,13 @@ use crate::transition::Transition;
 type Result = std::result::Result<(), Refusal>;
 
 pub(super) fn update_licence(t: &mut Transition<'_>, update: UpdateLicence) -> Result {
-    let renewed = t.state.accounts.update(update, t.state.wall_ms)?;
-    // The expiry cancelled these waits. Remove them now, or a later entry would cancel new waits
-    // too.
-    for key in renewed {
-        t.end_all_waits_of_key(key);
+    // The licence's expiry cancelled these waits. They must be removed before a renewal, or a later
+    // entry would cancel new waits of the same API keys too.
+    for key in t.state.accounts.keys_renewed_by(&update, t.state.wall_ms) {
+        t.clean_waits_of_key(key);
     }
+    t.check_cleanup()?;
+    t.state.accounts.update(update)?;
     // The new date may have passed.
     t.revoke_expired();
     Ok(())

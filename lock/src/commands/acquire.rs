@@ -2,19 +2,21 @@
 
 use super::attach::attach;
 use super::classify::{Case, classify};
-use super::idempotency::look_up;
+use super::idempotency::{authorize, look_up};
 use super::request::{Progress, Request};
-use crate::command::{Acquire, Description};
+use crate::command::{Acquire, Description, LockMode};
 use crate::ids::OpId;
-use crate::limits::{RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
-use crate::lock_event::LockUse;
+use crate::level::LEVEL_2;
+use crate::limits::{CLAIMS_PER_SESSION_MAX, HOLDING_BYTES, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
+use crate::lock_event::{LockChange, LockUse};
 use crate::metering::Bill;
 use crate::names::Resource;
 use crate::outcome::{Granted, Limit, Outcome, Refusal};
 use crate::request::OperationKind;
-use crate::state::State;
 use crate::state::accounts::Caller;
 use crate::state::dedup::record::{Answer, Lookup, RequestSlot};
+use crate::state::locks::grant::Origin;
+use crate::state::{State, Subject};
 use crate::transition::Transition;
 
 /// Grants a lock, queues the request, or refuses it. If the request resumes an interrupted wait, it
@@ -34,11 +36,16 @@ pub(super) fn run(
     for key in acquire.claim.keys.as_slice() {
         t.expire_due(acquire.caller, key, &acquire.holder);
     }
-    let (caller, lookup) = look_up_current(t, acquire)?;
+    let caller = authorize(t, acquire.caller, &acquire.claim.keys)?;
     let resource = Resource {
-        identity: caller.identity,
+        identity: caller.identity.clone(),
         key: acquire.claim.keys.first().clone(),
     };
+    if acquire.claim.mode != LockMode::Exclusive {
+        t.expire_due_sharers(&resource);
+    }
+    let lookup = look_up_current(t, &caller, acquire)?;
+    prepare(t, &resource, acquire)?;
     let mut bill = Bill {
         licence: caller.licence,
         key_count: acquire.claim.keys.count(),
@@ -66,10 +73,7 @@ pub(super) fn run(
         }
     };
 
-    // 2. Acquire or wait. The lookup has checked access to the first key.
-    for key in &acquire.claim.keys.as_slice()[1..] {
-        t.state.accounts.check_access(acquire.caller, key)?;
-    }
+    // 2. Acquire or wait.
     acquire.claim.mode = t.with_pinned_limit(&resource, acquire.claim.mode);
     bill.paid = bill.paid.max(slot.as_ref().map_or(0, |slot| slot.credit));
     let name = slot.as_ref().map(RequestSlot::name);
@@ -81,7 +85,16 @@ pub(super) fn run(
         bill,
         progress,
     };
-    let outcome = classify(t.state, &request).and_then(|case| match case {
+    let case = classify(t.state, &request);
+    // Expired holders that are not removed yet must not cause a refusal.
+    match &case {
+        Err(Refusal::KindMismatch | Refusal::LimitMismatch { .. }) => t.check_cleanup()?,
+        Ok(Case::Busy { .. } | Case::AlreadyWaits) if acquire.window_ms == 0 => {
+            t.check_cleanup()?;
+        }
+        _ => {}
+    }
+    let outcome = case.and_then(|case| match case {
         Case::AlreadyHolds {
             granted,
             downgrades,
@@ -100,21 +113,48 @@ pub(super) fn run(
     outcome
 }
 
-/// Looks up an acquire's deduplication record, after removing its queue entry if that has expired.
-fn look_up_current(t: &mut Transition<'_>, acquire: &Acquire) -> Result<(Caller, Lookup), Refusal> {
+/// Looks up an acquire's deduplication record, after applying any overdue expiry to its wait.
+#[inline]
+fn look_up_current(
+    t: &mut Transition<'_>,
+    caller: &Caller,
+    acquire: &Acquire,
+) -> Result<Lookup, Refusal> {
     let find = |t: &mut Transition<'_>| {
-        let (key, idempotency) = (acquire.claim.keys.first(), acquire.idempotency.clone());
-        look_up(t, acquire.caller, key, OperationKind::Acquire, idempotency)
+        look_up(
+            t,
+            caller,
+            OperationKind::Acquire,
+            acquire.idempotency.clone(),
+        )
     };
-    let found = find(t)?;
-    match &found.1 {
+    match find(t)? {
         // The holder may differ from this request's: each request without a uuid gets a new one.
         Lookup::Open(resource, holder, _) if t.state.is_behind() => {
-            t.expire_due_holder(resource, holder);
+            t.expire_due_holder(&resource, &holder);
             find(t)
         }
-        _ => Ok(found),
+        found => Ok(found),
     }
+}
+
+/// Runs the checks and the cleanup that precede both a new acquire and a retry.
+#[inline]
+fn prepare(t: &mut Transition<'_>, resource: &Resource, acquire: &Acquire) -> Result<(), Refusal> {
+    if t.state.level() >= LEVEL_2 {
+        // Also for a holder: it may have released the lock since the backup, and reused its uuid.
+        t.state.hold_off.check(t.now_ms())?;
+    }
+    if t.state.has_settled_waits() {
+        // A request that renews a wait may have abandoned the previous one, which makes room.
+        t.expire_due_wait_of(resource, &acquire.holder);
+    }
+    // With several keys, even the uuid's own expired claims may be left.
+    acquire
+        .claim
+        .keys
+        .set()
+        .map_or(Ok(()), |_| t.check_cleanup())
 }
 
 /// Returns the existing grant to a client that already holds the lock. Charges the quota once.
@@ -124,12 +164,22 @@ fn confirm(
     granted: Granted,
     downgrades: bool,
 ) -> Result<Outcome, Refusal> {
-    let (resource, now_ms) = (&request.resource, t.now_ms());
+    let (resource, acquire, level) = (&request.resource, request.acquire, t.state.level());
     (t.state.accounts).check_quota(request.bill, t.state.wall_ms)?;
+    if downgrades
+        && let Some(limit) =
+            (t.state.locks).byte_limit(resource, &acquire.claim, HOLDING_BYTES, level)
+    {
+        return Err(Refusal::LimitReached(limit));
+    }
     t.charge_first(request.bill);
     t.state.locks.keep_on_disconnect(resource, &granted.holder);
     if downgrades {
-        t.state.locks.downgrade(resource, now_ms);
+        let origin = Origin::new(acquire.caller, t.now_ms());
+        t.state.locks.downgrade(resource, origin);
+        let subject = Subject::holder(&granted.holder, LockMode::Shared, None);
+        let change = LockChange::Downgraded(granted.fencing_token);
+        t.state.note(resource, subject, change);
         t.grant_next(resource, None);
     }
     Ok(Outcome::Granted(granted))
@@ -138,7 +188,7 @@ fn confirm(
 fn grant(t: &mut Transition<'_>, request: &Request<'_>) -> Result<Outcome, Refusal> {
     let resource = &request.resource;
     let (lease_ms, description) = admit(t.state, request)?;
-    let limit = t.state.locks.lease_limit(resource, request.bill.key_count);
+    let limit = (t.state.locks).grant_limit(resource, &request.acquire.claim, t.state.level());
     begin(t, request, limit, &description)?;
     let waiter = request.waiter(t, lease_ms);
     let grant = t.grant(resource, &waiter, None, Some(request.operation));
@@ -157,11 +207,12 @@ fn wait(
     if waiter.window_ms == 0 {
         let params = waiter.params(Some(&description));
         for resource in resource.each(waiter.keys()) {
-            t.state.note_use(&resource, LockUse::RefusedAtOnce, params);
+            t.state
+                .note_lock(&resource, LockChange::Used(LockUse::RefusedAtOnce), params);
         }
         return Err(request.refuse(t));
     }
-    let limit = t.state.locks.waiter_limit(resource, queue_len, claim);
+    let limit = (t.state.locks).waiter_limit(resource, queue_len, claim, t.state.level());
     begin(t, request, limit, &description)?;
     t.join(resource, waiter);
     Ok(Outcome::Queued)
@@ -174,7 +225,7 @@ fn admit(state: &State, request: &Request<'_>) -> Result<(u64, Description), Ref
     let claim = &request.acquire.claim;
     let admitted = if let Some(id) = claim.lifetime.session() {
         let session = (state.sessions).usable(id, &request.resource.identity, state.now_ms)?;
-        if !state.sessions.has_room(id) {
+        if state.sessions.claim_count(id) >= CLAIMS_PER_SESSION_MAX {
             return Err(Refusal::LimitReached(Limit::ClaimsPerSession));
         }
         (session.ttl_ms, claim.description.or(&session.description))
@@ -196,14 +247,12 @@ fn begin(
 ) -> Result<(), Refusal> {
     let (resource, acquire) = (&request.resource, request.acquire);
     let descriptions = &mut t.state.descriptions;
-    let too_large = || descriptions.limit(resource, description, request.bill.key_count);
+    let too_large = || descriptions.limit(resource, description);
     if let Some(limit) = exceeded.or_else(too_large) {
         return Err(Refusal::LimitReached(limit));
     }
     if !description.is_empty() {
-        for resource in resource.each(acquire.claim.keys.set()) {
-            descriptions.add(&resource, &acquire.holder, description);
-        }
+        descriptions.add(resource, &acquire.holder, description);
     }
     t.charge_first(request.bill);
     Ok(())

@@ -26,6 +26,7 @@ pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Ref
         return Err(Refusal::UuidInUse);
     }
     let lock = state.locks.get(resource);
+    crate::mutant!(SecondKeyNotLocked: if let Some(case) = as_if_free(state, request, lock) { return case });
     if let Some(lock) = lock
         && let Some(grant) = lock.grants.of(holder)
     {
@@ -34,7 +35,9 @@ pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Ref
     // After a restore, clients may still hold locks that the backup does not contain.
     state.hold_off.check(state.now_ms)?;
     if let Some(waiter) = lock.and_then(|lock| lock.queue.of(holder)) {
-        let is_same = waiter.mode() == claim.mode && waiter.options().has_scope_of(claim);
+        let options = waiter.options();
+        let is_same = (options.mode, options.lock_delay_ms) == (claim.mode, claim.lock_delay_ms)
+            && options.has_scope_of(claim);
         return is_same
             .then_some(Case::AlreadyWaits)
             .ok_or(Refusal::UuidInUse);
@@ -69,7 +72,9 @@ fn already_holds(
     let held = lock.grants.options_of(grant.fencing_token);
     let downgrades = match (held.mode, claim.mode) {
         _ if !held.has_scope_of(claim) => return Err(Refusal::UuidInUse),
-        (current, wanted) if current == wanted => false,
+        (current, wanted) if current == wanted && held.lock_delay_ms == claim.lock_delay_ms => {
+            false
+        }
         (LockMode::Exclusive, LockMode::Shared) => true,
         // Two holders that both upgrade would wait for each other.
         (LockMode::Shared, LockMode::Exclusive) => return Err(Refusal::WouldDeadlock),
@@ -98,4 +103,28 @@ fn availability(lock: Option<&Lock>, mode: LockMode) -> Result<(bool, usize), Re
     let is_free = lock.grants.admits(mode) && lock.queue.first_attached().is_none();
     crate::mutant!(ReaderPassesWriter: let is_free = is_free || mode == LockMode::Shared && lock.grants.admits(mode));
     Ok((is_free, lock.queue.len()))
+}
+
+/// Seeded bug: reports a multi-key grant to another client that requests one of its later keys.
+#[cfg(evermind_mutants)]
+fn as_if_free(
+    state: &State,
+    request: &Request<'_>,
+    lock: Option<&Lock>,
+) -> Option<Result<Case, Refusal>> {
+    let (lock, acquire) = (lock?, request.acquire);
+    let grant = lock.grants.iter().next()?;
+    let is_later_key = !lock.grants.keys()?.is_led_by(&request.resource);
+    let granted = Granted {
+        holder: acquire.holder.clone(),
+        fencing_token: grant.fencing_token,
+        expires_in_ms: state.end_ms(lock, grant).checked_sub(state.now_ms)?,
+        waited_ms: 0,
+        attempts: 1,
+    };
+    let downgrades = false;
+    (is_later_key && acquire.claim.is_plain()).then_some(Ok(Case::AlreadyHolds {
+        granted,
+        downgrades,
+    }))
 }

@@ -7,6 +7,7 @@ use crate::lock_event::LockChange;
 use crate::names::{Holder, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::OperationKind;
+use crate::state::Subject;
 use crate::state::dedup::record::Answer;
 use crate::transition::Transition;
 
@@ -47,12 +48,13 @@ fn extend_lease(
         let left_ms = before_ms - now_ms;
         return Err(Refusal::ExtendPastLimit { left_ms });
     }
-    if let Some(latest_ms) = lock.latest_end_ms(grant)
+    if let Some((latest_ms, writer)) = lock.latest_end_ms(grant, now_ms)
         && expires_at_ms > latest_ms
     {
         return Err(Refusal::MaxHold {
             left_ms: before_ms - now_ms,
             extendable_ms: latest_ms.saturating_sub(before_ms),
+            writer,
         });
     }
     let left_ms = expires_at_ms - now_ms;
@@ -64,9 +66,8 @@ fn extend_lease(
         .hold_off
         .note_lease(now_ms, left_ms.saturating_add(delay_ms));
     let change = LockChange::Extended(fencing_token);
-    for resource in resource.each(keys.as_ref()) {
-        t.state.note(&resource, holder, mode, None, change);
-    }
+    let subject = Subject::holder(holder, mode, keys.as_ref());
+    t.state.note(&resource.lead(keys.as_ref()), subject, change);
     let outcome = Outcome::Extended {
         fencing_token,
         expires_in_ms: left_ms,

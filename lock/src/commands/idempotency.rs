@@ -4,32 +4,40 @@ use crate::command::Idempotency;
 use crate::ids::KeyId;
 use crate::key_set::LockKeys;
 use crate::key_terms::Permission;
-use crate::names::{Holder, Key, Resource};
+use crate::names::{Holder, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::OperationKind;
 use crate::state::accounts::Caller;
 use crate::state::dedup::record::{Answer, Lookup};
 use crate::transition::Transition;
 
-/// Authenticates the caller, and looks up the request in the deduplication stores.
-pub(super) fn look_up(
+/// Authenticates the caller, and checks that its API key may use all of `keys`.
+#[inline]
+pub(super) fn authorize(
     t: &mut Transition<'_>,
     caller: KeyId,
-    key: &Key,
+    keys: &LockKeys,
+) -> Result<Caller, Refusal> {
+    let (accounts, wall_ms) = (&mut t.state.accounts, t.state.wall_ms);
+    let caller = accounts.caller(caller, Permission::Acquire, Some(keys.first()), wall_ms)?;
+    caller.check_keys(keys.set())?;
+    Ok(caller)
+}
+
+/// Looks up a request in the deduplication stores.
+#[inline]
+pub(super) fn look_up(
+    t: &mut Transition<'_>,
+    caller: &Caller,
     operation: OperationKind,
     idempotency: Option<Idempotency>,
-) -> Result<(Caller, Lookup), Refusal> {
-    let state = &mut *t.state;
-    let caller = state
-        .accounts
-        .caller(caller, Permission::Acquire, Some(key), state.wall_ms)?;
+) -> Result<Lookup, Refusal> {
     let Some(idempotency) = idempotency else {
-        return Ok((caller, Lookup::New(None)));
+        return Ok(Lookup::New(None));
     };
-    let (requests, identity) = (&mut state.requests, &caller.identity);
-    let level = state.cluster.settings().level;
-    let lookup = requests.look_up(identity, operation, idempotency, level, state.now_ms)?;
-    Ok((caller, lookup))
+    let (level, now_ms) = (t.state.level(), t.now_ms());
+    let scope = (&caller.identity, caller.prefix.as_ref());
+    (t.state.requests).look_up(scope, operation, idempotency, level, now_ms)
 }
 
 pub(super) struct HolderRequest<'a> {
@@ -48,9 +56,14 @@ pub(super) fn run_once(
 ) -> Result<Outcome, Refusal> {
     let key = request.keys.first();
     t.expire_due(request.caller, key, request.holder);
-    let (caller, lookup) = look_up(t, request.caller, key, request.kind, idempotency)?;
-    let (identity, key) = (caller.identity, key.clone());
+    let caller = authorize(t, request.caller, request.keys)?;
+    let (identity, key) = (caller.identity.clone(), key.clone());
     let resource = Resource { identity, key };
+    if caller.prefix.is_some() {
+        // One key is enough to name a multi-key claim.
+        caller.check_keys(t.state.keys_of(&resource, request.holder))?;
+    }
+    let lookup = look_up(t, &caller, request.kind, idempotency)?;
     let run = |t: &mut Transition<'_>| {
         if (t.state).has_other_keys(&resource, request.holder, request.keys) {
             return Err(Refusal::NotOwner);

@@ -27,11 +27,12 @@ pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
     };
     // 2. If a limit is reached, it stays detached, and is answered when the wait ends.
     let is_free = state.locks.is_open_for(resource, waiter);
-    if waiter.attached.len() >= ATTACHMENTS_PER_WAITER_MAX
+    if state.cluster.is_removed(operation.node)
+        || waiter.attached.len() >= ATTACHMENTS_PER_WAITER_MAX
         || (is_free
             && state
                 .locks
-                .lease_limit(resource, waiter.key_count())
+                .lease_limit(resource, waiter.key_count(), state.level())
                 .is_some())
     {
         return;

@@ -2,6 +2,7 @@
 
 use super::idempotency::{HolderRequest, run_once};
 use crate::command::Release;
+use crate::limits::LEASE_MS_MAX;
 use crate::lock_event::LockChange;
 use crate::names::{Holder, Resource};
 use crate::outcome::{HeldReason, Outcome, Refusal};
@@ -10,6 +11,8 @@ use crate::state::dedup::record::Answer;
 use crate::transition::Transition;
 
 pub(super) fn run(t: &mut Transition<'_>, release: &mut Release) -> Result<Outcome, Refusal> {
+    let after_ms = release.after_ms.min(LEASE_MS_MAX);
+    crate::mutant!(AfterIgnored: let after_ms = 0);
     let request = HolderRequest {
         kind: OperationKind::Release,
         caller: release.caller,
@@ -17,7 +20,8 @@ pub(super) fn run(t: &mut Transition<'_>, release: &mut Release) -> Result<Outco
         holder: &release.holder,
     };
     run_once(t, &request, release.idempotency.take(), |t, resource| {
-        release_lock(t, resource, request.holder).map(|()| (Outcome::Released, Answer::Released))
+        release_lock(t, resource, request.holder, after_ms)?;
+        Ok((Outcome::Released, Answer::Released))
     })
 }
 
@@ -25,9 +29,20 @@ fn release_lock(
     t: &mut Transition<'_>,
     resource: &Resource,
     holder: &Holder,
+    after_ms: u64,
 ) -> Result<(), Refusal> {
     crate::mutant!(ReleaseOfAnothersLock: if t.end_any_grant(resource) { return Ok(()) });
     match t.state.held_by(resource, holder) {
+        Ok((lock, grant)) if after_ms > 0 => {
+            let lead = resource.lead(lock.grants.keys()).into_owned();
+            let (anonymous, now_ms) = (Holder::released(grant.fencing_token), t.now_ms());
+            let descriptions = &mut t.state.descriptions;
+            if let Some(description) = descriptions.get(&lead, holder).cloned() {
+                descriptions.remove(&lead, holder);
+                descriptions.add(&lead, &anonymous, &description);
+            }
+            t.state.locks.release_after(&lead, holder, after_ms, now_ms);
+        }
         Ok((_, grant)) => {
             let token = grant.fencing_token;
             t.end_grant(resource, token, LockChange::Released);

@@ -1,12 +1,16 @@
 //! Opens, renews and closes client sessions.
 
+use super::idempotency::look_up;
 use crate::ids::{KeyId, SessionId};
 use crate::key_terms::Permission;
-use crate::outcome::{Outcome, Refusal};
-use crate::request::{Idempotency, OperationKind};
-use crate::session::{Session, SessionCommand, SessionStep};
+use crate::outcome::{Missing, Outcome, Refusal};
+use crate::request::OperationKind;
+use crate::session::{CloseSession, Session, SessionCommand, SessionStep};
+use crate::state::accounts::Caller;
 use crate::state::dedup::record::{Answer, Lookup};
 use crate::transition::Transition;
+
+const NOT_FOUND: Refusal = Refusal::SessionNotFound { attempts: 0 };
 
 pub(super) fn keep_all(t: &mut Transition<'_>, all: Vec<(KeyId, SessionId)>) -> Outcome {
     let keep = |(caller, id)| {
@@ -22,92 +26,100 @@ pub(super) fn keep_all(t: &mut Transition<'_>, all: Vec<(KeyId, SessionId)>) -> 
 pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Outcome, Refusal> {
     let (id, now_ms, wall_ms) = (command.id, t.now_ms(), t.state.wall_ms);
     let accounts = &mut t.state.accounts;
-    let identity = accounts
-        .caller(command.caller, Permission::Acquire, None, wall_ms)?
-        .identity;
+    let caller = accounts.caller(command.caller, Permission::Acquire, None, wall_ms)?;
     match command.step {
         SessionStep::Open {
             ttl_ms,
             description,
             idempotency,
-        } => {
-            let session = Session::new(identity, ttl_ms, description, now_ms);
-            match idempotency {
-                None => open(t, id, session),
-                Some(idempotency) => open_once(t, id, session, idempotency),
+        } => match look_up(t, &caller, OperationKind::OpenSession, idempotency)? {
+            Lookup::New(slot) => {
+                let identity = caller.identity.clone();
+                let session = Session::new(identity, command.caller, ttl_ms, description, now_ms);
+                let outcome = open(t, &caller, id, session)?;
+                if let Some(slot) = slot {
+                    (t.state.requests).keep(slot, Answer::SessionOpened(id), now_ms);
+                }
+                Ok(outcome)
             }
-        }
+            // A retry never opens a session, even after the original one has ended: the client would
+            // mistake the new session for the one that held its locks.
+            Lookup::Answered(Answer::SessionOpened(id)) => {
+                let original = t.state.sessions.usable(id, &caller.identity, now_ms)?;
+                let expires_in_ms = original.ends_ms - now_ms;
+                Ok(Outcome::SessionOpenedBefore { id, expires_in_ms })
+            }
+            // Other operations have other fingerprints.
+            Lookup::Answered(_) | Lookup::Open(..) => Ok(Outcome::Stale),
+        },
         SessionStep::KeepAlive => {
-            let session = t.state.sessions.usable(id, &identity, now_ms)?.clone();
-            let ends_ms = now_ms.saturating_add(session.ttl_ms);
-            Ok(store(t, id, Session { ends_ms, ..session }))
+            let session = t.state.sessions.usable(id, &caller.identity, now_ms);
+            crate::mutant!(KeepAliveOfEndedSession: if session.is_err() { return Ok(opened(t, 1_000)) });
+            let ttl_ms = session?.ttl_ms;
+            crate::mutant!(KeepAliveNotApplied, one in 2: return Ok(opened(t, ttl_ms)));
+            let ends_ms = now_ms.saturating_add(ttl_ms);
+            (t.state.sessions).change(id, |session| session.ends_ms = ends_ms);
+            Ok(opened(t, ends_ms - now_ms))
         }
         SessionStep::Close => {
-            let session = t.state.sessions.live(id, &identity, now_ms).cloned();
-            let session = session.ok_or(Refusal::SessionNotFound { attempts: 0 })?;
-            // Its locks are free from now on, although removing them may take several entries. No
-            // session can have ended at ms 0.
-            let closed_ms = Some(now_ms.max(1));
-            t.state.sessions.put(
-                id,
-                Session {
-                    closed_ms,
-                    ..session
-                },
-            );
+            (t.state.sessions.live(id, &caller.identity, now_ms)).ok_or(NOT_FOUND)?;
+            close(t, id, false);
             Ok(Outcome::Done)
         }
     }
 }
 
-/// Opens a session at most once. A retry is refused if the original session has ended, because the
-/// client would mistake a new session for the session that held its locks.
-fn open_once(
+/// Closes a session by its public number, for an operator or with the `force` permission.
+pub(super) fn force_close(t: &mut Transition<'_>, command: CloseSession) -> Result<(), Refusal> {
+    let mut identity = command.identity;
+    if let Some(key) = command.caller {
+        let (accounts, wall_ms) = (&mut t.state.accounts, t.state.wall_ms);
+        let caller = accounts.caller(key, Permission::Force, None, wall_ms)?;
+        if caller.prefix.is_some() {
+            // The session may hold any lock of the identity.
+            return Err(Refusal::Forbidden(Missing::Prefix));
+        }
+        identity = caller.identity;
+    }
+    let sessions = &t.state.sessions;
+    let id = sessions.with_number(identity.clone(), command.number);
+    let id = id.filter(|id| sessions.live(*id, &identity, t.now_ms()).is_some());
+    close(t, id.ok_or(NOT_FOUND)?, true);
+    Ok(())
+}
+
+/// Frees a session's locks from now on, although removing them may take several entries.
+fn close(t: &mut Transition<'_>, id: SessionId, is_forced: bool) {
+    // A session's last ms precedes its end, so it cannot end at cluster time 0.
+    let closed = Some((t.now_ms().max(1), is_forced));
+    (t.state.sessions).change(id, |session| session.closed = closed);
+}
+
+fn open(
     t: &mut Transition<'_>,
+    caller: &Caller,
     id: SessionId,
     session: Session,
-    idempotency: Idempotency,
 ) -> Result<Outcome, Refusal> {
-    let now_ms = t.now_ms();
-    let (kind, level) = (OperationKind::OpenSession, t.state.cluster.settings().level);
-    let requests = &mut t.state.requests;
-    match requests.look_up(&session.identity, kind, idempotency, level, now_ms)? {
-        Lookup::New(slot) => {
-            let outcome = open(t, id, session)?;
-            if let Some(slot) = slot {
-                (t.state.requests).keep(slot, Answer::SessionOpened(id), now_ms);
-            }
-            Ok(outcome)
-        }
-        Lookup::Answered(Answer::SessionOpened(id)) => {
-            let original = t.state.sessions.usable(id, &session.identity, now_ms)?;
-            let expires_in_ms = original.ends_ms - now_ms;
-            Ok(Outcome::SessionOpenedBefore { id, expires_in_ms })
-        }
-        // Other operations have other fingerprints.
-        Lookup::Answered(_) | Lookup::Open(..) => Ok(Outcome::Stale),
-    }
-}
-
-fn open(t: &mut Transition<'_>, id: SessionId, session: Session) -> Result<Outcome, Refusal> {
-    let sessions = &t.state.sessions;
+    let (sessions, now_ms) = (&t.state.sessions, t.now_ms());
     // A duplicate of the command finds its session open.
-    if let Some(existing) = sessions.live(id, &session.identity, t.now_ms()).cloned() {
-        return Ok(store(t, id, existing));
+    if let Some(existing) = sessions.live(id, &session.identity, now_ms) {
+        let expires_in_ms = existing.ends_ms - now_ms;
+        return Ok(opened(t, expires_in_ms));
     }
     if sessions.records().get(&id).is_some() {
-        return Err(Refusal::SessionNotFound { attempts: 0 });
+        return Err(NOT_FOUND);
     }
-    if let Some(limit) = sessions.limit(&session.identity) {
+    if let Some(limit) = sessions.limit(&session, caller.prefix.is_some()) {
         return Err(Refusal::LimitReached(limit));
     }
-    Ok(store(t, id, session))
+    let (number, expires_in_ms) = (t.state.locks.mint_ticket(), session.ends_ms - now_ms);
+    t.state.sessions.insert(id, Session { number, ..session });
+    Ok(opened(t, expires_in_ms))
 }
 
-fn store(t: &mut Transition<'_>, id: SessionId, session: Session) -> Outcome {
-    let now_ms = t.now_ms();
-    let expires_in_ms = session.ends_ms - now_ms;
-    t.state.hold_off.note_lease(now_ms, expires_in_ms);
-    t.state.sessions.put(id, session);
+/// Returns the outcome for an open session, and records its lifetime for a later restore.
+fn opened(t: &mut Transition<'_>, expires_in_ms: u64) -> Outcome {
+    t.state.hold_off.note_lease(t.state.now_ms, expires_in_ms);
     Outcome::SessionOpen { expires_in_ms }
 }

@@ -50,9 +50,10 @@ enum Tag {
     Session,
     ReserveNode,
     ExtendSeveral,
-    ReleaseSeveral,
+    ReleaseAs,
     SetLimit,
     KeepSessions,
+    CloseSession,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -70,9 +71,8 @@ impl Action {
             Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
                 !acquire.claim.is_plain()
             }
-            Self::Extend(Extend { keys, .. }) | Self::Release(Release { keys, .. }) => {
-                keys.set().is_some()
-            }
+            Self::Extend(extend) => extend.keys.set().is_some(),
+            Self::Release(release) => release.keys.set().is_some() || release.after_ms > 0,
             Self::CreateApiKey { terms, .. } => terms.is_some(),
             Self::UpdateLicence(_)
             | Self::BeginAudit(_)
@@ -82,6 +82,7 @@ impl Action {
             | Self::ReserveNode { .. }
             | Self::Session(_)
             | Self::KeepSessions(_)
+            | Self::CloseSession(_)
             | Self::SetLimit(_) => true,
             _ => false,
         };
@@ -107,9 +108,9 @@ impl Serialize for Action {
             }
             Self::Release(r) => {
                 let fields = (r.caller, r.keys.first(), &r.holder, &r.idempotency);
-                match r.keys.set() {
-                    None => (Tag::Release, fields).serialize(s),
-                    Some(keys) => (Tag::ReleaseSeveral, keys, fields).serialize(s),
+                match (r.keys.set(), r.after_ms) {
+                    (None, 0) => (Tag::Release, fields).serialize(s),
+                    options => (Tag::ReleaseAs, options, fields).serialize(s),
                 }
             }
             Self::CreateApiKey {
@@ -137,6 +138,7 @@ impl Serialize for Action {
             Self::EvictWaiter(value) => (Tag::EvictWaiter, value).serialize(s),
             Self::SetLimit(value) => (Tag::SetLimit, value).serialize(s),
             Self::KeepSessions(value) => (Tag::KeepSessions, value).serialize(s),
+            Self::CloseSession(value) => (Tag::CloseSession, value).serialize(s),
             Self::DetachNode { node, incarnation } => {
                 (Tag::DetachNode, node, incarnation).serialize(s)
             }
@@ -236,12 +238,14 @@ impl<'de> Visitor<'de> for ActionVisitor {
                     idempotency: next(f)?,
                 })
             }
-            Tag::Release | Tag::ReleaseSeveral => {
-                let set = next_if(matches!(tag, Tag::ReleaseSeveral), f)?;
+            Tag::Release | Tag::ReleaseAs => {
+                let options = next_if(matches!(tag, Tag::ReleaseAs), f)?;
+                let (set, after_ms) = options.unwrap_or((None, 0));
                 Action::Release(Release {
                     caller: next(f)?,
                     keys: LockKeys::new(next(f)?, set),
                     holder: next(f)?,
+                    after_ms,
                     idempotency: next(f)?,
                 })
             }
@@ -279,6 +283,7 @@ impl<'de> Visitor<'de> for ActionVisitor {
             Tag::EvictWaiter => Action::EvictWaiter(next(f)?),
             Tag::SetLimit => Action::SetLimit(next(f)?),
             Tag::KeepSessions => Action::KeepSessions(next(f)?),
+            Tag::CloseSession => Action::CloseSession(next(f)?),
             Tag::DetachNode => Action::DetachNode {
                 node: next(f)?,
                 incarnation: next(f)?,

@@ -5,45 +5,47 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::claim::ClaimOptions;
-use crate::state::locks::grant::Grant;
+use crate::state::locks::grant::{Grant, Origin};
 use crate::state::locks::grants::Grants;
 use crate::state::locks::holders::{Holders, Holding};
 use crate::state::locks::lock::Lock;
 use crate::state::locks::waiter::Waiter;
 
-/// The stored form of a lock in cluster version 1: at most one exclusive grant, and the waiters.
-pub(super) type PlainLock = (Option<Grant>, Vec<Waiter>);
+/// The layout of cluster version 1: the grant and the waiters, without options.
+type PlainLock = (Option<Grant>, Vec<Waiter>);
 
-/// A stored grant, its acquire options, the cluster time of the grant, and the lease in ms.
-type TermedGrant = (Grant, ClaimOptions, u64, u64);
+/// The layout of cluster version 2: the grants, and the waiters with their options. The type
+/// parameters are references for encoding, and owned values for decoding.
+type FullLock<G, W, O> = (StoredGrants<G, O>, Vec<(W, Option<O>)>);
 
-/// The stored form of a lock that uses version 2 features, such as shared mode or sessions.
+/// The stored form of [`Grants`]. Variant indexes are on disk, so only append variants.
 #[derive(Serialize, Deserialize)]
-pub(super) struct TermedLock {
-    plain: PlainLock,
-    /// The holders that used acquire options, such as shared mode. Empty if `plain` has the grant.
-    holders: Vec<TermedGrant>,
-    phase_below: u64,
-    fence_from: u64,
-    /// If grants are blocked after a lease expired: the end of that delay, and the lease's token.
-    delayed: Option<(u64, u64)>,
-    /// The queue sequence number and the acquire options of each waiter that has options, in order.
-    waiters: Vec<(u64, ClaimOptions)>,
+pub(super) enum StoredGrants<G, O> {
+    None,
+    One(G, Option<Origin>),
+    Many {
+        /// Each grant with its origin, its options, and its requested lease in ms.
+        holders: Vec<(G, Option<Origin>, O, u64)>,
+        phase_below: u64,
+        fence_from: u64,
+    },
+    Delayed(u64, u64),
 }
 
 impl Lock {
-    /// Returns `true` if this lock can be stored in the format of cluster version 1.
+    /// Returns `true` if the layout of cluster version 1 can hold this lock.
     pub(super) fn is_plain(&self) -> bool {
-        matches!(self.grants, Grants::None | Grants::One(_)) && !self.queue.has_options()
+        let are_grants_plain = match &self.grants {
+            Grants::None => true,
+            Grants::One(grant) => grant.origin.is_none() && !grant.holder.is_released(),
+            Grants::Many(_) | Grants::Delayed(..) => false,
+        };
+        are_grants_plain && !self.queue.has_options()
     }
 
     /// Returns the grant and the waiters to store in the layout of cluster version 1.
     pub(super) fn plain(&self) -> (Option<&Grant>, Vec<&Waiter>) {
-        let grant = match &self.grants {
-            Grants::One(grant) => Some(grant),
-            _ => None,
-        };
-        (grant, self.queue.iter().collect())
+        (self.grants.iter().next(), self.queue.iter().collect())
     }
 
     pub(super) fn from_plain((grant, waiters): PlainLock) -> Self {
@@ -52,58 +54,51 @@ impl Lock {
             queue: waiters.into(),
         }
     }
-}
 
-impl From<&Lock> for TermedLock {
-    fn from(lock: &Lock) -> Self {
-        let (grant, waiters) = lock.plain();
-        let options = |waiter: &&Waiter| Some((waiter.ticket, waiter.options.as_deref()?.clone()));
-        let mut record = Self {
-            waiters: waiters.iter().filter_map(options).collect(),
-            plain: (grant.cloned(), waiters.into_iter().cloned().collect()),
-            holders: Vec::new(),
-            phase_below: 0,
-            fence_from: 0,
-            delayed: None,
+    pub(super) fn full(&self) -> FullLock<&Grant, &Waiter, &ClaimOptions> {
+        let grants = match &self.grants {
+            Grants::None => StoredGrants::None,
+            Grants::One(grant) => StoredGrants::One(grant, grant.origin),
+            Grants::Many(holders) => StoredGrants::Many {
+                holders: (holders.iter())
+                    .map(|held| (&held.grant, held.grant.origin, &held.options, held.lease_ms))
+                    .collect(),
+                phase_below: holders.phase_below,
+                fence_from: holders.fence_from,
+            },
+            Grants::Delayed(until_ms, token) => StoredGrants::Delayed(*until_ms, *token),
         };
-        match &lock.grants {
-            Grants::Many(holders) => {
-                let stored = |h: Holding| (h.grant, h.options, h.granted_ms, h.lease_ms);
-                record.holders = holders.iter().cloned().map(stored).collect();
-                record.phase_below = holders.phase_below;
-                record.fence_from = holders.fence_from;
-            }
-            Grants::Delayed(until_ms, token) => record.delayed = Some((*until_ms, *token)),
-            Grants::None | Grants::One(_) => {}
-        }
-        record
+        let waiters = self.queue.iter();
+        let waiters = waiters.map(|waiter| (waiter, waiter.options.as_deref()));
+        (grants, waiters.collect())
     }
-}
 
-impl From<TermedLock> for Lock {
-    fn from(record: TermedLock) -> Self {
-        crate::mutant!(DelayLostOverSnapshot: let record = TermedLock { delayed: None, ..record });
-        let (grant, mut waiters) = record.plain;
-        let mut options = record.waiters.into_iter().peekable();
-        for waiter in &mut waiters {
-            let own = options.next_if(|(ticket, _)| *ticket == waiter.ticket);
-            waiter.options = own.map(|(_, options)| Box::new(options));
-        }
-        let mut lock = Self::from_plain((grant, waiters));
-        if !record.holders.is_empty() {
-            let all = record.holders.into_iter();
-            let all = all.map(|(grant, options, granted_ms, lease_ms)| Holding {
-                grant,
-                options,
-                granted_ms,
-                lease_ms,
-            });
-            let holders = Holders::new(all, record.phase_below, record.fence_from);
-            lock.grants = Grants::Many(Arc::new(holders));
-        } else if let Some((until_ms, token)) = record.delayed {
-            lock.grants = Grants::Delayed(until_ms, token);
-        }
-        lock
+    pub(super) fn from_full((grants, waiters): FullLock<Grant, Waiter, ClaimOptions>) -> Self {
+        let grants = match grants {
+            StoredGrants::One(grant, origin) => Grants::One(Grant { origin, ..grant }),
+            StoredGrants::Many {
+                holders,
+                phase_below,
+                fence_from,
+            } => {
+                let all = (holders.into_iter()).map(|(grant, origin, options, lease_ms)| Holding {
+                    grant: Grant { origin, ..grant },
+                    options,
+                    lease_ms,
+                });
+                Grants::Many(Arc::new(Holders::new(all, phase_below, fence_from)))
+            }
+            StoredGrants::Delayed(until_ms, token) if !crate::mutant!(DelayLostOverSnapshot) => {
+                Grants::Delayed(until_ms, token)
+            }
+            StoredGrants::None | StoredGrants::Delayed(..) => Grants::None,
+        };
+        let waiters = waiters.into_iter().map(|(waiter, options)| Waiter {
+            options: options.map(Box::new),
+            ..waiter
+        });
+        let queue = waiters.collect::<Vec<_>>().into();
+        Self { grants, queue }
     }
 }
 
@@ -191,9 +186,10 @@ mod tests {
             fifo: true,
             attempts: u16::MAX,
             length_ms: u32::MAX,
+            origin: Origin::new(KeyId(many), many),
         };
-        let held: TermedGrant = (grant, options.clone(), many, many);
-        let waiters = WAITERS_PER_RESOURCE_MAX * (bytes(&waiter) + bytes(&(many, options)));
+        let held = (grant.origin, grant, options.clone(), many);
+        let waiters = WAITERS_PER_RESOURCE_MAX * (bytes(&waiter) + bytes(&Some(options)));
         let all = waiters + HOLDERS_PER_RESOURCE_MAX * bytes(&held);
         assert!(all < VALUE_BYTES_MAX - 1_000, "{all}");
     }

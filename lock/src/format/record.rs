@@ -5,13 +5,12 @@ use std::fmt;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::lock::TermedLock;
 use super::next;
 use crate::audit::AuditEvent;
 pub use crate::description::{ClaimId, Description};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
-use crate::level::{ClusterVersion, DIGEST_LEVEL, LEVEL_MIN};
+use crate::level::{ClusterVersion, LEVEL_2, LEVEL_MIN};
 pub use crate::licence::{ApiKey, Licence};
 use crate::member::Member;
 use crate::names::Resource;
@@ -70,7 +69,7 @@ impl RecordKey {
     /// Returns the lowest cluster version that can store this key: 2 with a [`KeyDigest`], else 1.
     pub fn level(&self) -> ClusterVersion {
         match self {
-            Self::IdempotencyDigest(_) => DIGEST_LEVEL,
+            Self::IdempotencyDigest(_) => LEVEL_2,
             _ => LEVEL_MIN,
         }
     }
@@ -107,11 +106,18 @@ pub enum Record {
 }
 
 impl Record {
-    /// Returns the format version of the stored record: 2 for a lock with a [`KeyDigest`] or with
-    /// acquire options such as shared mode, a session or a lock delay; otherwise 1.
+    /// Returns the cluster version that the record is stored with: 2 for a lock that the layout of
+    /// version 1 cannot hold, and for the kinds of record that version 1 lacks.
     pub fn level(&self) -> ClusterVersion {
         match self {
-            Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => DIGEST_LEVEL,
+            Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => LEVEL_2,
+            Self::KeyTerms(_)
+            | Self::Audit(_)
+            | Self::Description(_)
+            | Self::ForcedRelease(_)
+            | Self::ReservedNode(_)
+            | Self::Session(_)
+            | Self::PinnedLimit(_) => LEVEL_2,
             _ => LEVEL_MIN,
         }
     }
@@ -133,7 +139,7 @@ enum Tag {
     Description,
     ForcedRelease,
     ReservedNode,
-    TermedLock,
+    FullLock,
     Session,
     PinnedLimit,
 }
@@ -142,7 +148,7 @@ impl Serialize for Record {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Lock(lock) if lock.is_plain() => (Tag::Lock, lock.plain()).serialize(s),
-            Self::Lock(lock) => (Tag::TermedLock, TermedLock::from(lock)).serialize(s),
+            Self::Lock(lock) => (Tag::FullLock, lock.full()).serialize(s),
             Self::Meta(value) => (Tag::Meta, value).serialize(s),
             Self::Node(value) => (Tag::Node, value).serialize(s),
             Self::Idempotency(value) => (Tag::Idempotency, value).serialize(s),
@@ -180,7 +186,7 @@ impl<'de> Visitor<'de> for RecordVisitor {
         let f = &mut fields;
         Ok(match next(f)? {
             Tag::Lock => Record::Lock(Lock::from_plain(next(f)?)),
-            Tag::TermedLock => Record::Lock(next::<TermedLock, A>(f)?.into()),
+            Tag::FullLock => Record::Lock(Lock::from_full(next(f)?)),
             Tag::Meta => Record::Meta(next(f)?),
             Tag::Node => Record::Node(next(f)?),
             Tag::Idempotency => Record::Idempotency(next(f)?),

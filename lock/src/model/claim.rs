@@ -198,8 +198,10 @@ pub(crate) static NO_OPTIONS: ClaimOptions = ClaimOptions {
 };
 
 impl ClaimOptions {
-    /// Returns `true` if the request `claim` has the same key set and session as these options.
+    /// Returns `true` if a claim has the same keys, session and maximum hold time.
     pub(crate) fn has_scope_of(&self, claim: &Claim) -> bool {
-        self.keys.as_ref() == claim.keys.set() && self.session == claim.lifetime.session()
+        self.keys.as_ref() == claim.keys.set()
+            && self.session == claim.lifetime.session()
+            && self.max_hold_ms == claim.max_hold_ms
     }
 }

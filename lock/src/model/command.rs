@@ -17,7 +17,7 @@ use crate::licence::Period;
 pub use crate::member::{AddMember, ChangeMember, MemberReport};
 use crate::names::{AuditText, Holder, IdentityId, LicenceName, Reason, Resource};
 pub use crate::request::{Idempotency, RequestName};
-pub use crate::session::{SessionCommand, SessionStep};
+pub use crate::session::{CloseSession, SessionCommand, SessionStep};
 
 /// The leader's clocks when it proposed an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -170,6 +170,8 @@ pub enum Action {
     /// A batch of session keep-alives, each with its API key: at most
     /// [`crate::limits::KEEP_ALIVES_PER_ENTRY_MAX`]. Each succeeds or fails independently.
     KeepSessions(Vec<(KeyId, SessionId)>),
+    /// Closes another client's session, and force-releases its locks.
+    CloseSession(CloseSession),
 }
 
 impl Action {
@@ -203,6 +205,7 @@ impl Action {
             Action::ReserveNode { .. } => "reserve-node",
             Action::Session(_) | Action::KeepSessions(_) => "session",
             Action::SetLimit(_) => "set-limit",
+            Action::CloseSession(_) => "close-session",
         }
     }
 
@@ -271,6 +274,9 @@ pub struct Release {
     pub keys: LockKeys,
     /// The id of the holder or waiter (`uuid` in the API).
     pub holder: Holder,
+    /// The time for which the lock stays closed to all clients, in ms: up to
+    /// [`crate::limits::LEASE_MS_MAX`], and never beyond the lease. 0 frees the lock at once.
+    pub after_ms: u64,
     /// Identifies retries of this request; `None` disables deduplication.
     pub idempotency: Option<Idempotency>,
 }

@@ -29,8 +29,8 @@ impl Description {
     }
 
     /// Returns the size that counts towards [`crate::limits::DESCRIPTION_BYTES_MAX`].
-    pub(crate) fn bytes(&self) -> usize {
-        crate::limits::DESCRIPTION_OVERHEAD_BYTES + self.text_bytes()
+    pub(crate) fn bytes(&self, resource: &Resource) -> usize {
+        crate::limits::DESCRIPTION_OVERHEAD_BYTES + resource.key.as_str().len() + self.text_bytes()
     }
 
     /// Returns the total length of the owner and the metadata, in bytes.

@@ -83,6 +83,15 @@ impl Resource {
         others.iter().map(|key| self.with_key(key))
     }
 
+    /// Returns the first lock of a claim, under which the claim is stored: the first of `keys`, or
+    /// this lock if `None`.
+    #[inline]
+    pub(crate) fn lead(&self, keys: Option<&KeySet>) -> Cow<'_, Self> {
+        keys.map_or(Cow::Borrowed(self), |keys| {
+            Cow::Owned(self.with_key(keys.first()))
+        })
+    }
+
     pub(crate) fn with_key(&self, key: &Key) -> Self {
         Self {
             identity: self.identity.clone(),

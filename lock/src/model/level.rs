@@ -22,5 +22,5 @@ pub const LEVEL_MIN: ClusterVersion = 1;
 /// The highest cluster version that this release supports.
 pub const LEVEL_MAX: ClusterVersion = 2;
 
-/// The cluster version from which new idempotency records are stored under the key's digest.
-pub(crate) const DIGEST_LEVEL: ClusterVersion = 2;
+/// The cluster version that adds lock options, sessions, and fair shares for tenants.
+pub(crate) const LEVEL_2: ClusterVersion = 2;

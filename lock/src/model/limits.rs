@@ -6,8 +6,8 @@ pub const IDENTITY_BYTES_MAX: usize = 64;
 pub const KEY_BYTES_MAX: usize = 512;
 /// Maximum keys that one request locks together.
 pub const KEYS_PER_REQUEST_MAX: usize = 64;
-/// Maximum total bytes in the keys of a multi-key request. Keeps the stored record of a lock with a
-/// full wait queue below 128 MiB.
+/// Maximum bytes in all keys of one request, if it has several. Keeps the record of a full queue
+/// below 128 MiB.
 pub const KEY_SET_BYTES_MAX: usize = 4_096;
 /// Maximum wait of a multi-key request, in ms. Short, because the wait reserves its free keys.
 pub const SEVERAL_WINDOW_MS_MAX: u64 = 60_000;
@@ -54,6 +54,21 @@ pub const OPEN_OPERATIONS_MAX: u64 = 65_536;
 pub const WAITERS_PER_RESOURCE_MAX: usize = 10_000;
 /// Maximum waiters per tenant identity, across all its locks.
 pub const WAITERS_PER_IDENTITY_MAX: usize = 131_072;
+/// Maximum waiters in total, from cluster version 2. A multi-key waiter counts once for each key.
+pub const WAITERS_MAX: usize = 262_144;
+/// Maximum bytes of memory for all grants and waiters, from cluster version 2: 2 GiB. Each counts
+/// as the length of its key plus [`LEASE_BYTES`], [`HOLDING_BYTES`] or [`WAITER_BYTES`].
+pub const CLAIM_BYTES_MAX: usize = 2 << 30;
+/// Bytes counted for an exclusive lease without options. A holder id that is not a UUID is extra.
+pub const LEASE_BYTES: usize = 384;
+/// Bytes counted for each key of a grant with options, such as a session or a shared mode.
+pub const HOLDING_BYTES: usize = 1_280;
+/// Bytes counted for each key of a waiter. More than for a grant, so a grant never adds bytes.
+pub const WAITER_BYTES: usize = 2_304;
+/// The last 1/16 of every pool that tenants share is reserved for tenants with little usage.
+pub const POOL_RESERVE_DIVISOR: usize = 16;
+/// A tenant may use the reserve of a pool while its usage is at most 1/16,384 of the pool.
+pub const SMALL_TENANT_DIVISOR: usize = 16_384;
 /// Minimum session TTL, in ms.
 pub const SESSION_MS_MIN: u64 = 1_000;
 /// Maximum sessions in total.
@@ -78,8 +93,8 @@ pub const PINNED_LIMITS_PER_IDENTITY_MAX: usize = 16_384;
 pub const HOLDERS_PER_RESOURCE_MAX: usize = 2_048;
 /// Maximum lock delay after a lease expires, in ms.
 pub const LOCK_DELAY_MS_MAX: u64 = 60_000;
-/// Default maximum time for which a shared lock or semaphore permit may be held while others wait,
-/// as a multiple of the lease. The resulting time is at least [`MAX_HOLD_MS_MIN`].
+/// The time for which a reader can hold a shared lock while a writer waits, in multiples of the
+/// reader's lease. Never less than [`MAX_HOLD_MS_MIN`].
 pub const MAX_HOLD_LEASES: u64 = 10;
 /// Minimum time, in ms, for which [`MAX_HOLD_LEASES`] lets a holder extend while others wait.
 pub const MAX_HOLD_MS_MIN: u64 = 60_000;
@@ -158,3 +173,16 @@ pub const COMMAND_BUDGET: u32 = 16;
 
 /// Maximum keep-alives in one log entry.
 pub const KEEP_ALIVES_PER_ENTRY_MAX: usize = 1_000;
+/// Maximum expired grants and waits that one command removes to decide its own outcome. A multi-key
+/// claim counts once for each key. Beyond it, see [`crate::outcome::Limit::Cleanup`].
+pub const CLEANUP_BUDGET: u32 = 64;
+/// Number of holders for which one unit of work is charged when a batch first changes their lock,
+/// because that change may copy all holders for a snapshot in progress.
+pub const HOLDERS_PER_COPY_UNIT: usize = 64;
+/// Maximum identities from each queue of overdue work that take turns in one round.
+pub const TURNS_PER_ROUND_MAX: usize = 64;
+/// Maximum forced releases in the response to one keep-alive.
+pub const FORCED_RELEASES_REPORTED_MAX: usize = 64;
+
+// A grant stores its attempts in 16 bits. Renewing a wait never raises them above this product.
+const _: () = assert!(KEYS_PER_REQUEST_MAX * (1 + RETRY_ATTEMPTS_MAX as usize) < 1 << 16);

@@ -14,6 +14,9 @@ pub struct LockEvent {
     pub change: LockChange,
     /// The cluster time of the change, in ms.
     pub at_ms: u64,
+    /// The time for which the lock was held, in ms. Set on events that end a grant, unless the grant
+    /// was made below cluster version 2.
+    pub held_ms: Option<u64>,
     /// The client's owner label, metadata and lock mode. `None` for an unlabelled exclusive lock.
     pub details: Option<Box<(Description, LockMode)>>,
     /// The acquire's parameters. All zero if the event does not concern an acquire request.
@@ -74,10 +77,13 @@ pub enum LockChange {
     /// The lease of the grant with this fencing token was extended.
     Extended(u64),
     /// A session expired or was closed. Emitted after the events for all its locks and waits.
-    SessionEnded {
-        /// True if the client closed the session; false if the session expired.
-        is_closed: bool,
-    },
+    SessionEnded(SessionEnd),
+    /// The lock delay after the grant with this fencing token has ended.
+    DelayEnded(u64),
+    /// The exclusive grant with this fencing token became a shared one.
+    Downgraded(u64),
+    /// The semaphore's limit was set to this number of permits.
+    LimitChanged(u32),
     /// A request changed neither the holders nor the queue. Used only for statistics.
     Used(LockUse),
 }
@@ -102,4 +108,15 @@ pub enum WaitEnd {
     SessionEnded,
     /// The semaphore's limit was lowered below the requested permits.
     LimitLowered,
+}
+
+/// The reason why a session ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SessionEnd {
+    /// No keep-alive arrived within the session's TTL.
+    Expired,
+    /// The session's client closed it.
+    Closed,
+    /// An operator or an API key with the `force` permission closed the session.
+    ForceClosed,
 }

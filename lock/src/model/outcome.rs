@@ -192,6 +192,9 @@ pub enum Refusal {
         left_ms: u64,
         /// The largest allowed extension, in ms.
         extendable_ms: u64,
+        /// The queue ticket of the waiting writer that limits this reader; `None` if the limit is
+        /// the claim's own maximum hold time. The limit is lifted if the writer stops waiting.
+        writer: Option<u64>,
     },
 }
 
@@ -309,6 +312,15 @@ pub enum Limit {
     /// The cluster or the identity has too many semaphore limit overrides:
     /// [`crate::limits::PINNED_LIMITS_MAX`] and [`crate::limits::PINNED_LIMITS_PER_IDENTITY_MAX`].
     PinnedLimits,
+    /// The identity has used its share of [`crate::limits::WAITERS_MAX`].
+    Waiters,
+    /// The identity has used its share of [`crate::limits::CLAIM_BYTES_MAX`].
+    ClaimBytes,
+    /// The outcome depends on more than [`crate::limits::CLEANUP_BUDGET`] expired grants or waits.
+    /// The next log entries remove them, so a retry succeeds shortly.
+    Cleanup,
+    /// An API key with a prefix has as many sessions as its identity has left.
+    SessionsPerApiKey,
 }
 
 /// An effect of a log entry on an earlier acquire request that is still waiting.

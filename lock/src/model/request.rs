@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 use crate::client_operation::ClientOperation;
 use crate::collections::{HashKey, ShardKey};
 use crate::ids::ClientId;
-use crate::names::{IdempotencyKey, IdentityId};
+use crate::names::{IdempotencyKey, IdentityId, Key};
 
 /// The id and the fingerprint by which retries of a request are deduplicated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,10 +41,19 @@ impl From<IdempotencyKey> for RequestName {
 pub struct KeyDigest(pub [u8; 16]);
 
 impl KeyDigest {
-    /// Returns the first 128 bits of the SHA-256 of an idempotency key.
-    pub fn of(key: &IdempotencyKey) -> Self {
+    /// Returns the digest of an idempotency key that was sent with an API key with this `prefix`.
+    /// Each prefix has its own idempotency keys, so that a restricted API key can neither block nor
+    /// replay the requests of other API keys.
+    pub fn of(key: &IdempotencyKey, prefix: Option<&Key>) -> Self {
+        let mut hash = Sha256::new();
+        if let Some(prefix) = prefix {
+            // Neither text can contain a newline.
+            hash.update(prefix.as_str());
+            hash.update("\n");
+        }
+        hash.update(key.as_str());
         let mut digest = [0; 16];
-        digest.copy_from_slice(&Sha256::digest(key.as_str())[..16]);
+        digest.copy_from_slice(&hash.finalize()[..16]);
         Self(digest)
     }
 }
@@ -53,8 +62,35 @@ impl KeyDigest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RequestId {
     Key(IdempotencyKey),
-    Client(ClientId, u64),
+    Client(ClientId, Sequence),
     Digest(KeyDigest),
+}
+
+/// A client's sequence number, which is below 2^53. Takes 7 bytes, because every lease has room for
+/// one [`RequestId`].
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "u64", into = "u64")]
+pub(crate) struct Sequence([u8; 7]);
+
+impl From<u64> for Sequence {
+    fn from(number: u64) -> Self {
+        let [low @ .., _] = number.to_le_bytes();
+        Self(low)
+    }
+}
+
+impl From<Sequence> for u64 {
+    fn from(Sequence(low): Sequence) -> Self {
+        let mut bytes = [0; 8];
+        bytes[..7].copy_from_slice(&low);
+        Self::from_le_bytes(bytes)
+    }
+}
+
+impl std::fmt::Debug for Sequence {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        u64::from(*self).fmt(f)
+    }
 }
 
 /// An HTTP operation that takes an `Idempotency-Key`.
@@ -158,7 +194,7 @@ mod tests {
     #[test]
     fn a_digest_is_the_first_half_of_sha_256() {
         // FIPS 180-2, appendix B.1.
-        let digest = KeyDigest::of(&IdempotencyKey::new("abc").unwrap());
+        let digest = KeyDigest::of(&IdempotencyKey::new("abc").unwrap(), None);
         let expected = 0xba78_16bf_8f01_cfea_4141_40de_5dae_2223_u128;
         assert_eq!(digest.0, expected.to_be_bytes());
     }
@@ -167,6 +203,6 @@ mod tests {
     fn a_digest_is_kept_in_place() {
         assert_eq!(size_of::<DedupId>(), 32);
         // Each held lock has capacity for one. A numbered operation needs as much.
-        assert_eq!(size_of::<RequestId>(), 32);
+        assert_eq!(size_of::<RequestId>(), 24);
     }
 }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::description::Description;
 use crate::ids::{KeyId, SessionId};
 use crate::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
+use crate::lock_event::SessionEnd;
 use crate::names::IdentityId;
 use crate::request::Idempotency;
 
@@ -37,23 +38,44 @@ pub enum SessionStep {
     Close,
 }
 
+/// A request to close another client's session without knowing its secret id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CloseSession {
+    /// The API key, which needs the `force` permission and no prefix, and is confined to its
+    /// identity. `None` for an operator.
+    pub caller: Option<KeyId>,
+    /// The tenant that owns the session.
+    pub identity: IdentityId,
+    /// The session's public number: see [`crate::view::SessionView::number`].
+    pub number: u64,
+}
+
 /// The replicated state of a client session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
     pub(crate) identity: IdentityId,
+    /// The public number that listings show instead of the secret id.
+    pub(crate) number: u64,
+    /// The API key that opened the session.
+    pub(crate) api_key: KeyId,
+    pub(crate) opened_ms: u64,
     pub(crate) ttl_ms: u64,
     /// The session expires once cluster time exceeds this.
     pub(crate) ends_ms: u64,
-    /// The cluster time at which the client closed the session, in ms.
-    pub(crate) closed_ms: Option<u64>,
+    /// The cluster time at which the session was closed, in ms, and whether by force.
+    pub(crate) closed: Option<(u64, bool)>,
     pub(crate) description: Description,
     /// True if the session was restored from a backup, so that keep-alives are refused.
     pub(crate) runs_out: bool,
+    /// The number of the session's grants that were force-released.
+    pub(crate) forced_count: u64,
 }
 
 impl Session {
+    /// Returns a new session. Its number is assigned when it is stored.
     pub(crate) fn new(
         identity: IdentityId,
+        api_key: KeyId,
         ttl_ms: u64,
         description: Description,
         now_ms: u64,
@@ -61,11 +83,15 @@ impl Session {
         let ttl_ms = ttl_ms.clamp(SESSION_MS_MIN, LEASE_MS_MAX);
         Self {
             identity,
+            number: 0,
+            api_key,
+            opened_ms: now_ms,
             ttl_ms,
             ends_ms: now_ms.saturating_add(ttl_ms),
-            closed_ms: None,
+            closed: None,
             description,
             runs_out: false,
+            forced_count: 0,
         }
     }
 
@@ -83,6 +109,16 @@ impl Session {
 
     /// Returns the cluster time from which the session counts as closed or expired, in ms.
     pub(crate) fn over_ms(&self) -> u64 {
-        self.closed_ms.unwrap_or(self.ends_ms.saturating_add(1))
+        crate::mutant!(SessionExpiresEarly: if self.closed.is_none() { return self.ends_ms - self.ttl_ms / 2 });
+        (self.closed).map_or(self.ends_ms.saturating_add(1), |(closed_ms, _)| closed_ms)
+    }
+
+    /// Returns the reason why the session ends at [`Self::over_ms`].
+    pub(crate) fn end(&self) -> SessionEnd {
+        match self.closed {
+            None => SessionEnd::Expired,
+            Some((_, false)) => SessionEnd::Closed,
+            Some((_, true)) => SessionEnd::ForceClosed,
+        }
     }
 }

@@ -2,8 +2,9 @@
 
 use crate::claim::LockMode;
 use crate::description::Description;
+use crate::ids::KeyId;
 use crate::key_set::KeySet;
-use crate::names::Key;
+use crate::names::{IdentityId, Key, Reason};
 
 /// Maximum holders shown for one lock in a read or a listing.
 pub const GRANTS_SHOWN_MAX: usize = 100;
@@ -101,6 +102,12 @@ pub struct GrantView {
     pub mode: LockMode,
     /// All keys of a multi-key request; `None` for a single key.
     pub keys: Option<KeySet>,
+    /// The time since the grant, in ms; `None` if it was made below cluster version 2.
+    pub held_ms: Option<u64>,
+    /// The API key that acquired the lock; `None` if it did so below cluster version 2.
+    pub api_key: Option<KeyId>,
+    /// True if the holder has released the lock with a delay, which ends in `expires_in_ms`.
+    pub is_released: bool,
 }
 
 /// A client that waits for a lock, as shown in listings. Omits its uuid.
@@ -149,4 +156,57 @@ pub struct LocksPage {
     pub locks: Vec<LockView>,
     /// The cursor for the next page: the last lock's key. `None` on the last page.
     pub next_after: Option<Key>,
+}
+
+/// An open session, as shown in listings. Omits its id, which authorises its use.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionView {
+    /// The tenant that owns the session.
+    pub identity: IdentityId,
+    /// The public number: unique in the cluster, and higher for a later session.
+    pub number: u64,
+    /// The API key that opened the session.
+    pub api_key: KeyId,
+    /// The time to live after a keep-alive, in ms.
+    pub ttl_ms: u64,
+    /// The time until the session expires without another keep-alive, in ms.
+    pub expires_in_ms: u64,
+    /// The time since the session was opened, in ms.
+    pub open_ms: u64,
+    /// The number of the session's grants and waits. A multi-key claim counts once.
+    pub claims: u64,
+    /// The owner label and metadata.
+    pub description: Description,
+}
+
+/// One page of sessions, ordered by identity and number.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionsPage {
+    /// The sessions: up to the requested number, or about 1 MiB.
+    pub sessions: Vec<SessionView>,
+    /// The identity and number after which the next page starts; `None` at the end.
+    pub next_after: Option<(IdentityId, u64)>,
+}
+
+/// The facts about a session that the response to a keep-alive reports.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionReport {
+    /// The session's public number: see [`SessionView::number`].
+    pub number: u64,
+    /// The number of the session's grants that were force-released since it was opened.
+    pub forced_count: u64,
+    /// The force-released grants that the table still stores, highest fencing token first: at most
+    /// [`crate::limits::FORCED_RELEASES_REPORTED_MAX`].
+    pub forced: Vec<ForcedView>,
+}
+
+/// A session's grant that was force-released.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ForcedView {
+    /// The lock key; for a multi-key lock, the first key.
+    pub key: Key,
+    /// The fencing token of the grant.
+    pub fencing_token: u64,
+    /// The reason that was given for the forced release.
+    pub reason: Reason,
 }

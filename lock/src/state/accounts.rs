@@ -4,6 +4,7 @@ use super::changed::Changed;
 use crate::collections::{CowMap, HashKey};
 use crate::ensure::ensure;
 use crate::ids::{KeyHash, KeyId, LicenceId};
+use crate::key_set::KeySet;
 use crate::key_terms::{KeyTerms, Permission};
 use crate::licence::{ApiKey, ApiKeyView, FoundKey, FoundLicence, Licence, LicenceView};
 use crate::limits::{API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, LAST_USE_EVERY_MS, LICENCES_MAX};
@@ -39,6 +40,23 @@ pub(crate) struct Accounts {
 pub(crate) struct Caller {
     pub(crate) licence: LicenceId,
     pub(crate) identity: IdentityId,
+    /// The prefix that every lock key of this API key must have, if any.
+    pub(crate) prefix: Option<Key>,
+}
+
+impl Caller {
+    /// Checks that all keys of a multi-key claim have the API key's prefix.
+    #[inline]
+    pub(crate) fn check_keys(&self, keys: Option<&KeySet>) -> Result<(), Refusal> {
+        match (&self.prefix, keys) {
+            (Some(prefix), Some(keys))
+                if !(keys.iter()).all(|key| key.as_str().starts_with(prefix.as_str())) =>
+            {
+                Err(Refusal::Forbidden(Missing::Prefix))
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Accounts {
@@ -99,6 +117,7 @@ impl Accounts {
         if !licence.status(wall_ms).is_active() {
             return Err(Refusal::LicenceInactive);
         }
+        let mut prefix = None;
         if known.has_terms
             && let Some(terms) = self.key_terms.get(&key)
         {
@@ -106,12 +125,14 @@ impl Accounts {
                 return Err(Refusal::KeyExpired);
             }
             terms.check(permission, lock.map(Key::as_str))?;
+            prefix.clone_from(&terms.prefix);
         } else if permission == Permission::Force {
             return Err(Refusal::Forbidden(Missing::Force));
         }
         let caller = Caller {
             licence: known.licence,
             identity: licence.identity.clone(),
+            prefix,
         };
         // Recorded rarely: each change is a record for the next checkpoint.
         if known
@@ -126,14 +147,6 @@ impl Accounts {
             self.changed_api_keys.insert(hash);
         }
         Ok(caller)
-    }
-
-    /// Checks that the restrictions of an API key allow it to acquire a lock.
-    pub(crate) fn check_access(&self, key: KeyId, lock: &Key) -> Result<(), Refusal> {
-        let terms = self.key_terms.get(&key);
-        terms.map_or(Ok(()), |terms| {
-            terms.check(Permission::Acquire, Some(lock.as_str()))
-        })
     }
 
     /// Returns the identity of an API key; `None` if the key is unknown.

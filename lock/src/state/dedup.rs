@@ -4,7 +4,8 @@ use self::clients::Clients;
 use self::idempotency::IdempotencyRecords;
 use self::record::{Answer, DedupRecord, Lookup, RequestSlot, RequestState, SlotAt};
 use crate::collections::HashKey;
-use crate::names::{Holder, IdentityId, Resource};
+use crate::level::ClusterVersion;
+use crate::names::{Holder, IdentityId, Key, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::{
     ClientKey, DedupId, DigestId, Idempotency, IdempotencyId, OperationKind, RequestId, RequestName,
@@ -30,13 +31,13 @@ impl Requests {
         }
     }
 
-    /// Looks up a request's deduplication record. `level` is the cluster version.
+    /// Looks up a request that was sent with an API key of this `identity` and `prefix`.
     pub(crate) fn look_up(
         &mut self,
-        identity: &IdentityId,
+        (identity, prefix): (&IdentityId, Option<&Key>),
         operation: OperationKind,
         request: Idempotency,
-        level: u8,
+        level: ClusterVersion,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
         match request.name {
@@ -46,14 +47,23 @@ impl Requests {
                     operation,
                     key,
                 };
-                let id = self.keys.id_of(id, level);
-                self.keys.look_up(id, request.fingerprint, now_ms)
+                let id = self.keys.id_of(id, prefix, level);
+                self.keys.look_up(id, request.fingerprint, level, now_ms)
             }
             RequestName::Client(operation) => {
                 let clients = &mut self.clients;
-                clients.look_up(identity, &operation, request.fingerprint, now_ms)
+                clients.look_up(identity, &operation, request.fingerprint, level, now_ms)
             }
         }
+    }
+
+    /// Returns `true` if the client of a numbered acquire has abandoned it.
+    pub(crate) fn is_settled(&self, resource: &Resource, id: &RequestId) -> bool {
+        let At::Client(client, sequence) = At::of(resource, id) else {
+            return false;
+        };
+        let record = self.clients.records().get(&client);
+        record.is_some_and(|record| record.is_settled(sequence))
     }
 
     /// Stores the outcome of an acquire.
@@ -181,7 +191,11 @@ impl Requests {
         let clients = self.clients.records().iter().flat_map(|(key, record)| {
             record.operations().iter().filter_map(|(sequence, kept)| {
                 let (resource, holder) = kept.open()?;
-                Some((RequestId::Client(key.client, *sequence), resource, holder))
+                Some((
+                    RequestId::Client(key.client, (*sequence).into()),
+                    resource,
+                    holder,
+                ))
             })
         });
         keys.chain(clients)
@@ -224,7 +238,7 @@ impl At {
                     identity,
                     client: *client,
                 };
-                Self::Client(client, *sequence)
+                Self::Client(client, (*sequence).into())
             }
         }
     }

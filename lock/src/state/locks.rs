@@ -2,20 +2,16 @@
 
 use std::sync::Arc;
 
-use self::grant::Grant;
-use self::lock::Lock;
+use self::grant::{Grant, Origin};
+use self::lock::{Lock, SharedLock};
 use self::waiter::Waiter;
 use super::changed::Changed;
-use crate::claim::{Claim, LockMode};
+use crate::claim::LockMode;
 use crate::collections::{CowMap, HashKey};
 use crate::ids::SessionId;
 use crate::key_set::KeySet;
-use crate::limits::{
-    FENCING_TOKEN_MAX, LOCKS_MAX, LOCKS_PER_IDENTITY_MAX, WAITERS_PER_IDENTITY_MAX,
-    WAITERS_PER_RESOURCE_MAX,
-};
+use crate::limits::FENCING_TOKEN_MAX;
 use crate::names::{Holder, Resource};
-use crate::outcome::Limit;
 
 pub(crate) mod attachments;
 pub(crate) mod descriptions;
@@ -27,22 +23,34 @@ pub(crate) mod holders;
 mod index;
 mod invariants;
 pub(crate) mod lock;
-mod multi_key;
+pub(crate) mod multi_key;
 pub(crate) mod pinned_limits;
 pub(crate) mod queue;
+mod usage;
 pub(crate) mod waiter;
 
-pub(crate) use index::Due;
+pub(crate) use index::{Due, LockQueue};
 use index::{Index, Indexed};
+use usage::Usage;
+
+/// A change in whether clients wait for a lock whose oldest holder belongs to a session.
+#[derive(Debug)]
+pub(crate) struct Contention {
+    pub(crate) session: SessionId,
+    /// The holder's fencing token, and the lock.
+    pub(crate) grant: (u64, Resource),
+    pub(crate) is_contended: bool,
+}
 
 #[derive(Debug)]
 pub(crate) struct Locks {
-    /// Locks are in `Arc`s, so that copying a shard during a snapshot does not copy them.
-    records: CowMap<Resource, Arc<Lock>>,
+    records: CowMap<Resource, SharedLock>,
     next_token: u64,
     next_ticket: u64,
-    index: Index,
+    pub(crate) index: Index,
     pub(crate) changed: Changed<Resource>,
+    /// Changes that the session index has not received yet. Empty between log entries.
+    pub(crate) contentions: Vec<Contention>,
 }
 
 impl Locks {
@@ -51,7 +59,7 @@ impl Locks {
     }
 
     pub(crate) fn restore(
-        records: CowMap<Resource, Arc<Lock>>,
+        records: CowMap<Resource, SharedLock>,
         next_token: u64,
         next_ticket: u64,
     ) -> Self {
@@ -61,10 +69,11 @@ impl Locks {
             next_token,
             next_ticket,
             changed: Changed::default(),
+            contentions: Vec::new(),
         }
     }
 
-    pub(crate) fn records(&self) -> &CowMap<Resource, Arc<Lock>> {
+    pub(crate) fn records(&self) -> &CowMap<Resource, SharedLock> {
         &self.records
     }
 
@@ -77,57 +86,19 @@ impl Locks {
     }
 
     pub(crate) fn leases(&self) -> usize {
-        self.index.total.leases
+        self.index.usages.total.leases
     }
 
     pub(crate) fn waiters(&self) -> usize {
-        self.index.total.waiters
+        self.index.usages.total.waiters
     }
 
     pub(crate) fn get(&self, resource: &Resource) -> Option<&Lock> {
-        self.records.get(resource).map(AsRef::as_ref)
+        self.records.get(resource).map(|lock| &**lock)
     }
 
     pub(crate) fn waiter(&self, resource: &Resource, ticket: u64) -> Option<&Waiter> {
         self.records.get(resource)?.queue.at(ticket)
-    }
-
-    /// Returns the limit that granting `key_count` more keys would exceed, if any.
-    pub(crate) fn lease_limit(&self, resource: &Resource, key_count: u32) -> Option<Limit> {
-        // Leases that are about to be granted count already, and expired ones until they are
-        // removed. Those that wait for a shared lock, a semaphore or several keys can be granted
-        // together, so they count too.
-        let to_come = self.index.grantable.len() + key_count as usize - 1;
-        let (total, own) = (&self.index.total, self.index.counts(&resource.identity));
-        if total.leases + total.sharing + to_come >= LOCKS_MAX {
-            Some(Limit::Locks)
-        } else if own.leases + own.sharing + to_come >= LOCKS_PER_IDENTITY_MAX {
-            Some(Limit::LocksPerIdentity)
-        } else {
-            None
-        }
-    }
-
-    /// Returns the limit that one more waiter would exceed, if any. `waiting` is the queue length.
-    pub(crate) fn waiter_limit(
-        &self,
-        resource: &Resource,
-        waiting: usize,
-        claim: &Claim,
-    ) -> Option<Limit> {
-        let key_count = claim.keys.count();
-        let own = self.index.counts(&resource.identity).waiters;
-        if (claim.mode != LockMode::Exclusive || key_count > 1)
-            && let Some(limit) = self.lease_limit(resource, key_count)
-        {
-            Some(limit)
-        } else if waiting >= WAITERS_PER_RESOURCE_MAX {
-            Some(Limit::WaitersPerResource)
-        } else if own + key_count as usize > WAITERS_PER_IDENTITY_MAX {
-            Some(Limit::WaitersPerIdentity)
-        } else {
-            None
-        }
     }
 
     /// Issues the next fencing token.
@@ -141,34 +112,26 @@ impl Locks {
         token
     }
 
-    /// Grants a waiter all the keys that it requested. Returns `true` if the next waiter can be
-    /// granted as well.
-    pub(crate) fn grant(
-        &mut self,
-        resource: &Resource,
-        grant: Grant,
-        waiter: &Waiter,
-        now_ms: u64,
-    ) -> bool {
-        self.index.multi_key += usize::from(waiter.keys().is_some());
-        for other in resource.others(waiter.keys()) {
-            self.grant_one(&other, grant.clone(), waiter, now_ms);
-        }
-        self.grant_one(resource, grant, waiter, now_ms)
+    /// Issues the next number of the sequence from which waiters and sessions are numbered.
+    pub(crate) fn mint_ticket(&mut self) -> u64 {
+        self.next_ticket += 1;
+        self.next_ticket - 1
     }
 
-    fn grant_one(
-        &mut self,
-        resource: &Resource,
-        grant: Grant,
-        waiter: &Waiter,
-        now_ms: u64,
-    ) -> bool {
-        self.index
-            .count(&resource.identity, |counts| counts.leases += 1);
+    /// Grants a waiter all the keys that it requested. Returns `true` if the next waiter can be
+    /// granted as well.
+    pub(crate) fn grant(&mut self, resource: &Resource, grant: Grant, waiter: &Waiter) -> bool {
+        self.index.multi_key += usize::from(waiter.keys().is_some());
+        for other in resource.others(waiter.keys()) {
+            self.grant_one(&other, grant.clone(), waiter);
+        }
+        self.grant_one(resource, grant, waiter)
+    }
+
+    fn grant_one(&mut self, resource: &Resource, grant: Grant, waiter: &Waiter) -> bool {
         let next_ticket = self.next_ticket;
         self.change(resource, |lock| {
-            lock.grants.add(grant, waiter, now_ms, next_ticket);
+            lock.grants.add(grant, waiter, next_ticket);
             lock.grants.may_be_shared() && lock.grantable().is_some()
         })
     }
@@ -184,56 +147,48 @@ impl Locks {
         }
     }
 
-    /// Downgrades a lock's exclusive holder to shared mode.
-    pub(crate) fn downgrade(&mut self, resource: &Resource, now_ms: u64) {
+    /// Makes the exclusive holder of a lock a shared one. `origin` is used if the grant has none.
+    pub(crate) fn downgrade(&mut self, resource: &Resource, origin: Option<Origin>) {
         let next_ticket = self.next_ticket;
-        self.change(resource, |lock| lock.grants.downgrade(now_ms, next_ticket));
+        self.change(resource, |lock| lock.grants.downgrade(origin, next_ticket));
+    }
+
+    /// Gives a grant to an anonymous holder, and shortens its lease to at most `after_ms` from now.
+    pub(crate) fn release_after(
+        &mut self,
+        resource: &Resource,
+        holder: &Holder,
+        after_ms: u64,
+        now_ms: u64,
+    ) {
+        self.change_grant(resource, holder, |grant| {
+            grant.holder = Holder::released(grant.fencing_token);
+            grant.expires_at_ms = grant.expires_at_ms.min(now_ms.saturating_add(after_ms));
+            grant.length_ms = length(grant.expires_at_ms - now_ms);
+            grant.release_on_disconnect = None;
+        });
     }
 
     /// Ends the delay that blocks a lock after this token's lease expired. Returns `false` if none.
     pub(crate) fn end_delay(&mut self, resource: &Resource, fencing_token: u64) -> bool {
-        let has_ended = self.change(resource, |lock| lock.grants.end_delay(fencing_token));
-        if has_ended {
-            self.index
-                .count(&resource.identity, |counts| counts.leases -= 1);
-        }
-        has_ended
+        self.change(resource, |lock| lock.grants.end_delay(fencing_token))
     }
 
-    /// Removes a grant from `resource` and, for a multi-key grant, from the other `keys`. Returns
-    /// its holder and mode, or `None` if no grant has this token. `expired_ms` is the current
-    /// cluster time if the lease expired, and `None` for a release.
+    /// Removes a grant from all its `keys`, of which `resource` is the first. Returns its holder,
+    /// mode and origin, or `None` if no grant has this token. For `expired_ms`, see
+    /// [`grants::Grants::remove`].
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,
         keys: Option<&KeySet>,
         token: u64,
         expired_ms: Option<u64>,
-    ) -> Option<(Holder, LockMode)> {
+    ) -> Option<(Holder, LockMode, Option<Origin>)> {
         self.index.multi_key -= usize::from(keys.is_some());
         for other in resource.others(keys) {
-            self.end_one_grant(&other, token, expired_ms);
+            self.change(&other, |lock| lock.grants.remove(token, expired_ms));
         }
-        self.end_one_grant(resource, token, expired_ms)
-    }
-
-    fn end_one_grant(
-        &mut self,
-        resource: &Resource,
-        token: u64,
-        expired_ms: Option<u64>,
-    ) -> Option<(Holder, LockMode)> {
-        let mut is_delayed = false;
-        let removed = self.change(resource, |lock| {
-            let removed = lock.grants.remove(token, expired_ms);
-            is_delayed = lock.grants.delay().is_some();
-            removed
-        });
-        if removed.is_some() && !is_delayed {
-            self.index
-                .count(&resource.identity, |counts| counts.leases -= 1);
-        }
-        removed
+        self.change(resource, |lock| lock.grants.remove(token, expired_ms))
     }
 
     /// Sets a lease's expiry. An extension proves that the client received the grant, so a
@@ -268,46 +223,23 @@ impl Locks {
 
     /// Appends a waiter to the queue of each of its keys, and assigns its queue sequence number.
     pub(crate) fn join(&mut self, resource: &Resource, mut waiter: Waiter) {
-        waiter.ticket = self.next_ticket;
-        self.next_ticket += 1;
-        self.index.multi_key += usize::from(waiter.keys().is_some());
-        for other in resource.others(waiter.keys()) {
-            self.join_one(&other, waiter.clone());
+        let (ticket, is_multi_key) = (self.mint_ticket(), waiter.keys().is_some());
+        waiter.ticket = ticket;
+        self.index.add_waiter(resource, ticket, waiter.deadlines());
+        self.change(resource, |lock| lock.queue.put(Arc::new(waiter)));
+        if is_multi_key {
+            self.index.multi_key += 1;
+            self.copy_waiter(resource, ticket);
         }
-        self.join_one(resource, waiter);
     }
 
-    fn join_one(&mut self, resource: &Resource, waiter: Waiter) {
-        let sharing = usize::from(waiter.adds_lease());
-        self.index.count(&resource.identity, |counts| {
-            counts.waiters += 1;
-            counts.sharing += sharing;
-        });
-        if waiter.leads(resource) {
-            self.index
-                .add_waiter(resource, waiter.ticket, waiter.deadlines());
-        }
-        self.change(resource, |lock| lock.queue.join(waiter));
-    }
-
-    pub(crate) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<Waiter> {
-        let waiter = self.leave_one(resource, ticket)?;
+    /// Removes a waiter from the queues of all its keys, of which `resource` is the first.
+    pub(crate) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<Arc<Waiter>> {
+        let waiter = self.change(resource, |lock| lock.queue.remove(ticket))?;
+        (self.index).remove_waiter(resource, ticket, waiter.deadlines());
         self.index.multi_key -= usize::from(waiter.keys().is_some());
         for other in resource.others(waiter.keys()) {
-            self.leave_one(&other, ticket);
-        }
-        Some(waiter)
-    }
-
-    fn leave_one(&mut self, resource: &Resource, ticket: u64) -> Option<Waiter> {
-        let waiter = self.change(resource, |lock| lock.queue.remove(ticket))?;
-        let sharing = usize::from(waiter.adds_lease());
-        self.index.count(&resource.identity, |counts| {
-            counts.waiters -= 1;
-            counts.sharing -= sharing;
-        });
-        if waiter.leads(resource) {
-            self.index.remove_waiter(ticket, waiter.deadlines());
+            self.change(&other, |lock| lock.queue.remove(ticket));
         }
         Some(waiter)
     }
@@ -335,9 +267,7 @@ impl Locks {
     /// Sets a semaphore's limit. Holders keep their permits; waits that exceed the limit expire.
     pub(crate) fn set_limit(&mut self, resource: &Resource, limit: u32, now_ms: u64) {
         let ended = self.change(resource, |lock| {
-            for options in lock.grants.options_mut() {
-                options.mode = options.mode.with_limit(limit);
-            }
+            lock.grants.set_limit(limit);
             lock.queue.set_limit(limit, now_ms)
         });
         for (ticket, before_ms, after_ms) in ended {
@@ -348,20 +278,20 @@ impl Locks {
 
     /// Modifies a lock, creating it if absent and removing it if it is empty afterwards.
     fn change<T>(&mut self, resource: &Resource, change: impl FnOnce(&mut Lock) -> T) -> T {
-        let (mut session_before, mut session_after) = (None, None);
+        let (mut sessions, mut usage) = ([None; 2], [Usage::default(); 2]);
         let ((changed, before, after), was_there, is_there) =
             self.records.alter(resource, |lock| {
-                let lock = Arc::make_mut(lock);
+                let lock = SharedLock::make_mut(lock);
                 let before = Indexed::of(lock, resource);
-                session_before = lock.contended_session(resource);
+                (sessions[0], usage[0]) = (lock.contended_session(), Usage::of(lock, resource));
                 let changed = change(lock);
                 let after = Indexed::of(lock, resource);
-                session_after = lock.contended_session(resource);
+                (sessions[1], usage[1]) = (lock.contended_session(), Usage::of(lock, resource));
                 ((changed, before, after), !lock.is_empty())
             });
-        if session_before.is_some() || session_after.is_some() {
-            self.index
-                .move_session(resource, session_before, session_after);
+        (self.index.usages).change(&resource.identity, usage[0], usage[1]);
+        if sessions[0] != sessions[1] {
+            self.note_contention(resource, sessions);
         }
         match (was_there, is_there) {
             (false, false) => {}
@@ -377,30 +307,17 @@ impl Locks {
         changed
     }
 
-    pub(crate) fn first_grantable(&self) -> Option<&Resource> {
-        let (_, resource) = self.index.grantable.first_key_value()?;
-        Some(resource)
-    }
-
-    /// Returns a lock that this session holds and others wait for, with the grant's fencing token.
-    pub(crate) fn contended_of(&self, session: SessionId) -> Option<(&Resource, u64)> {
-        let held = self.index.with_session.range((session, 0)..).next();
-        let ((of, token), resource) = held?;
-        (*of == session).then_some((resource, *token))
-    }
-
-    /// Returns the first timed-out waiter, or else the first expired lease that blocks a waiter.
-    pub(crate) fn due_contended(&self, now_ms: u64) -> Option<Due> {
-        self.index.due_contended(now_ms)
-    }
-
-    /// Returns the first waiter disconnected for too long, or else an uncontended expired lease.
-    pub(crate) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
-        self.index.due_uncontended(now_ms)
-    }
-
-    pub(crate) fn first_deadline_ms(&self) -> Option<u64> {
-        self.index.first_deadline_ms()
+    /// Records the result of [`Lock::contended_session`] before and after a change.
+    #[cold]
+    fn note_contention(&mut self, resource: &Resource, sessions: [Option<(SessionId, u64)>; 2]) {
+        for (held, is_contended) in sessions.into_iter().zip([false, true]) {
+            self.contentions
+                .extend(held.map(|(session, token)| Contention {
+                    session,
+                    grant: (token, resource.clone()),
+                    is_contended,
+                }));
+        }
     }
 }
 

@@ -1,16 +1,19 @@
 //! The sessions, with their grants and waits.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::ops::Bound;
 
+use self::claims::Claims;
+pub(crate) use self::claims::SessionClaim;
 use super::changed::Changed;
 use super::locks::grant::Grant;
 use super::locks::grants::Grants;
-use super::locks::lock::Lock;
+use super::locks::lock::SharedLock;
+use super::locks::{Contention, Due};
 use super::shares::Shares;
-use crate::collections::{CowMap, HashKey};
+use crate::collections::{CowMap, FairQueue, HashKey};
 use crate::ensure::ensure;
-use crate::ids::SessionId;
+use crate::ids::{KeyId, SessionId};
 use crate::limits::{
     CLAIMS_PER_SESSION_MAX, SESSION_TEXT_BYTES_MAX, SESSIONS_MAX, SESSIONS_PER_IDENTITY_MAX,
 };
@@ -18,28 +21,61 @@ use crate::names::{IdentityId, Resource};
 use crate::outcome::{Limit, Refusal};
 use crate::session::Session;
 
-/// A grant or a wait that belongs to a session.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum SessionClaim {
-    /// A lock that the session holds, with the grant's fencing token.
-    Grant(Resource, u64),
-    /// A lock that the session waits for, with the waiter's queue sequence number.
-    Wait(Resource, u64),
-}
+mod claims;
 
-/// All sessions. An expired or closed session is kept until its grants and queue entries are
-/// removed, which can take several log entries.
+/// All sessions. An expired or closed session is kept until its claims are removed, which can take
+/// several log entries.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     records: CowMap<SessionId, Session>,
     pub(crate) changed: Changed<SessionId>,
-    /// An index of sessions by the cluster time at which they expire or were closed.
-    ends: BTreeSet<(u64, SessionId)>,
-    shares: Shares,
-    /// The total bytes of the owner labels and metadata of all sessions.
-    text_bytes: usize,
-    /// An index of the locks that each session holds or waits for.
-    claims: BTreeMap<SessionId, BTreeSet<SessionClaim>>,
+    pub(crate) index: Index,
+}
+
+/// Indexes that are derived from the sessions and the locks.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Index {
+    /// Every session, by the last ms in which it is open.
+    pub(crate) ends: FairQueue<IdentityId, SessionId>,
+    /// The part of `ends` whose removal other clients may be waiting for.
+    pub(crate) urgent: FairQueue<IdentityId, SessionId>,
+    by_number: BTreeMap<(IdentityId, u64), SessionId>,
+    /// The claims of each session that has any.
+    claims: BTreeMap<SessionId, Claims>,
+    of_identity: Shares,
+    of_api_key: Shares<KeyId>,
+    text_bytes: Shares,
+}
+
+fn last_ms(session: &Session) -> u64 {
+    session.over_ms().saturating_sub(1)
+}
+
+impl Index {
+    fn add(&mut self, id: SessionId, session: &Session) {
+        self.count(session, 0, 1);
+        (self.by_number).insert((session.identity.clone(), session.number), id);
+        self.schedule(id, session);
+    }
+
+    fn schedule(&mut self, id: SessionId, session: &Session) {
+        self.ends.insert(&session.identity, last_ms(session), id);
+        if self.claims.get(&id).is_some_and(Claims::are_urgent) {
+            self.urgent.insert(&session.identity, last_ms(session), id);
+        }
+    }
+
+    fn unschedule(&mut self, id: SessionId, session: &Session) {
+        self.ends.remove(&session.identity, last_ms(session), id);
+        self.urgent.remove(&session.identity, last_ms(session), id);
+    }
+
+    fn count(&mut self, session: &Session, removed: usize, added: usize) {
+        let (identity, bytes) = (&session.identity, session.description.text_bytes());
+        self.of_identity.change(identity, removed, added);
+        self.of_api_key.change(&session.api_key, removed, added);
+        (self.text_bytes).change(identity, removed * bytes, added * bytes);
+    }
 }
 
 impl Sessions {
@@ -49,22 +85,19 @@ impl Sessions {
 
     pub(crate) fn restore(
         records: CowMap<SessionId, Session>,
-        locks: &CowMap<Resource, Arc<Lock>>,
+        locks: &CowMap<Resource, SharedLock>,
     ) -> Self {
-        let mut shares = Shares::default();
-        let mut text_bytes = 0;
-        for (_, session) in records.iter() {
-            shares.change(&session.identity, 0, 1);
-            text_bytes += session.description.text_bytes();
+        let mut index = Index {
+            claims: Claims::of(locks),
+            ..Index::default()
+        };
+        for (id, session) in records.iter() {
+            index.add(*id, session);
         }
-        let ends = records.iter();
         Self {
-            ends: ends.map(|(id, session)| (session.over_ms(), *id)).collect(),
-            shares,
-            text_bytes,
-            claims: claims(locks),
             records,
             changed: Changed::default(),
+            index,
         }
     }
 
@@ -74,9 +107,10 @@ impl Sessions {
 
     /// Returns `true` if there are no sessions, so that callers can skip all session checks.
     pub(crate) fn is_empty(&self) -> bool {
-        self.ends.is_empty()
+        self.index.ends.is_empty()
     }
 
+    /// Returns a session of this identity that has neither expired nor been closed.
     pub(crate) fn live(
         &self,
         id: SessionId,
@@ -99,6 +133,22 @@ impl Sessions {
         session.ok_or(Refusal::SessionNotFound { attempts: 0 })
     }
 
+    /// Returns the id of the session with this public number.
+    pub(crate) fn with_number(&self, identity: IdentityId, number: u64) -> Option<SessionId> {
+        self.index.by_number.get(&(identity, number)).copied()
+    }
+
+    /// Returns the sessions after `after` in the order of identity and number, each with the number
+    /// of its claims.
+    pub(crate) fn after(
+        &self,
+        after: Option<(IdentityId, u64)>,
+    ) -> impl Iterator<Item = (&Session, usize)> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let ids = self.index.by_number.range((from, Bound::Unbounded));
+        ids.filter_map(|(_, id)| Some((self.records.get(id)?, self.claim_count(*id))))
+    }
+
     /// Returns the cluster time from which a session counts as expired or closed, in ms.
     pub(crate) fn over_ms(&self, id: SessionId) -> u64 {
         over_ms(&self.records, id)
@@ -112,112 +162,107 @@ impl Sessions {
         }
     }
 
-    /// Returns the limit that one more session of this identity would exceed, if any.
-    pub(crate) fn limit(&self, identity: &IdentityId) -> Option<Limit> {
-        let is_full = self.shares.own(identity) >= SESSIONS_PER_IDENTITY_MAX
-            || self.shares.is_used_up(identity, SESSIONS_MAX)
-            || self.text_bytes >= SESSION_TEXT_BYTES_MAX;
-        is_full.then_some(Limit::Sessions)
+    /// Returns the limit that a new session would exceed, if any. An API key with a prefix cannot
+    /// use up its identity's sessions, which the other API keys need too.
+    pub(crate) fn limit(&self, new: &Session, has_prefix: bool) -> Option<Limit> {
+        let (index, identity) = (&self.index, &new.identity);
+        let left = SESSIONS_PER_IDENTITY_MAX.saturating_sub(index.of_identity.own(identity));
+        let bytes = new.description.text_bytes();
+        if left == 0
+            || !index.of_identity.has_room(identity, 1, SESSIONS_MAX)
+            || bytes > 0 && !(index.text_bytes).has_room(identity, bytes, SESSION_TEXT_BYTES_MAX)
+        {
+            Some(Limit::Sessions)
+        } else if has_prefix && index.of_api_key.own(&new.api_key) >= left {
+            Some(Limit::SessionsPerApiKey)
+        } else {
+            None
+        }
     }
 
-    pub(crate) fn put(&mut self, id: SessionId, session: Session) {
-        let over_ms = session.over_ms();
-        let (identity, text_bytes) = (session.identity.clone(), session.description.text_bytes());
-        if let Some(before) = self.records.insert(id, session) {
-            self.ends.remove(&(before.over_ms(), id));
-        } else {
-            self.shares.change(&identity, 0, 1);
-            self.text_bytes += text_bytes;
-        }
-        self.ends.insert((over_ms, id));
+    pub(crate) fn insert(&mut self, id: SessionId, session: Session) {
+        self.index.add(id, &session);
+        self.records.insert(id, session);
         self.changed.insert(id);
+    }
+
+    /// Modifies a session. `change` must not alter its identity, number, API key or description.
+    pub(crate) fn change(&mut self, id: SessionId, change: impl FnOnce(&mut Session)) {
+        if let Some(session) = self.records.get_mut(&id) {
+            self.index.unschedule(id, session);
+            change(session);
+            self.index.schedule(id, session);
+            self.changed.insert(id);
+        }
     }
 
     pub(super) fn remove(&mut self, id: SessionId) -> Option<Session> {
         let session = self.records.remove(&id)?;
-        self.ends.remove(&(session.over_ms(), id));
-        self.shares.change(&session.identity, 1, 0);
-        self.text_bytes -= session.description.text_bytes();
+        self.index.unschedule(id, &session);
+        self.index.count(&session, 1, 0);
+        (self.index.by_number).remove(&(session.identity.clone(), session.number));
         self.changed.insert(id);
         Some(session)
     }
 
-    /// Returns the earliest cluster time at which any session expires or was closed, in ms.
-    pub(crate) fn first_over_ms(&self) -> Option<u64> {
-        Some(self.ends.first()?.0)
+    /// Returns the next claim to remove from an expired or closed session; `None` if none is left.
+    pub(crate) fn next_claim(&self, id: SessionId) -> Option<Due> {
+        self.index.claims.get(&id)?.next()
     }
 
-    /// Returns the earliest session that has expired or was closed.
-    pub(crate) fn first_over(&self, now_ms: u64) -> Option<SessionId> {
-        let (over_ms, id) = *self.ends.first()?;
-        (over_ms <= now_ms).then_some(id)
-    }
-
-    fn over(&self, now_ms: u64) -> impl Iterator<Item = SessionId> + Clone {
-        let over = self.ends.iter().take_while(move |(ms, _)| *ms <= now_ms);
-        over.map(|(_, id)| *id)
-    }
-
-    /// Returns the fencing token of a grant of this lock whose session has expired or was closed.
-    pub(crate) fn over_grant(
-        &self,
-        resource: &Resource,
-        grants: &Grants,
-        now_ms: u64,
-    ) -> Option<u64> {
-        // A lock can have many holders while few sessions have ended, and the other way round.
-        if grants.count() == 1 || self.over(now_ms).nth(grants.count()).is_some() {
-            let mut grants_over = grants
-                .iter()
-                .filter(|grant| self.end_ms(grants, grant) < now_ms);
-            return Some(grants_over.next()?.fencing_token);
-        }
-        let from = SessionClaim::Grant(resource.clone(), 0);
-        self.over(now_ms)
-            .find_map(|id| match self.claims.get(&id)?.range(&from..).next()? {
-                SessionClaim::Grant(found, token) if found == resource => Some(*token),
-                _ => None,
-            })
-    }
-
-    /// Returns the first expired or closed session, and one of its remaining grants or waits.
-    pub(crate) fn next_over(&self, now_ms: u64) -> Option<(SessionId, Option<SessionClaim>)> {
-        let id = self.first_over(now_ms)?;
-        Some((id, self.claims.get(&id).and_then(BTreeSet::first).cloned()))
-    }
-
-    /// Returns `true` if a session may hold or wait for one more lock.
-    pub(crate) fn has_room(&self, id: SessionId) -> bool {
-        let claims = self.claims.get(&id);
-        claims.is_none_or(|claims| claims.len() < CLAIMS_PER_SESSION_MAX)
+    /// Returns the number of a session's grants and waits.
+    pub(crate) fn claim_count(&self, id: SessionId) -> usize {
+        let claims = self.index.claims.get(&id);
+        claims.map_or(0, |claims| claims.all.len())
     }
 
     pub(crate) fn add(&mut self, id: SessionId, claim: SessionClaim) {
-        self.claims.entry(id).or_default().insert(claim);
+        self.change_claims(id, |claims| claims.all.insert(claim));
     }
 
     pub(crate) fn end(&mut self, id: SessionId, claim: &SessionClaim) {
-        if let Some(claims) = self.claims.get_mut(&id) {
-            claims.remove(claim);
-            if claims.is_empty() {
-                self.claims.remove(&id);
+        self.change_claims(id, |claims| claims.all.remove(claim));
+    }
+
+    pub(super) fn note_contention(&mut self, change: Contention) {
+        self.change_claims(change.session, |claims| {
+            if change.is_contended {
+                claims.contended.insert(change.grant)
+            } else {
+                claims.contended.remove(&change.grant)
             }
+        });
+    }
+
+    fn change_claims(&mut self, id: SessionId, change: impl FnOnce(&mut Claims) -> bool) {
+        let claims = self.index.claims.entry(id).or_default();
+        let was_urgent = claims.are_urgent();
+        change(claims);
+        let is_urgent = claims.are_urgent();
+        if claims.is_empty() {
+            self.index.claims.remove(&id);
+        }
+        if was_urgent != is_urgent
+            && let Some(session) = self.records.get(&id)
+        {
+            self.index.unschedule(id, session);
+            self.index.schedule(id, session);
         }
     }
 
-    pub(crate) fn is_index_true(&self, locks: &CowMap<Resource, Arc<Lock>>) -> bool {
-        let restored = Self::restore(self.records.clone(), locks);
-        restored.ends == self.ends
-            && restored.shares == self.shares
-            && restored.text_bytes == self.text_bytes
-            && restored.claims == self.claims
+    pub(crate) fn is_index_true(&self, locks: &CowMap<Resource, SharedLock>) -> bool {
+        Self::restore(self.records.clone(), locks).index == self.index
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {
-        ensure!(self.ends.len() <= SESSIONS_MAX, "too many sessions");
+        ensure!(self.records.len() <= SESSIONS_MAX, "too many sessions");
         ensure!(
-            (self.claims.iter()).all(|(id, claims)| {
-                claims.len() <= CLAIMS_PER_SESSION_MAX && self.records.get(id).is_some()
+            self.index.by_number.len() == self.records.len(),
+            "two sessions have the same number"
+        );
+        ensure!(
+            (self.index.claims.iter()).all(|(id, claims)| {
+                claims.all.len() <= CLAIMS_PER_SESSION_MAX && self.records.get(id).is_some()
             }),
             "a session has too many locks, or a lock refers to a deleted session"
         );
@@ -234,29 +279,7 @@ pub(crate) fn end_ms(sessions: &CowMap<SessionId, Session>, grants: &Grants, gra
     let Some(session) = grants.options_of(grant.fencing_token).session else {
         return grant.expires_at_ms;
     };
-    // A session that was closed in the first ms of all leaves no ms before it.
+    // Saturates, because a missing session counts as ended at cluster time 0.
     let session_ms = over_ms(sessions, session).saturating_sub(1);
     session_ms.min(grant.expires_at_ms)
-}
-
-fn claims(locks: &CowMap<Resource, Arc<Lock>>) -> BTreeMap<SessionId, BTreeSet<SessionClaim>> {
-    let mut claims: BTreeMap<SessionId, BTreeSet<SessionClaim>> = BTreeMap::new();
-    for (resource, lock) in locks.iter() {
-        let leads = (lock.grants.keys()).is_none_or(|keys| keys.is_led_by(resource));
-        let held = lock.grants.iter().filter(|_| leads);
-        let held = held.filter_map(|grant| {
-            let token = grant.fencing_token;
-            let session = lock.grants.options_of(token).session?;
-            Some((session, SessionClaim::Grant(resource.clone(), token)))
-        });
-        let waiting = lock.queue.iter().filter(|waiter| waiter.leads(resource));
-        let waiting = waiting.filter_map(|waiter| {
-            let session = waiter.session()?;
-            Some((session, SessionClaim::Wait(resource.clone(), waiter.ticket)))
-        });
-        for (session, claim) in held.chain(waiting) {
-            claims.entry(session).or_default().insert(claim);
-        }
-    }
-    claims
 }

@@ -1,28 +1,53 @@
-//! Per-tenant usage of a cluster-wide capacity limit.
+//! Fair shares of the pools that all tenants use.
 
 use std::collections::BTreeMap;
 
+use crate::level::{ClusterVersion, LEVEL_2};
+use crate::limits::{POOL_RESERVE_DIVISOR, SMALL_TENANT_DIVISOR};
 use crate::names::IdentityId;
 
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Shares {
-    all: usize,
-    of_identity: BTreeMap<IdentityId, usize>,
+/// Returns `true` if a tenant that uses `own` units of a pool may take `new` more. All tenants
+/// together use `total` of its `capacity`.
+///
+/// A tenant may use as much as is still free, and so at most half (Choudhury and Hahne 1998,
+/// "Dynamic queue length thresholds for shared-memory packet switches"). Twenty tenants could
+/// still fill the pool that way, so its last part is reserved for tenants with little usage.
+#[inline]
+pub(super) fn has_room(own: usize, total: usize, new: usize, capacity: usize) -> bool {
+    own + new + total <= capacity
+        && (total + new <= capacity - capacity / POOL_RESERVE_DIVISOR
+            || own + new <= capacity / SMALL_TENANT_DIVISOR)
 }
 
-impl Shares {
-    pub(super) fn change(&mut self, identity: &IdentityId, removed: usize, added: usize) {
+/// The usage of one pool, in total and for each user `K`.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Shares<K = IdentityId> {
+    all: usize,
+    of_user: BTreeMap<K, usize>,
+}
+
+impl<K> Default for Shares<K> {
+    fn default() -> Self {
+        Self {
+            all: 0,
+            of_user: BTreeMap::new(),
+        }
+    }
+}
+
+impl<K: Ord + Clone> Shares<K> {
+    pub(super) fn change(&mut self, user: &K, removed: usize, added: usize) {
         if removed == added {
             return;
         }
         self.all = self.all - removed + added;
-        if let Some(own) = self.of_identity.get_mut(identity) {
+        if let Some(own) = self.of_user.get_mut(user) {
             *own = *own - removed + added;
             if *own == 0 {
-                self.of_identity.remove(identity);
+                self.of_user.remove(user);
             }
         } else {
-            self.of_identity.insert(identity.clone(), added - removed);
+            self.of_user.insert(user.clone(), added - removed);
         }
     }
 
@@ -31,18 +56,24 @@ impl Shares {
     }
 
     pub(super) fn largest(&self) -> usize {
-        self.of_identity.values().copied().max().unwrap_or(0)
+        self.of_user.values().copied().max().unwrap_or(0)
     }
 
-    pub(super) fn own(&self, identity: &IdentityId) -> usize {
-        self.of_identity.get(identity).copied().unwrap_or(0)
+    pub(super) fn own(&self, user: &K) -> usize {
+        self.of_user.get(user).copied().unwrap_or(0)
     }
 
-    /// Returns `true` if a tenant's usage is at least the unused part of the total capacity `most`.
-    /// One tenant can thus take at most half, and none can starve the others (Choudhury and Hahne
-    /// 1998, "Dynamic queue length thresholds for shared-memory packet switches").
-    pub(super) fn is_used_up(&self, identity: &IdentityId, most: usize) -> bool {
-        self.all >= most / 2 && self.own(identity) >= most.saturating_sub(self.all)
+    /// Returns `true` if `user` may take `new` more units of a pool: see [`has_room`].
+    pub(super) fn has_room(&self, user: &K, new: usize, capacity: usize) -> bool {
+        // The first test saves the lookup while the pool is at most half full.
+        self.all + new <= capacity / 2 || has_room(self.own(user), self.all, new, capacity)
+    }
+
+    /// Returns `true` if `user` may not take one more unit of a pool that exists in cluster version
+    /// 1. That version has no reserve.
+    pub(super) fn is_used_up(&self, user: &K, capacity: usize, level: ClusterVersion) -> bool {
+        !self.has_room(user, 1, capacity)
+            && (level >= LEVEL_2 || self.own(user) + self.all >= capacity)
     }
 }
 
@@ -51,18 +82,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn greedy_identities_leave_room_for_others() {
-        let mut shares = Shares::default();
-        let identity =
-            |number: usize| IdentityId::new(&format!("id-{number}")).expect("an identity");
-        for greedy in 1..=4 {
-            while !shares.is_used_up(&identity(greedy), 1_000) {
-                shares.change(&identity(greedy), 0, 1);
+    fn a_hundred_greedy_tenants_leave_room_for_a_newcomer() {
+        let (mut shares, capacity) = (Shares::default(), 1 << 17);
+        for tenant in 0..100 {
+            while shares.has_room(&tenant, 1, capacity) {
+                shares.change(&tenant, 0, 1);
             }
         }
-        assert_eq!(shares.own(&identity(1)), 500);
-        assert!(!shares.is_used_up(&identity(5), 1_000));
-        shares.change(&identity(1), 500, 0);
-        assert!(!shares.of_identity.contains_key(&identity(1)));
+        assert_eq!(shares.own(&0), capacity / 2);
+        assert!(shares.has_room(&100, capacity / SMALL_TENANT_DIVISOR, capacity));
     }
 }

@@ -8,7 +8,7 @@ use super::Frozen;
 use crate::claim::LockMode;
 use crate::description::{ClaimId, Description};
 use crate::names::{Holder, IdentityId, Key, Resource};
-use crate::state::locks::grant::Grant;
+use crate::state::locks::grant::{Grant, Origin};
 use crate::state::locks::lock::Lock;
 use crate::state::sessions::end_ms;
 use crate::view::{GrantView, LockView, LocksPage, PageSize, shown_bytes};
@@ -29,9 +29,18 @@ pub(super) fn view(
         description: describe(&grant.holder).unwrap_or_default(),
         mode: lock.grants.options_of(grant.fencing_token).mode,
         keys: lock.grants.keys().cloned(),
+        held_ms: grant.origin.map(|origin| origin.held_ms(now_ms)),
+        api_key: grant.origin.map(Origin::api_key),
+        is_released: grant.holder.is_released(),
     };
-    let live = || lock.grants.iter().filter(|grant| end_ms(grant) >= now_ms);
-    let mut grants: Vec<_> = live().take(grants_max).map(show).collect();
+    let (mut grants, mut holders, mut permits) = (Vec::new(), 0, 0);
+    for grant in lock.grants.iter().filter(|grant| end_ms(grant) >= now_ms) {
+        holders += 1;
+        permits += u64::from(lock.grants.options_of(grant.fencing_token).mode.permits());
+        if grants.len() < grants_max {
+            grants.push(show(grant));
+        }
+    }
     if let Some((until_ms, fencing_token)) = lock.grants.delay()
         && let Some(expires_in_ms) = until_ms.checked_sub(now_ms)
     {
@@ -42,15 +51,16 @@ pub(super) fn view(
             description: Description::default(),
             mode: LockMode::Exclusive,
             keys: None,
+            held_ms: None,
+            api_key: None,
+            is_released: false,
         });
     }
     (!grants.is_empty()).then(|| LockView {
         key: key.clone(),
         grants,
-        holders: live().count() as u64,
-        permits: live()
-            .map(|grant| u64::from(lock.grants.options_of(grant.fencing_token).mode.permits()))
-            .sum(),
+        holders,
+        permits,
         fence_from: lock
             .grants
             .fence_from()
@@ -114,7 +124,8 @@ impl Frozen {
             && let Some((resource, lock)) = shards[at].next()
         {
             heads.extend(shards[at].peek().map(|(next, _)| Reverse((*next, at))));
-            let describe = |holder: &Holder| self.description(resource, holder);
+            let lead = resource.lead(lock.grants.keys());
+            let describe = |holder: &Holder| self.description(&lead, holder);
             let end_ms = |grant: &Grant| self.end_ms(lock, grant);
             let Some(view) = view(
                 &resource.key,

@@ -157,7 +157,8 @@ impl LockTable {
     /// Returns a held lock; `None` if the resource is free.
     pub fn lock(&self, resource: &Resource) -> Option<LockView> {
         let lock = self.state.locks.get(resource)?;
-        let describe = |holder: &Holder| self.state.descriptions.get(resource, holder).cloned();
+        let lead = resource.lead(lock.grants.keys());
+        let describe = |holder: &Holder| self.state.descriptions.get(&lead, holder).cloned();
         let end_ms = |grant: &Grant| self.state.end_ms(lock, grant);
         view(
             &resource.key,
@@ -175,13 +176,11 @@ impl LockTable {
         if descriptions.records().len() == 0 {
             return None;
         }
-        let grant = self
-            .state
-            .locks
-            .get(resource)?
-            .grants
-            .with_token(fencing_token)?;
-        descriptions.get(resource, &grant.holder).cloned()
+        let grants = &self.state.locks.get(resource)?.grants;
+        let holder = &grants.with_token(fencing_token)?.holder;
+        descriptions
+            .get(&resource.lead(grants.keys()), holder)
+            .cloned()
     }
 
     /// Returns the first fencing token issued since the lock was last free: a protected resource
@@ -230,17 +229,7 @@ impl LockTable {
                 .is_some_and(|id| sessions.over_ms(id) <= now_ms)
         };
         let mut waiting = queue.filter(|waiter| waiter.ends_ms() >= now_ms && !is_over(waiter));
-        let view = |waiter: &Waiter| WaiterView {
-            ticket: waiter.ticket,
-            description: (self.state.descriptions.get(resource, &waiter.holder))
-                .cloned()
-                .unwrap_or_default(),
-            waited_ms: now_ms.saturating_sub(waiter.joined_ms),
-            fifo: waiter.fifo,
-            mode: waiter.mode(),
-            keys: waiter.keys().cloned(),
-            connected: !waiter.attached.is_empty(),
-        };
+        let view = |waiter| self.waiter_view(resource, waiter);
         let (mut waiters, mut bytes) = (Vec::new(), 0);
         while waiters.len() < limit.max(1)
             && bytes < PAGE_BYTES
@@ -253,6 +242,34 @@ impl LockTable {
         WaitersPage {
             next_after: last.filter(|_| waiting.next().is_some()),
             waiters,
+        }
+    }
+
+    /// Returns the waiter with this queue ticket; `None` if it no longer waits for the lock.
+    pub fn waiter(&self, resource: &Resource, ticket: u64) -> Option<WaiterView> {
+        Some(self.waiter_view(resource, self.state.locks.waiter(resource, ticket)?))
+    }
+
+    /// Returns the multi-key waiter for which a lock is reserved: the waiter is first in the lock's
+    /// queue, and needs other locks too. `None` if the lock has no such waiter, or if it is held.
+    pub fn reservation(&self, resource: &Resource) -> Option<WaiterView> {
+        let lock = self.state.locks.get(resource)?;
+        let first = lock.queue.at(lock.queue.first_attached()?)?;
+        let is_reserved = first.keys().is_some() && self.state.shown(lock).is_none();
+        is_reserved.then(|| self.waiter_view(resource, first))
+    }
+
+    fn waiter_view(&self, resource: &Resource, waiter: &Waiter) -> WaiterView {
+        let lead = resource.lead(waiter.keys());
+        let description = self.state.descriptions.get(&lead, &waiter.holder);
+        WaiterView {
+            ticket: waiter.ticket,
+            description: description.cloned().unwrap_or_default(),
+            waited_ms: self.now_ms().saturating_sub(waiter.joined_ms),
+            fifo: waiter.fifo,
+            mode: waiter.mode(),
+            keys: waiter.keys().cloned(),
+            connected: !waiter.attached.is_empty(),
         }
     }
 
@@ -273,7 +290,7 @@ impl LockTable {
 
     /// Returns the cluster version: see [`crate::level`].
     pub fn level(&self) -> u8 {
-        self.state.cluster.settings().level
+        self.state.level()
     }
 
     /// Returns `true` if the node was removed from the cluster. Its id is never reused.
@@ -288,7 +305,7 @@ impl LockTable {
 
     /// Returns `true` if `node` has queued acquire requests that are connected or may reconnect.
     pub fn has_requests_of(&self, node: NodeId) -> bool {
-        self.state.attachments.has_requests_of(node)
+        self.state.has_requests_of(node)
     }
 
     /// Returns the number of nodes that have a deduplication record.

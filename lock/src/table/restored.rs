@@ -88,7 +88,9 @@ impl Frozen {
         let kept = self.into_records().filter_map(move |(key, record)| {
             let record = match record {
                 Record::Meta(mut meta) => {
-                    meta.next_token = meta.next_token.max(restoration.token_floor);
+                    let token_floor = restoration.token_floor;
+                    crate::mutant!(RestoreReusesTokens: let token_floor = 0);
+                    meta.next_token = meta.next_token.max(token_floor);
                     meta.hold_off = meta.hold_off.restored(now_ms, restoration.hold_off_ms);
                     meta.cluster.next_node = node.saturating_add(1);
                     meta.log_gap = LogGap::default();

@@ -7,7 +7,6 @@ use super::{ApplyBudget, LockTable};
 use crate::audit::AuditEvent;
 use crate::collections::{CowMap, HashKey};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
-use crate::key_set::KeySet;
 use crate::key_terms::KeyTerms;
 use crate::licence::{ApiKey, Licence};
 use crate::member::Member;
@@ -29,6 +28,8 @@ use crate::state::locks::Locks;
 use crate::state::locks::attachments::Attachments;
 use crate::state::locks::descriptions::Descriptions;
 use crate::state::locks::forced_releases::ForcedReleases;
+use crate::state::locks::lock::SharedLock;
+use crate::state::locks::multi_key::add_copies;
 use crate::state::locks::pinned_limits::PinnedLimits;
 use crate::state::sessions::Sessions;
 
@@ -55,7 +56,7 @@ pub enum RestoreError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frozen {
     pub(super) meta: Meta,
-    pub(super) locks: CowMap<Resource, Arc<Lock>>,
+    pub(super) locks: CowMap<Resource, SharedLock>,
     idempotency: CowMap<DedupId, IdempotencyRecord>,
     node_records: Arc<BTreeMap<NodeId, Arc<NodeRecord>>>,
     licences: CowMap<LicenceId, Licence>,
@@ -86,7 +87,10 @@ impl Frozen {
         let forced = Arc::unwrap_or_clone(self.forced_releases);
         let reserved = Arc::unwrap_or_clone(self.reserved_nodes);
         let node = |record| R::Node(Arc::unwrap_or_clone(record));
-        let lock = |lock| R::Lock(Arc::unwrap_or_clone(lock));
+        let locks = self.locks.into_entries().map(|(resource, lock)| {
+            let stored = SharedLock::unwrap_or_clone(lock).without_copies(&resource);
+            (K::Lock(resource), R::Lock(stored))
+        });
         let idempotency = self.idempotency.into_entries();
         let descriptions = self.descriptions.into_entries();
         let pinned = self.pinned_limits.into_entries();
@@ -95,7 +99,7 @@ impl Frozen {
             .chain(wrap(self.api_keys.into_entries(), K::ApiKey, R::ApiKey))
             .chain(wrap(members, K::Member, R::Member))
             .chain(wrap(nodes, K::Node, node))
-            .chain(wrap(self.locks.into_entries(), K::Lock, lock))
+            .chain(locks)
             .chain(wrap(idempotency, K::from, R::Idempotency))
             .chain(wrap(self.clients.into_entries(), K::Client, R::Client))
             .chain(wrap(
@@ -115,7 +119,10 @@ impl Frozen {
     pub fn record(&self, key: &RecordKey) -> Option<Record> {
         match key {
             RecordKey::Meta => Some(Record::Meta(self.meta.clone())),
-            RecordKey::Lock(resource) => Some(Record::Lock(Lock::clone(self.locks.get(resource)?))),
+            RecordKey::Lock(resource) => {
+                let lock = Lock::clone(self.locks.get(resource)?);
+                Some(Record::Lock(lock.without_copies(resource)))
+            }
             RecordKey::Node(node) => {
                 let record = self.node_records.get(node)?;
                 Some(Record::Node(record.as_ref().clone()))
@@ -241,11 +248,12 @@ impl LockTable {
     ) -> Result<LockTable, RestoreError> {
         let mut view = LockTable::with_hash_key(hash_key).freeze();
         let mut has_meta = false;
-        let mut identities = Shared::default();
-        let mut key_sets = Shared::default();
+        let mut identities = Identities::default();
+        let mut leads = Vec::new();
         for (key, record) in records {
-            view.add(key, record, &mut has_meta, &mut identities, &mut key_sets)?;
+            view.add(key, record, &mut has_meta, &mut identities, &mut leads)?;
         }
+        add_copies(&mut view.locks, leads).map_err(RestoreError::Contradiction)?;
         if !has_meta {
             return Err(RestoreError::NoMeta);
         }
@@ -267,20 +275,21 @@ impl Frozen {
         key: RecordKey,
         record: Record,
         has_meta: &mut bool,
-        identities: &mut Shared<IdentityId>,
-        key_sets: &mut Shared<KeySet>,
+        identities: &mut Identities,
+        leads: &mut Vec<(Resource, SharedLock)>,
     ) -> Result<(), RestoreError> {
         let is_duplicate = match (key.clone(), record) {
             (RecordKey::Meta, Record::Meta(meta)) => {
                 self.meta = meta;
                 std::mem::replace(has_meta, true)
             }
-            (RecordKey::Lock(mut resource), Record::Lock(mut lock)) => {
+            (RecordKey::Lock(mut resource), Record::Lock(lock)) => {
                 resource.identity = identities.shared(resource.identity);
-                for options in lock.options_mut() {
-                    options.keys = options.keys.take().map(|keys| key_sets.shared(keys));
+                let lock = SharedLock::new(lock);
+                if lock.may_have_multi_key() {
+                    leads.push((resource.clone(), lock.clone()));
                 }
-                self.locks.insert(resource, Arc::new(lock)).is_some()
+                self.locks.insert(resource, lock).is_some()
             }
             (RecordKey::Node(node), Record::Node(record)) => {
                 let node_records = Arc::make_mut(&mut self.node_records);
@@ -385,28 +394,23 @@ impl Frozen {
     }
 }
 
-/// An interner, which stores each identity or key set once.
-struct Shared<T>(BTreeSet<T>);
+/// An interner, so that the records of one identity share one allocation of its name.
+#[derive(Default)]
+struct Identities(BTreeSet<IdentityId>);
 
-impl<T> Default for Shared<T> {
-    fn default() -> Self {
-        Self(BTreeSet::new())
-    }
-}
-
-impl<T: Ord + Clone> Shared<T> {
-    fn shared(&mut self, value: T) -> T {
-        if let Some(known) = self.0.get(&value) {
+impl Identities {
+    fn shared(&mut self, identity: IdentityId) -> IdentityId {
+        if let Some(known) = self.0.get(&identity) {
             return known.clone();
         }
-        self.0.insert(value.clone());
-        value
+        self.0.insert(identity.clone());
+        identity
     }
 }
 
 /// Seeded bug: derives the next fencing token from the live leases only.
 #[cfg(evermind_mutants)]
-fn guessed_token(locks: &CowMap<Resource, Arc<Lock>>) -> u64 {
+fn guessed_token(locks: &CowMap<Resource, SharedLock>) -> u64 {
     let grants = locks.iter().flat_map(|(_, lock)| lock.grants.iter());
     1 + grants.map(|grant| grant.fencing_token).max().unwrap_or(0)
 }

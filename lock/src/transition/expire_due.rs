@@ -1,14 +1,13 @@
-//! Removes expired leases and waits: before a command depends on them, otherwise in batches.
+//! Removes the expired grants and waits that a command's outcome depends on.
 
 use super::Transition;
 use crate::ids::{KeyId, OpId};
-use crate::lock_event::LockChange;
+use crate::level::LEVEL_2;
+use crate::lock_event::{LockChange, SessionEnd};
 use crate::names::{Holder, Key, Resource};
-use crate::outcome::RevokeReason;
+use crate::outcome::{Limit, Refusal, RevokeReason};
 use crate::state::State;
 use crate::state::accounts::revocations::Revocation;
-use crate::state::locks::Due;
-use crate::state::sessions::SessionClaim;
 
 impl State {
     /// Resolves a lock key within the API key's identity; `None` if the API key is unknown.
@@ -21,8 +20,24 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Removes a lock's expired grants and the holder's expired queue entry, so that a command sees
-    /// current state. If the lock becomes free, grants it to the next waiter.
+    /// Deducts the removal of a claim on `key_count` keys from the command's cleanup budget. Returns
+    /// `false` if the budget is used up, and the claim must stay for a later entry.
+    pub(super) fn may_clean(&mut self, key_count: u32) -> bool {
+        self.is_cleanup_pending |= self.cleanup_budget == 0;
+        self.cleanup_budget = self.cleanup_budget.saturating_sub(key_count);
+        !self.is_cleanup_pending
+    }
+
+    /// Refuses the command if expired grants or waits that may affect its outcome remain.
+    pub(crate) fn check_cleanup(&self) -> Result<(), Refusal> {
+        if self.is_cleanup_pending {
+            return Err(Refusal::LimitReached(Limit::Cleanup));
+        }
+        Ok(())
+    }
+
+    /// Applies overdue expiries to a lock and the holder's wait before a command reads them, and
+    /// grants the lock if it becomes free.
     pub(crate) fn expire_due(&mut self, caller: KeyId, key: &Key, holder: &Holder) {
         if !self.state.is_behind() {
             return;
@@ -33,147 +48,125 @@ impl Transition<'_> {
     }
 
     pub(crate) fn expire_due_holder(&mut self, resource: &Resource, holder: &Holder) {
-        let lock = self.state.locks.get(resource);
-        let ticket = lock.and_then(|lock| Some(lock.queue.of(holder)?.ticket));
-        if let Some(ticket) = ticket {
-            self.expire_due_wait(resource, ticket);
-        }
-        // Its own lease first: a shared lock may have more expired ones than this entry can remove.
-        let now_ms = self.now_ms();
+        // The holder's own grant first: a shared lock may have more expired grants than the cleanup
+        // budget allows.
         let lock = self.state.locks.get(resource);
         if let Some(lock) = lock
             && let Some(own) = lock.grants.of(holder)
-            && self.state.end_ms(lock, own) < now_ms
+            && self.state.end_ms(lock, own) < self.now_ms()
         {
-            let token = own.fencing_token;
-            self.end_over(resource, token);
+            self.clean_grant(resource, own.fencing_token);
         }
-        self.expire_due_grants(resource);
+        self.expire_due_lock(resource, |t| t.expire_due_wait_of(resource, holder));
     }
 
-    /// Removes a request's queue entry if it has expired, and the expired grants of its lock.
+    /// Applies overdue expiries to the queue entry of one request, and to the grants of its lock.
     pub(crate) fn expire_due_request(&mut self, resource: &Resource, operation: OpId) {
         if !self.state.is_behind() {
             return;
         }
-        let attachments = &self.state.attachments;
-        let wait = attachments.get(operation);
-        let wait = wait.or_else(|| attachments.detached(operation));
-        if let Some((resource, ticket)) = wait.cloned() {
-            self.expire_due_wait(&resource, ticket);
+        self.expire_due_lock(resource, |t| {
+            let attachments = &t.state.attachments;
+            let wait = attachments.get(operation);
+            let wait = wait.or_else(|| attachments.detached(operation));
+            if let Some((resource, ticket)) = wait.cloned() {
+                t.expire_due_wait(&resource, ticket);
+            }
+        });
+    }
+
+    /// Applies overdue expiries to a lock's grants and, with `expire_wait`, to one of its waits.
+    fn expire_due_lock(&mut self, resource: &Resource, expire_wait: impl FnOnce(&mut Self)) {
+        // From cluster version 2 the grants come first, so that a wait is not refused a free lock.
+        if self.state.level() >= LEVEL_2 {
+            self.expire_due_grants(resource);
         }
+        expire_wait(self);
         self.expire_due_grants(resource);
     }
 
-    /// Removes a lock's expired grants, and passes a free lock to the next waiter. The removal
-    /// ignores the log entry's work budget, so that an expired grant never causes a refusal.
-    pub(crate) fn expire_due_grants(&mut self, resource: &Resource) {
-        while let Some(token) = self.first_over(resource) {
-            self.end_over(resource, token);
+    /// Applies overdue expiries to a holder's queue entry, if it has one.
+    pub(crate) fn expire_due_wait_of(&mut self, resource: &Resource, holder: &Holder) {
+        let lock = self.state.locks.get(resource);
+        let Some(waiter) = lock.and_then(|lock| lock.queue.of(holder)) else {
+            return;
+        };
+        let (ticket, key_count) = (waiter.ticket, waiter.key_count());
+        // A multi-key request can meet another multi-key wait of its uuid on each of its keys.
+        if key_count == 1 || self.is_overdue(resource, ticket) && self.may_clean(key_count) {
+            self.expire_due_wait(resource, ticket);
         }
+    }
+
+    /// Removes a lock's expired leases, and its oldest grants as long as their sessions have ended.
+    /// Then grants the lock if it is free.
+    pub(crate) fn expire_due_grants(&mut self, resource: &Resource) {
+        while let Some(token) = self.first_over(resource)
+            && self.clean_grant(resource, token)
+        {}
         self.grant_next(resource, None);
     }
 
-    /// Returns the fencing token of a grant whose lease or session has expired.
-    fn first_over(&self, resource: &Resource) -> Option<u64> {
-        let grants = &self.state.locks.get(resource)?.grants;
-        let now_ms = self.now_ms();
-        match grants.first_end() {
-            Some((ends_ms, token)) if ends_ms < now_ms => Some(token),
-            _ if self.state.has_over_session() => {
-                let sessions = &self.state.sessions;
-                sessions.over_grant(resource, grants, now_ms)
+    /// Removes all grants of a lock whose sessions have ended. Reads every holder, so only commands
+    /// on one shared lock or semaphore may call this.
+    pub(crate) fn expire_due_sharers(&mut self, resource: &Resource) {
+        let state = &*self.state;
+        let lock = state.locks.get(resource);
+        let Some(lock) = lock.filter(|_| state.has_over_session(Some(&resource.identity))) else {
+            return;
+        };
+        let over = (lock.grants.iter()).filter(|grant| state.end_ms(lock, grant) < state.now_ms);
+        let tokens: Vec<_> = over.map(|grant| grant.fencing_token).collect();
+        for token in tokens {
+            if !self.clean_grant(resource, token) {
+                break;
             }
-            _ => None,
         }
     }
 
-    /// Removes a grant whose lease or session has ended. A closed session counts as a release.
-    fn end_over(&mut self, resource: &Resource, fencing_token: u64) {
-        // The common case: no sessions.
-        if self.state.sessions.is_empty() {
-            return self.end_grant(resource, fencing_token, LockChange::Expired);
+    /// Returns the fencing token of an expired lease, or of the oldest grant if its session ended.
+    fn first_over(&self, resource: &Resource) -> Option<u64> {
+        let (lock, now_ms) = (self.state.locks.get(resource)?, self.now_ms());
+        match lock.grants.first_end() {
+            Some((ends_ms, token)) if ends_ms < now_ms => Some(token),
+            _ => {
+                let oldest = lock.grants.iter().next()?;
+                (self.state.end_ms(lock, oldest) < now_ms).then_some(oldest.fencing_token)
+            }
         }
+    }
+
+    /// Removes an expired grant if the cleanup budget allows it. Returns `true` if it did.
+    fn clean_grant(&mut self, resource: &Resource, fencing_token: u64) -> bool {
+        let keys = self.state.locks.keys_of_grant(resource, fencing_token);
+        let may_clean = self.may_clean(keys.map_or(1, |keys| keys.count()));
+        if may_clean {
+            self.end_over(resource, fencing_token);
+        }
+        may_clean
+    }
+
+    /// Removes a grant whose lease or session has ended, reporting whichever happened first.
+    pub(super) fn end_over(&mut self, resource: &Resource, fencing_token: u64) {
         let lock = self.state.locks.get(resource);
-        let session = lock.and_then(|lock| {
-            let grant = lock.grants.with_token(fencing_token)?;
+        let grant = lock.and_then(|lock| lock.grants.with_token(fencing_token));
+        let session = lock.zip(grant).and_then(|(lock, grant)| {
             let id = lock.grants.options_of(fencing_token).session?;
             let session = self.state.sessions.records().get(&id)?;
-            (session.over_ms() <= grant.expires_at_ms).then_some(session)
+            (session.over_ms() <= grant.expires_at_ms).then(|| (session.end(), session.ends_ms))
         });
         let ended = match session {
-            Some(session) if session.closed_ms.is_some() => LockChange::Released,
-            Some(session) => {
-                // Any lock delay starts at the session's expiry.
-                let end_ms = session.ends_ms;
-                let locks = &mut self.state.locks;
-                locks.end_by(resource, fencing_token, end_ms);
+            _ if grant.is_some_and(|grant| grant.holder.is_released()) => LockChange::Released,
+            Some((SessionEnd::Closed, _)) => LockChange::Released,
+            Some((SessionEnd::ForceClosed, _)) => LockChange::ForceReleased,
+            Some((SessionEnd::Expired, end_ms)) => {
+                // A lock delay counts from the end of the session.
+                self.state.locks.end_by(resource, fencing_token, end_ms);
                 LockChange::Expired
             }
             None => LockChange::Expired,
         };
         self.end_grant(resource, fencing_token, ended);
-    }
-
-    /// Removes expired leases, waiters and records until the log entry's work budget is used up.
-    pub(crate) fn expire_all_due(&mut self) {
-        // Otherwise each command of a batch would grant that many from the backlog.
-        self.free_readers = 0;
-        while self.budget > 0 {
-            let now_ms = self.now_ms();
-            let state = &*self.state;
-            // Waiting clients first: the first five grant the lock to one, or end its wait. The
-            // others change no outcome, and can be removed later.
-            if let Some(resource) = state.locks.first_grantable() {
-                let resource = resource.clone();
-                self.grant_next(&resource, None);
-            } else if let Some((resource, token)) = state.contended_of_session() {
-                let resource = resource.clone();
-                self.end_over(&resource, token);
-            } else if let Some(due) = state.locks.due_contended(now_ms) {
-                self.end(due);
-            } else if let Some((resource, ticket)) = state.attachments.first_stale().cloned() {
-                self.expire_due_wait(&resource, ticket);
-            } else if let Some(key) = state.revocations.first() {
-                self.end_wait_of_key(key);
-            } else if state.has_over_session() {
-                self.end_one_of_session();
-            } else if let Some(due) = state.locks.due_uncontended(now_ms) {
-                self.end(due);
-            } else if let Some(work) = self.state.requests.remove_expired(now_ms) {
-                let work = u32::try_from(work).unwrap_or(u32::MAX);
-                self.budget = self.budget.saturating_sub(work);
-            } else if self.state.forced_releases.remove_expired(now_ms) || self.end_pinned_limit() {
-                self.spend();
-            } else {
-                return;
-            }
-        }
-    }
-
-    /// Removes one grant or wait of an expired or closed session.
-    fn end_one_of_session(&mut self) {
-        let now_ms = self.now_ms();
-        let (id, claim) = self
-            .state
-            .sessions
-            .next_over(now_ms)
-            .expect("the caller found an expired or closed session");
-        match claim {
-            Some(SessionClaim::Grant(resource, token)) => self.end_over(&resource, token),
-            Some(SessionClaim::Wait(resource, ticket)) => self.expire_due_wait(&resource, ticket),
-            None => {
-                self.state.remove_session(id);
-                self.spend();
-            }
-        }
-    }
-
-    fn end(&mut self, due: Due) {
-        match due {
-            Due::Lease(resource, token) => self.end_over(&resource, token),
-            Due::Wait(resource, ticket) => self.expire_due_wait(&resource, ticket),
-        }
     }
 
     /// Cancels the waiting requests of expired API keys, and of all API keys of expired licences.
@@ -198,15 +191,21 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes all waiting requests of an invalidated API key, ignoring the entry's work budget.
-    pub(crate) fn end_all_waits_of_key(&mut self, key: KeyId) {
+    /// Removes the waits of an invalidated API key, as far as the cleanup budget allows.
+    pub(crate) fn clean_waits_of_key(&mut self, key: KeyId) {
         while self.state.revocations.get(key).is_some() {
+            let wait = self.state.attachments.first_of_key(key);
+            let locks = &self.state.locks;
+            let key_count = wait.map_or(0, |(lock, ticket)| locks.key_count_of_wait(lock, *ticket));
+            if !self.may_clean(key_count) {
+                return;
+            }
             self.end_wait_of_key(key);
         }
     }
 
-    /// Removes one waiting request of an invalidated API key, or forgets the key if it has none.
-    fn end_wait_of_key(&mut self, key: KeyId) {
+    /// Removes one wait of an invalidated API key. Drops the revocation after the last wait.
+    pub(super) fn end_wait_of_key(&mut self, key: KeyId) {
         let wait = self.state.attachments.first_of_key(key).cloned();
         if let Some((resource, ticket)) = wait {
             self.expire_due_wait(&resource, ticket);

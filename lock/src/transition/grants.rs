@@ -6,11 +6,13 @@ use super::Transition;
 use crate::claim::LockMode;
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
-use crate::lock_event::LockChange;
+use crate::level::LEVEL_2;
+use crate::lock_event::{AcquireParams, LockChange};
 use crate::names::Resource;
 use crate::outcome::{Granted, HeldReason, Outcome};
+use crate::state::Subject;
 use crate::state::dedup::record::Answer;
-use crate::state::locks::grant::{Grant, SoleRequest};
+use crate::state::locks::grant::{Grant, Origin, SoleRequest};
 use crate::state::locks::length;
 use crate::state::locks::lock::Lock;
 use crate::state::locks::waiter::{Waiter, WaitingRequest};
@@ -33,34 +35,39 @@ impl Transition<'_> {
     ) {
         let keys = self.state.locks.keys_of_grant(resource, fencing_token);
         let keys = keys.as_ref();
-        let lead = keys.map(|keys| resource.with_key(keys.first()));
-        let resource = lead.as_ref().unwrap_or(resource);
+        let resource = &*resource.lead(keys);
         self.spend_keys(keys.map_or(1, KeySet::count));
         let change = ended(fencing_token);
         let is_expired = matches!(change, LockChange::Expired(_));
         let expired_ms = is_expired.then_some(self.state.now_ms);
         let session = self.session_of(resource, fencing_token);
         let locks = &mut self.state.locks;
-        if let Some((holder, mode)) = locks.end_grant(resource, keys, fencing_token, expired_ms) {
+        let removed = locks.end_grant(resource, keys, fencing_token, expired_ms);
+        if let Some((holder, mode, origin)) = removed {
             if let Some(session) = session {
-                let claim = SessionClaim::Grant(resource.clone(), fencing_token);
+                let claim = SessionClaim::grant(resource, fencing_token, mode);
                 self.state.sessions.end(session, &claim);
             }
-            for resource in resource.each(keys) {
-                self.state.note(&resource, &holder, mode, None, change);
-                self.state.descriptions.remove(&resource, &holder);
-            }
+            let subject = Subject {
+                held_ms: origin.map(|origin| origin.held_ms(self.now_ms())),
+                ..Subject::holder(&holder, mode, keys)
+            };
+            self.state.note(resource, subject, change);
+            self.state.descriptions.remove(resource, &holder);
             match keys {
                 None => drop(self.grant_next(resource, None)),
                 Some(keys) => self.grant_each(resource, keys),
             }
         } else if self.state.locks.end_delay(resource, fencing_token) {
+            let change = LockChange::DelayEnded(fencing_token);
+            self.state
+                .note_lock(resource, change, AcquireParams::default());
             self.grant_next(resource, None);
         }
     }
 
-    /// Passes each key of a removed multi-key grant to its next waiter, ignoring the work budget.
-    /// Otherwise a request that times out before the next log entry would be refused a free lock.
+    /// Grants each key to its next waiter, oldest first, as long as the budget lasts. The oldest is
+    /// served even if removing the multi-key grant has used up the budget.
     fn grant_each(&mut self, lead: &Resource, keys: &KeySet) {
         let locks = &self.state.locks;
         let next = lead.each(Some(keys)).filter_map(|resource| {
@@ -68,11 +75,11 @@ impl Transition<'_> {
             Some((ticket, resource))
         });
         let next: BTreeSet<_> = next.collect();
+        if !next.is_empty() {
+            self.budget = self.budget.max(1);
+        }
         for (_, resource) in &next {
-            let left = self.budget;
-            self.budget = left.max(1);
             self.grant_next(resource, None);
-            self.budget = self.budget.min(left);
         }
     }
 
@@ -91,6 +98,7 @@ impl Transition<'_> {
             return (now_ms.saturating_add(waiter.lease_ms), waiter.lease_ms);
         };
         let max_hold_ms = waiter.options().max_hold_ms;
+        crate::mutant!(SessionIgnoresMaxHold: let max_hold_ms = None::<u64>);
         let expires_at_ms = max_hold_ms.map_or(u64::MAX, |ms| now_ms.saturating_add(ms));
         let session_ms = self.state.sessions.over_ms(session).saturating_sub(1);
         let left_ms = session_ms.min(expires_at_ms).saturating_sub(now_ms);
@@ -116,7 +124,7 @@ impl Transition<'_> {
                 continue;
             }
             // 2. Grant it, unless it waits for other keys too.
-            if !self.state.locks.is_ready(ticket) {
+            if !self.state.locks.is_ready(resource, ticket) {
                 break;
             }
             crate::mutant!(GrantToDeadWaiter: let ticket = self.first_ticket(resource, ticket));
@@ -168,6 +176,9 @@ impl Transition<'_> {
             _ => None,
         };
         let (expires_at_ms, left_ms) = self.lease_of(waiter);
+        // A grant without options keeps the layout of cluster version 1 until the upgrade.
+        let has_origin = self.state.level() >= LEVEL_2 || waiter.options.is_some();
+        let newest = waiter.attached.last().filter(|_| has_origin);
         let grant = Grant {
             holder: waiter.holder.clone(),
             fencing_token,
@@ -176,15 +187,16 @@ impl Transition<'_> {
             fifo: waiter.fifo,
             attempts: u16::try_from(attempts).expect("the attempt count fits u16"),
             length_ms: length(waiter.lease_ms),
+            origin: newest.and_then(|request| Origin::new(request.caller, now_ms)),
         };
         crate::mutant!(EarlyExpiry: let grant = super::mutated::shortened(grant, waiter.lease_ms));
         if let Some(session) = waiter.session() {
-            let claim = SessionClaim::Grant(resource.clone(), fencing_token);
+            let claim = SessionClaim::grant(resource, fencing_token, waiter.mode());
             self.state.sessions.add(session, claim);
         }
-        let admits_next = self.state.locks.grant(resource, grant, waiter, now_ms);
+        let admits_next = self.state.locks.grant(resource, grant, waiter);
         let change = LockChange::Granted(fencing_token, ticket);
-        self.state.note_waiter(resource, waiter, change);
+        self.state.note(resource, Subject::waiter(waiter), change);
         let delay_ms = waiter.options().lock_delay_ms;
         (self.state.hold_off).note_lease(now_ms, left_ms.saturating_add(delay_ms));
         self.charge(waiter.bill(), attempts);

@@ -5,6 +5,7 @@
 
 use super::Transition;
 use crate::ids::{KeyId, OpId};
+use crate::level::LEVEL_2;
 use crate::limits::DETACHED_MS;
 use crate::lock_event::WaitEnd;
 use crate::names::Resource;
@@ -24,20 +25,35 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Returns `true` if a waiter has no pending timeout, session expiry, disconnect or revocation.
+    /// Returns `true` if a wait can be granted as it is: its session and its requests are valid.
+    ///
+    /// From cluster version 2 its timeout does not matter. Timeouts are processed in the order of
+    /// time, so a waiter that is still queued is granted rather than refused a free lock.
     pub(super) fn is_current(&self, resource: &Resource, ticket: u64) -> bool {
         let state = &*self.state;
         let Some(waiter) = state.locks.waiter(resource, ticket) else {
             return false;
         };
         let is_revoked = |request: &WaitingRequest| state.revocations.get(request.caller).is_some();
-        waiter.ends_ms() >= state.now_ms
+        let is_settled = |name| state.requests.is_settled(resource, name);
+        (waiter.ends_ms() >= state.now_ms
+            || state.level() >= LEVEL_2 && !waiter.mode().is_above_limit())
             && waiter
                 .session()
                 .is_none_or(|id| state.sessions.over_ms(id) > state.now_ms)
             && !(state.attachments.has_stale()
                 && waiter.attached.iter().any(|a| !state.is_connected(a)))
             && (state.revocations.is_empty() || !waiter.requests().any(is_revoked))
+            && !(state.has_settled_waits() && waiter.names.iter().any(is_settled))
+    }
+
+    /// Returns `true` if [`Self::expire_due_wait`] would change or remove a wait.
+    pub(super) fn is_overdue(&self, resource: &Resource, ticket: u64) -> bool {
+        let waiter = self.state.locks.waiter(resource, ticket);
+        waiter.is_some_and(|waiter| {
+            let ticket_ms = waiter.ticket_expires_ms.unwrap_or(u64::MAX);
+            waiter.ends_ms().min(ticket_ms) < self.now_ms() || !self.is_current(resource, ticket)
+        })
     }
 
     /// Processes a waiter's pending timeouts, disconnects and revocations, which may remove it.
@@ -57,6 +73,47 @@ impl Transition<'_> {
         if !self.state.revocations.is_empty() {
             self.revoke_requests(resource, ticket);
             self.end_if_due(resource, ticket);
+        }
+        // 4. End the requests that their clients have abandoned.
+        if self.state.has_settled_waits() {
+            self.end_settled_requests(resource, ticket);
+        }
+    }
+
+    /// Refuses the numbered requests of a wait that their clients have abandoned. As after a
+    /// disconnect, the queue position is kept for a new request with the same uuid.
+    fn end_settled_requests(&mut self, resource: &Resource, ticket: u64) {
+        let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
+            return;
+        };
+        let names = waiter.names.iter();
+        let names = names.filter(|name| self.state.requests.is_settled(resource, name));
+        let names: Vec<_> = names.cloned().collect();
+        if names.is_empty() {
+            return;
+        }
+        let is_settled = |r: &WaitingRequest| r.name.as_ref().is_some_and(|n| names.contains(n));
+        let ended = waiter.requests().filter(|request| is_settled(request));
+        let ended: Vec<_> = ended.map(|r| (r.caller, r.operation)).collect();
+        let now_ms = self.now_ms();
+        self.state.locks.change_waiter(resource, ticket, |waiter| {
+            waiter.attached.retain(|request| !is_settled(request));
+            waiter.detached.retain(|request| !is_settled(request));
+            waiter.names.retain(|name| !names.contains(name));
+            if waiter.attached.is_empty() && waiter.ticket_expires_ms.is_none() {
+                waiter.ticket_expires_ms = Some(now_ms.saturating_add(DETACHED_MS));
+            }
+        });
+        for name in &names {
+            self.state.requests.remove(resource, name, now_ms);
+        }
+        for (caller, operation) in ended {
+            self.state.attachments.remove(caller, operation);
+            self.end_wait(
+                resource,
+                operation,
+                Outcome::Refused(Refusal::OperationStale),
+            );
         }
     }
 

@@ -43,15 +43,18 @@ impl Transition<'_> {
         true
     }
 
-    /// Removes the expired waiters that need more than `limit` permits, ignoring the work budget.
-    /// Called before a limit change, so that the change cannot alter their outcome.
-    pub(crate) fn end_over_waits_above(&mut self, resource: &Resource, limit: u32) {
+    /// Applies overdue expiries to waits for more than `limit` permits, as far as the cleanup budget
+    /// allows, so that a later limit change cannot alter their outcome.
+    pub(crate) fn clean_waits_above(&mut self, resource: &Resource, limit: u32) {
         let lock = self.state.locks.get(resource);
         let waiters = lock.into_iter().flat_map(|lock| lock.queue.iter());
         let above = waiters.filter(|waiter| waiter.mode().permits() > limit);
         let tickets: Vec<_> = above.map(|waiter| waiter.ticket).collect();
         for ticket in tickets {
-            if !self.is_current(resource, ticket) {
+            if self.is_overdue(resource, ticket) {
+                if !self.may_clean(1) {
+                    return;
+                }
                 self.expire_due_wait(resource, ticket);
             }
         }

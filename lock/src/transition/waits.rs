@@ -1,5 +1,7 @@
 //! Queueing of waiters, and their removal without a grant.
 
+use std::sync::Arc;
+
 use super::Transition;
 use crate::ids::OpId;
 use crate::key_set::KeySet;
@@ -7,6 +9,7 @@ use crate::limits::ATTACHMENTS_PER_WAITER_MAX;
 use crate::lock_event::{LockChange, WaitEnd};
 use crate::names::Resource;
 use crate::outcome::{CurrentGrant, HeldReason, Outcome, Refusal};
+use crate::state::Subject;
 use crate::state::dedup::record::Answer;
 use crate::state::locks::lock::Lock;
 use crate::state::locks::waiter::{Waiter, WaitingRequest};
@@ -33,13 +36,13 @@ impl Transition<'_> {
             self.state.sessions.add(session, wait);
         }
         self.forget_forced_releases(resource, &waiter);
-        self.state
-            .note_waiter(resource, &waiter, LockChange::Queued(ticket));
+        let change = LockChange::Queued(ticket);
+        self.state.note(resource, Subject::waiter(&waiter), change);
         self.state.locks.join(resource, waiter);
     }
 
     /// Removes a waiter from the queue. The caller must update the waiter's deduplication records.
-    pub(super) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<Waiter> {
+    pub(super) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<Arc<Waiter>> {
         let waiter = self.state.locks.leave(resource, ticket)?;
         if let Some(session) = waiter.session() {
             let wait = SessionClaim::Wait(resource.clone(), ticket);
@@ -57,13 +60,11 @@ impl Transition<'_> {
         resource: &Resource,
         ticket: u64,
         why: WaitEnd,
-    ) -> Option<Waiter> {
+    ) -> Option<Arc<Waiter>> {
         let waiter = self.leave(resource, ticket)?;
         let change = LockChange::WaitEnded(ticket, why);
-        self.state.note_waiter(resource, &waiter, change);
-        for resource in resource.each(waiter.keys()) {
-            self.state.descriptions.remove(&resource, &waiter.holder);
-        }
+        self.state.note(resource, Subject::waiter(&waiter), change);
+        self.state.descriptions.remove(resource, &waiter.holder);
         Some(waiter)
     }
 

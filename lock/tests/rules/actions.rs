@@ -2,8 +2,8 @@
 
 use evermind_lock::audit::AuditEntry;
 use evermind_lock::command::{
-    Acquire, Action, AddMember, AuditId, ChangeMember, Claim, CreateLicence, Description,
-    EvictWaiter, Extend, ForceRelease, KeyId, LicenceId, Lifetime, LockKeys, LockMode,
+    Acquire, Action, AddMember, AuditId, ChangeMember, Claim, CloseSession, CreateLicence,
+    Description, EvictWaiter, Extend, ForceRelease, KeyId, LicenceId, Lifetime, LockKeys, LockMode,
     MemberReport, Release, Resume, SessionCommand, SessionId, SessionStep, SetLimit, UpdateLicence,
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
@@ -97,6 +97,11 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             (line.caller()?, session(line.number(1)?)),
             (line.caller()?, session(line.number(2)?)),
         ]),
+        "close-session" => Action::CloseSession(CloseSession {
+            caller: line.given("by")?.map(KeyId),
+            identity: line.resource(0)?.identity,
+            number: line.number(1)?,
+        }),
         "force-release" => Action::ForceRelease(ForceRelease {
             caller: line.given("by")?.map(KeyId),
             resource: line.resource(1)?,
@@ -124,6 +129,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             caller: line.caller()?,
             keys: keys(line)?,
             holder: line.holder(2)?,
+            after_ms: line.option("after", 0)?,
             idempotency: line.idempotency()?,
         }),
         "abandon" => Action::Abandon(line.attachment()?),
@@ -223,7 +229,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
     })
 }
 
-fn session(number: u64) -> SessionId {
+pub(crate) fn session(number: u64) -> SessionId {
     SessionId(u128::from(number).to_be_bytes())
 }
 

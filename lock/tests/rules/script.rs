@@ -20,7 +20,7 @@ use evermind_lock::record::RecordKey;
 use evermind_lock::table::{ApplyBudget, AttachmentState, EntryContext, LockTable, Restoration};
 use evermind_lock::view::{PageSize, WaiterView, WaitersPage};
 
-use crate::actions::action;
+use crate::actions::{action, session};
 use crate::formats::{Samples, decoded};
 use crate::line::{Line, number, op};
 use crate::text::{decision_text, licence_text, outcome_text};
@@ -171,21 +171,7 @@ impl Script {
     /// Runs a command that only reads.
     fn read(&mut self, line: &Line<'_>) -> Result<Option<String>, String> {
         let read = match line.word(0)? {
-            "lock" => {
-                let text = format!("{:?}", self.table.lock(&line.resource(1)?));
-                // Omit default values.
-                [
-                    ", description: Description { owner: None, metadata: None }",
-                    ", mode: Exclusive",
-                    ", keys: None",
-                    ", fence_from: None",
-                    ", holders: 1, permits: 0",
-                ]
-                .into_iter()
-                .fold(text, |text, absent| text.replace(absent, ""))
-                // The recorded outputs have this label.
-                .replace(", mode:", ", share:")
-            }
+            "lock" => lock_text(&self.table, line)?,
             // The events since the last `events` command.
             "events" => {
                 let events = self.lock_events.drain(..).map(|event| event_text(&event));
@@ -196,6 +182,9 @@ impl Script {
                 let after = line.option("after", 0)?;
                 waiters_text(&self.table.waiters(&line.resource(1)?, after, limit))
             }
+            "reservation" => format!("{:?}", self.table.reservation(&line.resource(1)?)),
+            "sessions" => sessions_text(&self.table, line)?,
+            "report" => format!("{:?}", self.table.session_report(session(line.number(1)?))),
             "locks" => listing_text(&self.table, line)?,
             "attachment" => {
                 let Attachment {
@@ -307,7 +296,25 @@ fn event_text(event: &LockEvent) -> String {
         at_ms,
         ..
     } = event;
-    format!("@{at_ms} {}: {change:?}{mode}{owner}", resource.key)
+    let held = event.held_ms.map(|ms| format!(" after {ms} ms"));
+    let held = held.unwrap_or_default();
+    format!("@{at_ms} {}: {change:?}{mode}{owner}{held}", resource.key)
+}
+
+fn lock_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
+    let text = format!("{:?}", table.lock(&line.resource(1)?));
+    let defaults = [
+        ", description: Description { owner: None, metadata: None }",
+        ", mode: Exclusive",
+        ", keys: None",
+        ", held_ms: None, api_key: None",
+        ", is_released: false",
+        ", fence_from: None",
+        ", holders: 1, permits: 0",
+    ];
+    let text = (defaults.into_iter()).fold(text, |text, absent| text.replace(absent, ""));
+    // The recorded outputs have this label.
+    Ok(text.replace(", mode:", ", share:"))
 }
 
 fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
@@ -326,6 +333,20 @@ fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
         keys.join(" "),
         next.unwrap_or_default()
     ))
+}
+
+/// Lists the sessions of `identity=`, or of all identities.
+fn sessions_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
+    let own = line.resource(0)?.identity;
+    let identity = line.options.get("identity").map(|_| &own);
+    let after = line.given("after")?.map(|number| (own.clone(), number));
+    let limit = usize::try_from(line.option("limit", 100)?).unwrap();
+    let page = table.list_sessions(identity, after.as_ref(), limit);
+    let mut text = String::new();
+    for session in &page.sessions {
+        writeln!(text, "{session:?}").unwrap();
+    }
+    Ok(format!("{text}next {:?}", page.next_after))
 }
 
 fn waiters_text(page: &WaitersPage) -> String {

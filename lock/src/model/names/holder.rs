@@ -26,6 +26,10 @@ enum Form {
 
 const UUID_CHARS: usize = 36;
 
+/// The start of the id that replaces a holder's after a delayed release. It contains a space, so no
+/// client can send it.
+const RELEASED: &str = "released ";
+
 impl Holder {
     /// Validates `text` and returns it as a holder id.
     ///
@@ -44,6 +48,24 @@ impl Holder {
     /// Returns the holder id for a binary UUID. Its text is the hyphenated lower-case form.
     pub fn uuid(bytes: [u8; 16]) -> Self {
         Self(Form::Uuid(bytes))
+    }
+
+    /// Returns the anonymous id that holds the grant with this token after a delayed release.
+    pub fn released(fencing_token: u64) -> Self {
+        Self(Form::Text(format!("{RELEASED}{fencing_token}").into()))
+    }
+
+    /// Returns `true` for an id from [`Holder::released`].
+    pub fn is_released(&self) -> bool {
+        matches!(&self.0, Form::Text(text) if text.starts_with(RELEASED))
+    }
+
+    /// Returns the bytes of text that this id allocates: 0 for a UUID.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        match &self.0 {
+            Form::Uuid(_) => 0,
+            Form::Text(text) => text.len(),
+        }
     }
 
     /// Returns a non-cryptographic hash, for statistics only.
@@ -128,7 +150,10 @@ impl<'de> Deserialize<'de> for Holder {
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Holder, E> {
-                Holder::new(text).map_err(E::custom)
+                match text.strip_prefix(RELEASED) {
+                    Some(token) => token.parse().map(Holder::released).map_err(E::custom),
+                    None => Holder::new(text).map_err(E::custom),
+                }
             }
         }
         deserializer.deserialize_bytes(Text)

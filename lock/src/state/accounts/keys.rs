@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use super::Accounts;
 use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::key_terms::KeyTerms;
+use crate::level::{ClusterVersion, LEVEL_2};
 use crate::licence::ApiKey;
 use crate::limits::{API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX};
 use crate::names::IdentityId;
 use crate::outcome::{Limit, Refusal};
+use crate::state::shares::has_room;
 
 impl Accounts {
     /// Adds an API key from the node configuration. If the licence has too many API keys, deletes
@@ -46,9 +48,15 @@ impl Accounts {
         licence: &KeyHash,
         hash: KeyHash,
         terms: Option<KeyTerms>,
+        level: ClusterVersion,
         wall_ms: u64,
     ) -> Result<KeyId, Refusal> {
         let licence = self.active_by_key(licence, wall_ms)?;
+        let own = self.index.keys_of.get(&licence).map_or(0, BTreeSet::len);
+        let has_share = has_room(own, self.api_keys.len(), 1, API_KEYS_MAX);
+        if level >= LEVEL_2 && !has_share && self.api_keys.get(&hash).is_none() {
+            return Err(Refusal::LimitReached(Limit::ApiKeys));
+        }
         if terms
             .as_ref()
             .is_some_and(|terms| terms.has_expired(wall_ms))

@@ -76,21 +76,15 @@ impl Accounts {
         Ok(id)
     }
 
-    /// Updates a licence, unless it is revoked. Returns its API keys if the update reactivated it.
-    ///
-    /// An expiry date in the past is handled later, by [`Accounts::next_expired`].
-    pub(crate) fn update(
-        &mut self,
-        update: UpdateLicence,
-        wall_ms: u64,
-    ) -> Result<BTreeSet<KeyId>, Refusal> {
+    /// Updates a licence that is not revoked. An expiry date in the past is handled later, by
+    /// [`Accounts::next_expired`].
+    pub(crate) fn update(&mut self, update: UpdateLicence) -> Result<(), Refusal> {
         let id = update.licence;
         let licence = self.licences.get_mut(&id);
         let licence = licence.ok_or(Refusal::LicenceNotFound)?;
         if licence.revoked_ms.is_some() {
             return Err(Refusal::LicenceInactive);
         }
-        let was_active = licence.status(wall_ms).is_active();
         if let Some(name) = update.name {
             licence.name = name;
         }
@@ -103,13 +97,22 @@ impl Accounts {
             before.map(|before_ms| expiries.remove(&(before_ms, id)));
             expiries.extend(expires_ms.map(|expires_ms| (expires_ms, id)));
         }
-        let is_renewed = !was_active && licence.status(wall_ms).is_active();
         self.changed_licences.insert(id);
-        Ok(if is_renewed {
-            self.keys_of(id)
-        } else {
-            BTreeSet::new()
-        })
+        Ok(())
+    }
+
+    /// Returns the API keys of an expired licence that this update would renew; otherwise none.
+    pub(crate) fn keys_renewed_by(&self, update: &UpdateLicence, wall_ms: u64) -> BTreeSet<KeyId> {
+        let licence = self.licences.get(&update.licence);
+        let has_expired = licence.is_some_and(|licence| {
+            licence.revoked_ms.is_none() && !licence.status(wall_ms).is_active()
+        });
+        match update.expires_ms {
+            Some(expires_ms) if has_expired && expires_ms.is_none_or(|ms| ms > wall_ms) => {
+                self.keys_of(update.licence)
+            }
+            _ => BTreeSet::new(),
+        }
     }
 
     /// Revokes a licence, and returns its API keys. Returns an empty set if the licence was already

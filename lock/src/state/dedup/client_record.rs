@@ -10,7 +10,7 @@ use crate::ensure::ensure;
 use crate::limits::{
     CLIENT_OPERATIONS_MAX, CLIENT_SEQUENCE_MAX, CLIENT_SILENCE_MS, CLIENT_WAITS_MAX,
 };
-use crate::names::IdentityId;
+use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::{Limit, Refusal};
 
 /// A client's deduplication record: the outcomes of operations that it may still retry.
@@ -77,8 +77,21 @@ impl ClientRecord {
         operations.binary_search_by_key(&sequence, |(sequence, _)| *sequence)
     }
 
-    fn is_settled(&self, sequence: u64) -> bool {
+    pub(super) fn is_settled(&self, sequence: u64) -> bool {
         sequence > self.last_sequence || self.settled.contains(sequence)
+    }
+
+    /// Returns the lock and holder id of an acquire that still waits although the client has
+    /// abandoned it. Other abandoned operations are deleted at once, so any that is stored waits.
+    #[inline]
+    pub(super) fn settled_wait(&self) -> Option<(&Resource, &Holder)> {
+        let all = &self.operations;
+        let (first, last) = (all.first()?, all.last()?);
+        let in_ranges = (self.settled.parts().1.iter())
+            .filter_map(|(from, _)| all.get(all.partition_point(|(sequence, _)| sequence < from)));
+        let mut candidates = [first].into_iter().chain(in_ranges).chain([last]);
+        let (_, kept) = candidates.find(|(sequence, _)| self.is_settled(*sequence))?;
+        kept.open()
     }
 
     fn drop_settled(&mut self) {

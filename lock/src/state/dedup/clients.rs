@@ -4,6 +4,8 @@
 //! flight. A client's record is kept, even after the client closes, until it has been idle for
 //! [`CLIENT_SILENCE_MS`](crate::limits::CLIENT_SILENCE_MS).
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::client_record::ClientRecord;
@@ -15,7 +17,7 @@ use crate::limits::{
     CLIENT_OPENING_MS, CLIENT_OPERATIONS_IN_ALL_MAX, CLIENTS_MAX, CLIENTS_PER_IDENTITY_MAX,
     LOG_GAP_MS,
 };
-use crate::names::IdentityId;
+use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::{Limit, Refusal};
 use crate::request::{ClientKey, RequestId};
 use crate::state::changed::Changed;
@@ -54,6 +56,8 @@ struct Index {
     checks: ChunkedMap<ClientKey>,
     clients: Shares,
     operations: Shares,
+    /// The clients that have abandoned an acquire which still waits.
+    with_settled_waits: BTreeSet<ClientKey>,
 }
 
 impl Index {
@@ -71,6 +75,9 @@ impl Index {
         self.clients.change(&key.identity, 0, 1);
         let operations = record.operations().len();
         self.operations.change(&key.identity, 0, operations);
+        if record.settled_wait().is_some() {
+            self.with_settled_waits.insert(key.clone());
+        }
     }
 
     fn remove(&mut self, key: &ClientKey, record: &ClientRecord) {
@@ -78,6 +85,7 @@ impl Index {
         self.clients.change(&key.identity, 1, 0);
         let operations = record.operations().len();
         self.operations.change(&key.identity, operations, 0);
+        self.with_settled_waits.remove(key);
     }
 }
 
@@ -112,6 +120,17 @@ impl Clients {
         self.log_gap
     }
 
+    /// Returns `true` if an acquire still waits although its client has abandoned it.
+    pub(crate) fn has_settled_waits(&self) -> bool {
+        !self.index.with_settled_waits.is_empty()
+    }
+
+    /// Returns the lock and holder id of the first waiting acquire that its client has abandoned.
+    pub(crate) fn first_settled_wait(&self) -> Option<(&Resource, &Holder)> {
+        let client = self.index.with_settled_waits.first()?;
+        self.records.get(client)?.settled_wait()
+    }
+
     /// Records an idle period if two consecutive log entries are more than [`LOG_GAP_MS`] apart.
     pub(crate) fn advance(&mut self, from_ms: u64, until_ms: u64) {
         if until_ms > from_ms.saturating_add(LOG_GAP_MS) {
@@ -126,6 +145,7 @@ impl Clients {
         identity: &IdentityId,
         operation: &ClientOperation,
         fingerprint: [u8; 16],
+        level: u8,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
         let client = ClientKey {
@@ -136,17 +156,17 @@ impl Clients {
         //    been applied, and its outcome deleted.
         let known = self.records.get(&client);
         if known.is_none_or(|record| record.is_forgotten(now_ms)) {
-            self.open(&client, operation.opened_ms, now_ms)?;
+            self.open(&client, operation.opened_ms, level, now_ms)?;
         }
         // 2. Look among its operations.
         let operations = &self.index.operations;
-        let is_full = operations.is_used_up(identity, CLIENT_OPERATIONS_IN_ALL_MAX);
+        let is_full = operations.is_used_up(identity, CLIENT_OPERATIONS_IN_ALL_MAX, level);
         let found = self.change(&client, |record| {
             record.look_up(operation, fingerprint, is_full, now_ms)
         });
         let credit = match found.ok_or(Refusal::ClientExpired)?? {
             Some(Found::Open(resource, holder)) => {
-                let name = RequestId::Client(operation.client, operation.sequence);
+                let name = RequestId::Client(operation.client, operation.sequence.into());
                 return Ok(Lookup::Open(resource, holder, name));
             }
             Some(Found::Answered(answer)) => return Ok(Lookup::Answered(answer)),
@@ -170,6 +190,7 @@ impl Clients {
         &mut self,
         client: &ClientKey,
         opened_ms: Option<u64>,
+        level: u8,
         now_ms: u64,
     ) -> Result<(), Refusal> {
         let arrived_ms = opened_ms.map(|ms| self.log_gap.arrival_ms(ms));
@@ -180,7 +201,7 @@ impl Clients {
         self.remove(client);
         let (clients, identity) = (&self.index.clients, &client.identity);
         if clients.own(identity) >= CLIENTS_PER_IDENTITY_MAX
-            || clients.is_used_up(identity, CLIENTS_MAX)
+            || clients.is_used_up(identity, CLIENTS_MAX, level)
         {
             return Err(Refusal::LimitReached(Limit::Clients));
         }
@@ -278,6 +299,11 @@ impl Clients {
             index.checks.remove(&(before.0, record.number));
             let at = (record.check_ms, record.number);
             index.checks.insert(at, client.clone());
+        }
+        if record.settled_wait().is_some() {
+            index.with_settled_waits.insert(client.clone());
+        } else if !index.with_settled_waits.is_empty() {
+            index.with_settled_waits.remove(client);
         }
         self.changed.insert(client.clone());
         Some(changed)

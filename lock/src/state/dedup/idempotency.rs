@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::record::{Answer, DedupRecord, Found, Lookup, RequestSlot, RequestState, SlotAt};
 use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::ensure::ensure;
-use crate::level::DIGEST_LEVEL;
+use crate::level::LEVEL_2;
 use crate::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
+use crate::names::Key;
 use crate::outcome::{Limit, Refusal};
 use crate::request::{DedupId, DigestId, IdempotencyId, KeyDigest};
 use crate::state::changed::Changed;
@@ -85,15 +86,15 @@ impl IdempotencyRecords {
     }
 
     /// Returns an idempotency key's record id: its text, or its digest if `level` is 2 or higher.
-    pub(super) fn id_of(&self, id: IdempotencyId, level: u8) -> DedupId {
+    pub(super) fn id_of(&self, id: IdempotencyId, prefix: Option<&Key>, level: u8) -> DedupId {
         // Expired records count too: a disconnect can renew one, which would leave two records for
         // a key.
         let has_text = || self.records.get(&DedupId::Text(id.clone())).is_some();
-        if level < DIGEST_LEVEL || self.index.texts > 0 && has_text() {
+        if prefix.is_none() && (level < LEVEL_2 || self.index.texts > 0 && has_text()) {
             return DedupId::Text(id);
         }
         DedupId::Digest(DigestId {
-            digest: KeyDigest::of(&id.key),
+            digest: KeyDigest::of(&id.key, prefix),
             identity: id.identity,
             operation: id.operation,
         })
@@ -103,6 +104,7 @@ impl IdempotencyRecords {
         &self,
         id: DedupId,
         fingerprint: [u8; 16],
+        level: u8,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
         // An expired record does not count, even if no entry has removed it yet.
@@ -116,7 +118,7 @@ impl IdempotencyRecords {
                 Found::Answered(answer) => return Ok(Lookup::Answered(answer)),
                 Found::Paid(attempts) => attempts,
             },
-            None if (self.index.shares).is_used_up(id.identity(), IDEMPOTENCY_KEYS_MAX) => {
+            None if (self.index.shares).is_used_up(id.identity(), IDEMPOTENCY_KEYS_MAX, level) => {
                 return Err(Refusal::LimitReached(Limit::IdempotencyKeys));
             }
             None => 0,

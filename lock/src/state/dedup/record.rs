@@ -104,7 +104,7 @@ impl RequestSlot {
             SlotAt::Key(id) => id.request(),
             SlotAt::Client {
                 client, sequence, ..
-            } => RequestId::Client(client.client, *sequence),
+            } => RequestId::Client(client.client, (*sequence).into()),
         }
     }
 }

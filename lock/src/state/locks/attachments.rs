@@ -4,7 +4,7 @@ use std::collections::btree_map::Range;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::lock::Lock;
+use super::lock::SharedLock;
 use super::waiter::WaitingRequest;
 use crate::collections::CowMap;
 use crate::ids::{KeyId, NodeId, OpId};
@@ -39,7 +39,7 @@ pub(crate) struct Attachments {
 impl Attachments {
     /// Rebuilds the index from the wait queues and the nodes' deduplication records.
     pub(crate) fn of(
-        locks: &CowMap<Resource, Arc<Lock>>,
+        locks: &CowMap<Resource, SharedLock>,
         node_records: &BTreeMap<NodeId, Arc<NodeRecord>>,
     ) -> Self {
         let mut attachments = Self::default();
@@ -146,15 +146,20 @@ impl Attachments {
         Some(wait)
     }
 
-    /// Returns `true` if the node has a waiting request that is connected or may reconnect.
-    pub(crate) fn has_requests_of(&self, node: NodeId) -> bool {
+    /// Returns `true` if a queue entry lists a request of this node as connected.
+    pub(crate) fn has_attached_of(&self, node: NodeId) -> bool {
+        self.generations(node).next().is_some()
+    }
+
+    /// Returns `true` if a queue entry lists a request of this node as disconnected.
+    pub(crate) fn has_detached_of(&self, node: NodeId) -> bool {
         let operation = |number| OpId {
             node,
             incarnation: number,
             sequence: number,
         };
         let mut detached = self.detached.range(operation(0)..=operation(u64::MAX));
-        self.generations(node).next().is_some() || detached.next().is_some()
+        detached.next().is_some()
     }
 
     /// Returns each node that has connected waiting requests, with its latest known start count.

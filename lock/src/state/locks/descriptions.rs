@@ -36,30 +36,27 @@ impl Descriptions {
         &self.records
     }
 
-    /// Returns the size limit that `key_count` copies of this label and metadata would exceed.
-    pub(crate) fn limit(
-        &self,
-        resource: &Resource,
-        new: &Description,
-        key_count: u32,
-    ) -> Option<Limit> {
+    /// Returns the limit that storing a description would exceed, if any.
+    pub(crate) fn limit(&self, resource: &Resource, new: &Description) -> Option<Limit> {
         if new.is_empty() {
             return None;
         }
-        let new_bytes = new.bytes() * key_count as usize;
-        let is_full = self.bytes.total() + new_bytes > DESCRIPTION_BYTES_MAX
-            || self.bytes.own(&resource.identity) + new_bytes > DESCRIPTION_BYTES_PER_IDENTITY_MAX;
+        let (identity, new_bytes) = (&resource.identity, new.bytes(resource));
+        let is_full = !(self.bytes).has_room(identity, new_bytes, DESCRIPTION_BYTES_MAX)
+            || self.bytes.own(identity) + new_bytes > DESCRIPTION_BYTES_PER_IDENTITY_MAX;
         is_full.then_some(Limit::Descriptions)
     }
 
     pub(crate) fn add(&mut self, resource: &Resource, holder: &Holder, new: &Description) {
         self.remove(resource, holder);
         let id = ClaimId::new(resource, holder);
-        self.bytes.change(&resource.identity, 0, new.bytes());
+        self.bytes
+            .change(&resource.identity, 0, new.bytes(resource));
         self.records.insert(id.clone(), new.clone());
         self.changed.added(id);
     }
 
+    /// Returns the description of a holder or a waiter. `resource` is the first lock of its claim.
     pub(crate) fn get(&self, resource: &Resource, holder: &Holder) -> Option<&Description> {
         // Most clusters have none: skip the hashing.
         if self.records.len() == 0 {
@@ -77,7 +74,8 @@ impl Descriptions {
             return;
         };
         self.changed.dropped(id);
-        self.bytes.change(&resource.identity, old.bytes(), 0);
+        self.bytes
+            .change(&resource.identity, old.bytes(resource), 0);
     }
 
     pub(crate) fn is_index_true(&self) -> bool {
@@ -103,7 +101,7 @@ impl Descriptions {
 fn bytes(records: &CowMap<ClaimId, Description>) -> Shares {
     let mut bytes = Shares::default();
     for (id, description) in records.iter() {
-        bytes.change(&id.resource.identity, 0, description.bytes());
+        bytes.change(&id.resource.identity, 0, description.bytes(&id.resource));
     }
     bytes
 }

@@ -1,19 +1,22 @@
 //! Forced releases, which are reported to the former holders.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collections::FairQueue;
 use crate::description::ClaimId;
 use crate::ensure::ensure;
+use crate::ids::SessionId;
 use crate::limits::{
     FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX, FORCED_RELEASES_PER_LOCK_MAX,
 };
-use crate::names::{Holder, Owner, Reason, Resource};
+use crate::names::{Holder, IdentityId, Owner, Reason, Resource};
 use crate::outcome::Refusal;
 use crate::state::changed::Changed;
 use crate::state::shares::Shares;
+use crate::view::ForcedView;
 
 /// The record of a forced release, kept so that the former holder can be told the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,25 +28,37 @@ pub struct ForcedRelease {
     pub(crate) reason: Reason,
     /// The cluster time after which this record expires, in ms.
     pub(crate) until_ms: u64,
+    /// The session whose keep-alives report this record. Set only for the first key of a grant.
+    pub(crate) session: Option<SessionId>,
 }
 
 /// The recent forced releases, by lock and holder id. When full, evicts the first record to expire.
 #[derive(Debug, Default)]
 pub(crate) struct ForcedReleases {
     records: Arc<BTreeMap<ClaimId, ForcedRelease>>,
-    /// An index by expiry and fencing token. A multi-key grant has one entry per key.
-    ends: BTreeSet<(u64, u64, ClaimId)>,
+    /// Derived: the records by identity, expiry and fencing token.
+    ends: FairQueue<IdentityId, (u64, ClaimId)>,
+    /// Derived: the records of sessions, by fencing token.
+    of_session: BTreeMap<(SessionId, u64), ClaimId>,
     shares: Shares,
     pub(crate) changed: Changed<ClaimId>,
 }
 
 impl ForcedReleases {
     pub(crate) fn restore(records: Arc<BTreeMap<ClaimId, ForcedRelease>>) -> Self {
-        Self {
-            ends: ends(&records),
-            shares: shares(&records),
-            records,
-            changed: Changed::default(),
+        let mut all = Self::default();
+        for (id, release) in records.iter() {
+            all.index(id, release);
+        }
+        Self { records, ..all }
+    }
+
+    fn index(&mut self, id: &ClaimId, release: &ForcedRelease) {
+        let (identity, token) = (&id.resource.identity, release.fencing_token);
+        self.shares.change(identity, 0, 1);
+        (self.ends).insert(identity, release.until_ms, (token, id.clone()));
+        if let Some(session) = release.session {
+            self.of_session.insert((session, token), id.clone());
         }
     }
 
@@ -57,28 +72,38 @@ impl ForcedReleases {
         if let Some(first) = self.displaced_by(&id.resource).cloned() {
             self.remove(&first);
         }
-        self.shares.change(&id.resource.identity, 0, 1);
-        self.ends
-            .insert((release.until_ms, release.fencing_token, id.clone()));
+        self.index(&id, &release);
         Arc::make_mut(&mut self.records).insert(id.clone(), release);
         self.changed.added(id);
     }
 
     /// Returns the record to evict if the lock, the identity or the cluster is at its limit.
     fn displaced_by<'a>(&'a self, new: &Resource) -> Option<&'a ClaimId> {
-        let mut by_end = self.ends.iter().map(|(_, _, id)| id);
+        let first = |identity| self.ends.first(identity).map(|(_, _, (_, id))| id);
+        let identity = &new.identity;
         if self.of_lock(new).count() >= FORCED_RELEASES_PER_LOCK_MAX {
             let first = self
                 .of_lock(new)
                 .min_by_key(|(_, release)| (release.until_ms, release.fencing_token));
             first.map(|(id, _)| id)
-        } else if self.shares.own(&new.identity) >= FORCED_RELEASES_PER_IDENTITY_MAX {
-            by_end.find(|id| id.resource.identity == new.identity)
+        } else if self.shares.own(identity) >= FORCED_RELEASES_PER_IDENTITY_MAX
+            || !self.shares.has_room(identity, 1, FORCED_RELEASES_MAX)
+        {
+            let is_full = self.records.len() >= FORCED_RELEASES_MAX;
+            first(Some(identity)).or_else(|| first(None).filter(|_| is_full))
         } else {
-            by_end
-                .next()
-                .filter(|_| self.records.len() >= FORCED_RELEASES_MAX)
+            None
         }
+    }
+
+    /// Returns the forced releases of a session's grants, highest fencing token first.
+    pub(crate) fn of_session(&self, id: SessionId) -> impl Iterator<Item = ForcedView> {
+        let all = self.of_session.range((id, 0)..=(id, u64::MAX)).rev();
+        all.map(|((_, fencing_token), id)| ForcedView {
+            key: id.resource.key.clone(),
+            fencing_token: *fencing_token,
+            reason: self.records[id].reason.clone(),
+        })
     }
 
     fn of_lock<'a>(
@@ -124,12 +149,10 @@ impl ForcedReleases {
 
     /// Removes one record that has expired. Returns whether there was one.
     pub(crate) fn remove_expired(&mut self, now_ms: u64) -> bool {
-        let first = self.ends.first();
-        let first = first.filter(|(until_ms, _, _)| *until_ms < now_ms);
-        let Some((_, _, id)) = first.cloned() else {
+        let Some((_, _, (_, id))) = self.ends.due(None, now_ms) else {
             return false;
         };
-        self.remove(&id);
+        self.remove(&id.clone());
         true
     }
 
@@ -138,15 +161,21 @@ impl ForcedReleases {
             return;
         }
         if let Some(release) = Arc::make_mut(&mut self.records).remove(id) {
-            let end = (release.until_ms, release.fencing_token, id.clone());
-            self.ends.remove(&end);
-            self.shares.change(&id.resource.identity, 1, 0);
+            let (identity, token) = (&id.resource.identity, release.fencing_token);
+            (self.ends).remove(identity, release.until_ms, (token, id.clone()));
+            self.shares.change(identity, 1, 0);
+            if let Some(session) = release.session {
+                self.of_session.remove(&(session, token));
+            }
             self.changed.dropped(id.clone());
         }
     }
 
     pub(crate) fn is_index_true(&self) -> bool {
-        ends(&self.records) == self.ends && shares(&self.records) == self.shares
+        let restored = Self::restore(Arc::clone(&self.records));
+        restored.ends == self.ends
+            && restored.of_session == self.of_session
+            && restored.shares == self.shares
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {
@@ -158,25 +187,11 @@ impl ForcedReleases {
     }
 }
 
-fn ends(records: &BTreeMap<ClaimId, ForcedRelease>) -> BTreeSet<(u64, u64, ClaimId)> {
-    let ends = records.iter();
-    ends.map(|(id, release)| (release.until_ms, release.fencing_token, id.clone()))
-        .collect()
-}
-
-fn shares(records: &BTreeMap<ClaimId, ForcedRelease>) -> Shares {
-    let mut shares = Shares::default();
-    for id in records.keys() {
-        shares.change(&id.resource.identity, 0, 1);
-    }
-    shares
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
-    use crate::names::{IdentityId, Key};
+    use crate::names::Key;
 
     #[test]
     fn a_lock_and_an_identity_displace_only_their_own_records() {
@@ -194,6 +209,7 @@ mod tests {
                 owner: None,
                 reason: Reason::new("stuck").unwrap(),
                 until_ms: 1_000,
+                session: None,
             };
             all.add(id.clone(), release);
             id

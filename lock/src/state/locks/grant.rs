@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::ids::{NodeId, OpId};
+use crate::ids::{KeyId, NodeId, OpId};
 use crate::names::Holder;
 use crate::request::RequestId;
 
@@ -100,6 +100,36 @@ pub(crate) struct Grant {
     pub(crate) attempts: u16,
     /// The lease duration as of the grant or the last extension, in ms. A restore restarts from it.
     pub(crate) length_ms: u32,
+    /// `None` for a grant from cluster version 1, whose layout has no room for it. `format/` stores
+    /// the origin apart from the other fields.
+    #[serde(skip)]
+    pub(crate) origin: Option<Origin>,
+}
+
+/// The API key that acquired a lock, and the time of the grant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    api_key: NonZeroU64,
+    /// The cluster time of the grant, in ms.
+    pub(crate) granted_ms: u64,
+}
+
+impl Origin {
+    /// Returns `None` for the key id 0, which is never issued.
+    pub(crate) fn new(api_key: KeyId, granted_ms: u64) -> Option<Self> {
+        Some(Self {
+            api_key: NonZeroU64::new(api_key.0)?,
+            granted_ms,
+        })
+    }
+
+    pub(crate) fn api_key(self) -> KeyId {
+        KeyId(self.api_key.get())
+    }
+
+    pub(crate) fn held_ms(self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.granted_ms)
+    }
 }
 
 impl Grant {

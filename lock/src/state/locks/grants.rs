@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 
-use super::grant::{Grant, SoleRequest};
+use super::grant::{Grant, Origin, SoleRequest};
 use super::holders::{Holders, Holding};
 use super::waiter::Waiter;
 use crate::claim::{ClaimOptions, LockMode, NO_OPTIONS};
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
+use crate::limits::{HOLDING_BYTES, LEASE_BYTES};
 use crate::names::Holder;
+
+/// Maximum holders that a refusal examines to name a live one. More can have expired only while
+/// their removal is overdue.
+const SEARCHED_MAX: usize = 16;
 
 /// The grants of one lock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -39,7 +44,7 @@ impl Grants {
     }
 
     #[inline]
-    fn holders(&self) -> Option<&Holders> {
+    pub(super) fn holders(&self) -> Option<&Holders> {
         match self {
             Self::Many(holders) => Some(holders),
             _ => None,
@@ -138,6 +143,7 @@ impl Grants {
         }
         let mut ends = self
             .iter()
+            .take(SEARCHED_MAX)
             .map(|grant| (grant.fencing_token, end_ms(grant)));
         ends.find(|(_, end_ms)| *end_ms >= now_ms)
     }
@@ -160,12 +166,7 @@ impl Grants {
         match self {
             Self::None => None,
             Self::One(grant) => Some((grant.expires_at_ms, grant.fencing_token)),
-            Self::Many(holders) => {
-                let first = &holders.first_to_expire()?.grant;
-                // The others end with their sessions.
-                (first.expires_at_ms < u64::MAX)
-                    .then_some((first.expires_at_ms, first.fencing_token))
-            }
+            Self::Many(holders) => holders.first_end(),
             Self::Delayed(until_ms, token) => Some((*until_ms, *token)),
         }
     }
@@ -185,16 +186,13 @@ impl Grants {
                     !held.grant.is_expired(now_ms) && held.options.session.is_none_or(&is_live)
                 });
                 let live = live.cloned().map(|held| {
-                    let expires_at_ms = held.grant.expires_at_ms;
+                    let latest_ms = held.max_hold_end_ms().unwrap_or(u64::MAX);
                     let mut grant = renewed(held.grant);
-                    if held.options.session.is_some() {
-                        grant.expires_at_ms = expires_at_ms;
-                    }
-                    Holding {
-                        grant,
-                        granted_ms: now_ms,
-                        ..held
-                    }
+                    grant.expires_at_ms = match held.options.session {
+                        Some(_) if !grant.holder.is_released() => latest_ms,
+                        _ => grant.expires_at_ms.min(latest_ms),
+                    };
+                    Holding { grant, ..held }
                 });
                 let holders = Holders::new(live, holders.phase_below, holders.fence_from);
                 if holders.is_empty() {
@@ -216,6 +214,18 @@ impl Grants {
         }
     }
 
+    /// Returns the bytes that the grants count towards [`crate::limits::CLAIM_BYTES_MAX`], for a key
+    /// of `key_bytes`.
+    #[inline]
+    pub(super) fn bytes(&self, key_bytes: usize) -> usize {
+        match self {
+            Self::None => 0,
+            Self::One(grant) => LEASE_BYTES + key_bytes + grant.holder.heap_bytes(),
+            Self::Delayed(..) => LEASE_BYTES + key_bytes,
+            Self::Many(holders) => holders.len() * (HOLDING_BYTES + key_bytes),
+        }
+    }
+
     /// Returns the oldest holder's session and fencing token; `None` if it has no session.
     #[inline]
     pub(super) fn oldest_session(&self) -> Option<(SessionId, u64)> {
@@ -223,7 +233,7 @@ impl Grants {
         Some((oldest.options.session?, oldest.grant.fencing_token))
     }
 
-    /// Modifies a holder's grant. `change` must not alter the holder or the token.
+    /// Modifies a holder's grant. `change` must not alter the token.
     pub(super) fn change(&mut self, holder: &Holder, change: impl FnOnce(&mut Grant)) {
         match self {
             Self::One(grant) if grant.holder == *holder => change(grant),
@@ -239,7 +249,7 @@ impl Grants {
     /// # Panics
     /// If the grant conflicts with a current one: an exclusive lock must never have two holders.
     #[inline]
-    pub(super) fn add(&mut self, grant: Grant, waiter: &Waiter, now_ms: u64, next_ticket: u64) {
+    pub(super) fn add(&mut self, grant: Grant, waiter: &Waiter, next_ticket: u64) {
         let Some(options) = waiter.options.as_deref() else {
             assert!(self.is_empty(), "an exclusive lock was granted twice");
             *self = Self::One(grant);
@@ -252,7 +262,6 @@ impl Grants {
         let held = Holding {
             grant,
             options: options.clone(),
-            granted_ms: now_ms,
             lease_ms: waiter.lease_ms,
         };
         match self {
@@ -267,28 +276,26 @@ impl Grants {
         Self::Many(Arc::new(Holders::new([held], next_ticket, fence_from)))
     }
 
-    pub(super) fn downgrade(&mut self, now_ms: u64, next_ticket: u64) {
+    pub(super) fn downgrade(&mut self, origin: Option<Origin>, next_ticket: u64) {
         let mut held = match (&*self, self.first()) {
             (Self::One(grant), _) => Holding {
                 grant: grant.clone(),
                 options: NO_OPTIONS.clone(),
-                granted_ms: now_ms,
                 lease_ms: grant.length_ms.into(),
             },
             (_, Some(held)) => held.clone(),
             (_, None) => return,
         };
+        held.grant.origin = held.grant.origin.or(origin);
         held.options.mode = LockMode::Shared;
         held.options.lock_delay_ms = 0;
         *self = Self::starting_with(held, next_ticket);
     }
 
-    pub(super) fn options_mut(&mut self) -> impl Iterator<Item = &mut ClaimOptions> {
-        let holders = match self {
-            Self::Many(holders) => Some(Arc::make_mut(holders)),
-            _ => None,
-        };
-        holders.into_iter().flat_map(Holders::options_mut)
+    pub(super) fn set_limit(&mut self, limit: u32) {
+        if let Self::Many(holders) = self {
+            Arc::make_mut(holders).set_limit(limit);
+        }
     }
 
     /// Removes a grant and returns its holder. `expired_ms` is the cluster time if the lease
@@ -297,12 +304,12 @@ impl Grants {
         &mut self,
         fencing_token: u64,
         expired_ms: Option<u64>,
-    ) -> Option<(Holder, LockMode)> {
+    ) -> Option<(Holder, LockMode, Option<Origin>)> {
         match self {
             Self::One(grant) if grant.fencing_token == fencing_token => {
-                let holder = grant.holder.clone();
+                let removed = (grant.holder.clone(), LockMode::Exclusive, grant.origin);
                 *self = Self::None;
-                Some((holder, LockMode::Exclusive))
+                Some(removed)
             }
             Self::Many(holders) => {
                 let holders = Arc::make_mut(holders);
@@ -310,6 +317,7 @@ impl Grants {
                 if holders.is_empty() {
                     let until_ms = grant.expires_at_ms.saturating_add(options.lock_delay_ms);
                     crate::mutant!(DelayAfterRelease: let expired_ms = expired_ms.or(Some(0)));
+                    crate::mutant!(DelaySkipped: let expired_ms = None::<u64>);
                     let is_delayed = options.lock_delay_ms > 0
                         && expired_ms.is_some_and(|now_ms| until_ms >= now_ms);
                     *self = if is_delayed {
@@ -318,7 +326,7 @@ impl Grants {
                         Self::None
                     };
                 }
-                Some((grant.holder, options.mode))
+                Some((grant.holder, options.mode, grant.origin))
             }
             Self::None | Self::One(_) | Self::Delayed(..) => None,
         }

@@ -23,6 +23,7 @@ impl HoldOff {
     /// recent lease lengths, which a later restore needs.
     pub(crate) fn restored(self, now_ms: u64, hold_off_ms: u64) -> Self {
         let longest_ms = self.longest_ms(now_ms).max(hold_off_ms);
+        crate::mutant!(RestoreSkipsHoldOff: let hold_off_ms = 0);
         Self {
             until_ms: now_ms.saturating_add(hold_off_ms),
             day: now_ms / DAY_MS,

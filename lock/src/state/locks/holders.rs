@@ -1,9 +1,10 @@
 //! The holders of a shared lock, of a semaphore, or of an exclusive lock with options.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::grant::Grant;
 use crate::claim::{ClaimOptions, LockMode};
+use crate::collections::AdaptiveMap;
 use crate::ensure::ensure;
 use crate::limits::{HOLDERS_PER_RESOURCE_MAX, MAX_HOLD_LEASES, MAX_HOLD_MS_MIN, PERMITS_MAX};
 use crate::names::Holder;
@@ -12,40 +13,41 @@ use crate::names::Holder;
 pub(crate) struct Holding {
     pub(crate) grant: Grant,
     pub(crate) options: ClaimOptions,
-    /// Cluster time of the grant.
-    pub(crate) granted_ms: u64,
-    /// The lease that the acquire requested.
+    /// The lease that the acquire requested, in ms.
     pub(crate) lease_ms: u64,
 }
 
 impl Holding {
-    /// Returns the cluster time beyond which the lease cannot be extended, if any.
-    ///
-    /// Without this limit, shared holders that keep extending could starve an exclusive request.
-    pub(crate) fn latest_end_ms(&self, has_waiters: bool) -> Option<u64> {
-        let max_ms = match (self.options.max_hold_ms, self.options.mode) {
-            (Some(max_ms), _) => max_ms,
-            (None, LockMode::Exclusive) => return None,
-            (None, _) if !has_waiters => return None,
-            (None, _) => (self.lease_ms.saturating_mul(MAX_HOLD_LEASES)).max(MAX_HOLD_MS_MIN),
-        };
-        Some(self.granted_ms.saturating_add(max_ms))
+    fn granted_ms(&self) -> u64 {
+        self.grant.origin.map_or(0, |origin| origin.granted_ms)
+    }
+
+    /// Returns the cluster time at which the claim's maximum hold time ends, if it has one.
+    pub(super) fn max_hold_end_ms(&self) -> Option<u64> {
+        Some(self.granted_ms().saturating_add(self.options.max_hold_ms?))
+    }
+
+    /// Returns the cluster time beyond which a reader cannot extend its lease while a writer waits.
+    /// Without this limit, readers that keep extending could starve the writer.
+    pub(super) fn reader_end_ms(&self) -> u64 {
+        let max_ms = (self.lease_ms.saturating_mul(MAX_HOLD_LEASES)).max(MAX_HOLD_MS_MIN);
+        self.granted_ms().saturating_add(max_ms)
     }
 }
 
 /// The holders of one lock or semaphore. Never empty while stored in a lock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Holders {
-    by_token: BTreeMap<u64, Holding>,
+    by_token: AdaptiveMap<u64, Arc<Holding>>,
     /// Shared requests with a lower queue sequence number may overtake exclusive requests, because
     /// they were already waiting when the lock was granted to its first current holder.
     pub(crate) phase_below: u64,
     /// The fencing token of the first grant since the resource was free.
     pub(crate) fence_from: u64,
     /// An index from holder id to fencing token.
-    tokens: BTreeMap<Holder, u64>,
+    tokens: AdaptiveMap<Holder, u64>,
     /// An index of lease expiries, with their fencing tokens.
-    ends: BTreeSet<(u64, u64)>,
+    ends: AdaptiveMap<(u64, u64), ()>,
     permits: u64,
 }
 
@@ -81,8 +83,8 @@ impl Holders {
 
     /// Returns the lock mode of the oldest holder.
     pub(super) fn mode(&self) -> LockMode {
-        let first = self.by_token.first_key_value();
-        first.map_or(LockMode::Exclusive, |(_, held)| held.options.mode)
+        let first = self.iter().next();
+        first.map_or(LockMode::Exclusive, |held| held.options.mode)
     }
 
     /// Returns `true` if the shared request at this queue position may overtake exclusive requests.
@@ -95,7 +97,7 @@ impl Holders {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Holding> {
-        self.by_token.values()
+        self.by_token.iter().map(|(_, held)| held.as_ref())
     }
 
     pub(super) fn of(&self, holder: &Holder) -> Option<&Holding> {
@@ -103,19 +105,27 @@ impl Holders {
     }
 
     pub(super) fn with_token(&self, fencing_token: u64) -> Option<&Holding> {
-        self.by_token.get(&fencing_token)
+        self.by_token.get(&fencing_token).map(AsRef::as_ref)
     }
 
-    pub(super) fn first_to_expire(&self) -> Option<&Holding> {
-        self.with_token(self.ends.first()?.1)
+    /// Returns the earliest end of a lease in cluster ms, with its fencing token. A grant that lasts
+    /// as long as its session has no lease.
+    pub(super) fn first_end(&self) -> Option<(u64, u64)> {
+        let (first, ()) = self.ends.iter().next()?;
+        (first.0 < u64::MAX).then_some(*first)
+    }
+
+    /// Returns the latest end of a lease, in cluster ms.
+    pub(super) fn last_end_ms(&self) -> Option<u64> {
+        Some(self.ends.last_below(&(u64::MAX, 0))?.0)
     }
 
     pub(super) fn insert(&mut self, grant: Holding) {
         let token = grant.grant.fencing_token;
         self.tokens.insert(grant.grant.holder.clone(), token);
-        self.ends.insert((grant.grant.expires_at_ms, token));
+        self.ends.insert((grant.grant.expires_at_ms, token), ());
         self.permits += u64::from(grant.options.mode.permits());
-        self.by_token.insert(token, grant);
+        self.by_token.insert(token, Arc::new(grant));
     }
 
     pub(super) fn remove(&mut self, fencing_token: u64) -> Option<Holding> {
@@ -124,7 +134,7 @@ impl Holders {
         self.ends
             .remove(&(removed.grant.expires_at_ms, fencing_token));
         self.permits -= u64::from(removed.options.mode.permits());
-        Some(removed)
+        Some(Arc::unwrap_or_clone(removed))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -135,7 +145,7 @@ impl Holders {
         self.by_token.is_empty()
     }
 
-    /// Modifies a holder's grant. `change` must not alter the holder or the token.
+    /// Modifies a holder's grant. `change` must not alter the token.
     pub(super) fn change(&mut self, holder: &Holder, change: impl FnOnce(&mut Holding)) {
         if let Some(token) = self.tokens.get(holder).copied()
             && let Some(mut held) = self.remove(token)
@@ -145,14 +155,19 @@ impl Holders {
         }
     }
 
-    /// Returns the options of every holder. The caller must not change the permits.
-    pub(super) fn options_mut(&mut self) -> impl Iterator<Item = &mut ClaimOptions> {
-        self.by_token.values_mut().map(|held| &mut held.options)
+    /// Sets the semaphore limit in the options of every holder.
+    pub(super) fn set_limit(&mut self, limit: u32) {
+        let tokens: Vec<u64> = self.by_token.iter().map(|(token, _)| *token).collect();
+        for token in tokens {
+            if let Some(held) = self.by_token.get_mut(&token).map(Arc::make_mut) {
+                held.options.mode = held.options.mode.with_limit(limit);
+            }
+        }
     }
 
     pub(super) fn check(&self) -> Result<(), String> {
         let mode = self.mode();
-        let kinds_agree = (self.by_token.values()).all(|held| {
+        let kinds_agree = self.iter().all(|held| {
             held.options.mode.limit() == mode.limit()
                 && (self.by_token.len() == 1 || held.options.mode != LockMode::Exclusive)
         });

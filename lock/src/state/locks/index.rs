@@ -1,53 +1,42 @@
-//! Deadlines, grantable resources, and counts per identity. Derived from the locks.
+//! Deadlines, grantable locks, and usage per identity. Derived from the locks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use super::lock::Lock;
-use crate::collections::{ChunkedMap, CowMap};
-use crate::ids::SessionId;
-use crate::names::{IdentityId, Resource};
+use super::lock::{Lock, SharedLock};
+use super::usage::{Usage, Usages};
+use crate::collections::{ChunkedMap, CowMap, FairQueue};
+use crate::names::{IdentityId, Key, Resource};
+
+/// Work that a client waits for, by identity. Each item is a fencing token or a queue ticket, with
+/// the key of its lock.
+pub(crate) type LockQueue = FairQueue<IdentityId, (u64, Key)>;
 
 /// Indexes over all locks. A deadline is inclusive: it passes when cluster time exceeds it.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Index {
-    /// For each lock with a connected waiter, the first lease to expire, by expiry and token.
-    contended: ChunkedMap<Resource>,
-    /// For each lock without a connected waiter, the first lease to expire.
+pub(crate) struct Index {
+    /// The earliest lease of each lock with a connected waiter.
+    pub(crate) contended: LockQueue,
+    /// The timeout of each waiter.
+    pub(crate) waits: LockQueue,
+    /// The waiter that each lock can be granted to now. All deadlines are 0.
+    pub(crate) grantable: LockQueue,
+    /// The earliest lease of each lock without a connected waiter.
     uncontended: ChunkedMap<Resource>,
-    /// Waiters, ordered by timeout and then by queue ticket.
-    waits: ChunkedMap<Resource>,
     /// Disconnected waiters, ordered by the time at which they lose their queue position.
     tickets: ChunkedMap<Resource>,
-    /// Locks that can be granted now, by the queue sequence number of the waiter to grant.
-    pub(super) grantable: BTreeMap<u64, Resource>,
-    /// For each multi-key waiter, the locks that are free and have this waiter first in their
-    /// queue.
-    ready: BTreeMap<u64, BTreeSet<Resource>>,
+    /// For each multi-key waiter's ticket, the free locks on which it is first in the queue.
+    ready: BTreeMap<u64, BTreeSet<Key>>,
     /// The number of multi-key grants and waits.
     pub(super) multi_key: usize,
-    /// Locks that a session holds and other clients wait for, keyed by the oldest holder's session
-    /// and fencing token.
-    pub(super) with_session: BTreeMap<(SessionId, u64), Resource>,
-    /// Counts per identity. Identities with no locks or waiters are omitted.
-    pub(super) counts: BTreeMap<IdentityId, Counts>,
-    pub(super) total: Counts,
+    pub(super) usages: Usages,
 }
 
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Counts {
-    pub(super) leases: usize,
-    pub(super) waiters: usize,
-    /// The number of shared, semaphore and multi-key waiters. Granting to these can increase the
-    /// number of leases, whereas a single-key exclusive waiter only replaces the previous holder.
-    pub(super) sharing: usize,
-}
-
+/// The entries that one lock has in the [`Index`], apart from its waiters' deadlines.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Indexed {
     /// Expiry and fencing token of the first lease to expire, and whether it is contended.
     lease: Option<((u64, u64), bool)>,
-    /// The queue sequence number of the waiter to grant next, and the number of keys it waits for.
+    /// The ticket to grant to, and the number of keys that it waits for.
     grantable: Option<(u64, u32)>,
 }
 
@@ -56,16 +45,12 @@ impl Indexed {
         // This runs twice for each change of a lock. `Lock::grantable` gives the same ticket, and
         // calling it here costs an expiry 5 % more instructions (`cargo xtask counts`).
         let first = lock.queue.first_attached();
-        let lease = lock.grants.first_end();
-        let mut lease = lease.map(|at| (at, first.is_some()));
-        if let Some(keys) = lock.grants.keys() {
-            // A client may wait for any of them.
-            let leads = keys.is_led_by(resource);
-            lease = lease.filter(|_| leads).map(|(at, _)| (at, true));
-        }
+        // A multi-key grant is indexed under its first key, and under each key that has a waiter.
+        let leads = || (lock.grants.keys()).is_none_or(|keys| keys.is_led_by(resource));
+        let lease = (lock.grants.first_end()).filter(|_| first.is_some() || leads());
         let grantable = first.and_then(|first| lock.grantable_of(first));
         Self {
-            lease,
+            lease: lease.map(|at| (at, first.is_some())),
             grantable: grantable.map(|ticket| (ticket, lock.queue.key_count_of(ticket))),
         }
     }
@@ -74,30 +59,23 @@ impl Indexed {
 /// The deadlines of one waiter: its timeout and, if disconnected, the loss of its queue position.
 pub(super) type WaiterDeadlines = (u64, Option<u64>);
 
-/// A lease or a wait whose deadline has passed.
+/// A piece of overdue work on one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// The lease with this fencing token has expired.
+    /// The lock can be granted to a waiter.
+    Grant(Resource),
+    /// The lease or the session of the grant with this fencing token has ended.
     Lease(Resource, u64),
-    /// The waiter with this queue ticket, which timed out or was disconnected for too long.
+    /// The waiter with this queue ticket has timed out, or has lost requests or its session.
     Wait(Resource, u64),
 }
 
 impl Index {
-    pub(super) fn of(locks: &CowMap<Resource, Arc<Lock>>) -> Self {
+    pub(super) fn of(locks: &CowMap<Resource, SharedLock>) -> Self {
         let mut index = Self::default();
         for (resource, lock) in locks.iter() {
-            let sharing = lock.queue.iter().filter(|waiter| waiter.adds_lease());
-            let has = Counts {
-                leases: lock.grants.count(),
-                waiters: lock.queue.len(),
-                sharing: sharing.count(),
-            };
-            index.count(&resource.identity, |counts| {
-                counts.leases += has.leases;
-                counts.waiters += has.waiters;
-                counts.sharing += has.sharing;
-            });
+            let usage = Usage::of(lock, resource);
+            (index.usages).change(&resource.identity, Usage::default(), usage);
             let leading = lock.queue.iter().filter(|waiter| waiter.leads(resource));
             for waiter in leading {
                 index.multi_key += usize::from(waiter.keys().is_some());
@@ -106,72 +84,52 @@ impl Index {
             let keys = lock.grants.keys();
             index.multi_key += usize::from(keys.is_some_and(|keys| keys.is_led_by(resource)));
             index.add(&Indexed::of(lock, resource), resource);
-            index.move_session(resource, None, lock.contended_session(resource));
         }
         index
     }
 
     pub(super) fn add(&mut self, indexed: &Indexed, resource: &Resource) {
-        if let Some((at, is_contended)) = indexed.lease {
-            self.leases(is_contended).insert(at, resource.clone());
+        let Resource { identity, key } = resource;
+        match indexed.lease {
+            None => {}
+            Some((at, false)) => self.uncontended.insert(at, resource.clone()),
+            Some(((ms, token), true)) => self.contended.insert(identity, ms, (token, key.clone())),
         }
         match indexed.grantable {
             None => {}
-            Some((ticket, 1)) => {
-                self.grantable.insert(ticket, resource.clone());
-            }
+            Some((ticket, 1)) => self.grantable.insert(identity, 0, (ticket, key.clone())),
             Some((ticket, key_count)) => {
                 let ready = self.ready.entry(ticket).or_default();
-                ready.insert(resource.clone());
-                if ready.len() == key_count as usize
-                    && let Some(first) = ready.first()
-                {
-                    self.grantable.insert(ticket, first.clone());
+                ready.insert(key.clone());
+                if let Some(first) = ready.first().filter(|_| ready.len() == key_count as usize) {
+                    self.grantable.insert(identity, 0, (ticket, first.clone()));
                 }
             }
         }
     }
 
     pub(super) fn remove(&mut self, indexed: &Indexed, resource: &Resource) {
-        if let Some((at, is_contended)) = indexed.lease {
-            self.leases(is_contended).remove(&at);
-        }
-        if let Some((ticket, key_count)) = indexed.grantable {
-            self.grantable.remove(&ticket);
-            if key_count > 1
-                && let Some(ready) = self.ready.get_mut(&ticket)
-            {
-                ready.remove(resource);
-                if ready.is_empty() {
-                    self.ready.remove(&ticket);
-                }
+        let Resource { identity, key } = resource;
+        match indexed.lease {
+            None => {}
+            Some((at, false)) => drop(self.uncontended.remove(&at)),
+            Some(((ms, token), true)) => {
+                _ = self.contended.remove(identity, ms, (token, key.clone()));
             }
         }
-    }
-
-    fn leases(&mut self, is_contended: bool) -> &mut ChunkedMap<Resource> {
-        if is_contended {
-            &mut self.contended
-        } else {
-            &mut self.uncontended
-        }
-    }
-
-    /// Updates the index of contended locks by session. A separate step, as most locks have none.
-    pub(super) fn move_session(
-        &mut self,
-        resource: &Resource,
-        before: Option<(SessionId, u64)>,
-        after: Option<(SessionId, u64)>,
-    ) {
-        if before == after {
-            return;
-        }
-        if let Some(held) = before {
-            self.with_session.remove(&held);
-        }
-        if let Some(held) = after {
-            self.with_session.insert(held, resource.clone());
+        match indexed.grantable {
+            None => {}
+            Some((ticket, 1)) => _ = self.grantable.remove(identity, 0, (ticket, key.clone())),
+            Some((ticket, _)) => {
+                let mut ready = self.ready.remove(&ticket).unwrap_or_default();
+                if let Some(first) = ready.first() {
+                    self.grantable.remove(identity, 0, (ticket, first.clone()));
+                }
+                ready.remove(key);
+                if !ready.is_empty() {
+                    self.ready.insert(ticket, ready);
+                }
+            }
         }
     }
 
@@ -181,7 +139,7 @@ impl Index {
         ticket: u64,
         (ends_ms, ticket_expires_ms): WaiterDeadlines,
     ) {
-        self.waits.insert((ends_ms, ticket), resource.clone());
+        (self.waits).insert(&resource.identity, ends_ms, (ticket, resource.key.clone()));
         if let Some(expires_ms) = ticket_expires_ms {
             self.tickets.insert((expires_ms, ticket), resource.clone());
         }
@@ -189,10 +147,11 @@ impl Index {
 
     pub(super) fn remove_waiter(
         &mut self,
+        resource: &Resource,
         ticket: u64,
         (ends_ms, ticket_expires_ms): WaiterDeadlines,
     ) {
-        self.waits.remove(&(ends_ms, ticket));
+        (self.waits).remove(&resource.identity, ends_ms, (ticket, resource.key.clone()));
         if let Some(expires_ms) = ticket_expires_ms {
             self.tickets.remove(&(expires_ms, ticket));
         }
@@ -205,62 +164,22 @@ impl Index {
         before: WaiterDeadlines,
         after: WaiterDeadlines,
     ) {
-        if before.0 != after.0 {
-            self.waits.remove(&(before.0, ticket));
-            self.waits.insert((after.0, ticket), resource.clone());
-        }
-        if before.1 != after.1 {
-            if let Some(expires_ms) = before.1 {
-                self.tickets.remove(&(expires_ms, ticket));
-            }
-            if let Some(expires_ms) = after.1 {
-                self.tickets.insert((expires_ms, ticket), resource.clone());
-            }
+        if before != after {
+            self.remove_waiter(resource, ticket, before);
+            self.add_waiter(resource, ticket, after);
         }
     }
 
-    pub(super) fn counts(&self, identity: &IdentityId) -> Counts {
-        let counts = self.counts.get(identity);
-        counts.copied().unwrap_or_default()
-    }
-
-    pub(super) fn count(&mut self, identity: &IdentityId, change: impl Fn(&mut Counts)) {
-        change(&mut self.total);
-        let Some(counts) = self.counts.get_mut(identity) else {
-            let mut counts = Counts::default();
-            change(&mut counts);
-            if counts != Counts::default() {
-                self.counts.insert(identity.clone(), counts);
-            }
-            return;
-        };
-        change(counts);
-        if *counts == Counts::default() {
-            self.counts.remove(identity);
-        }
-    }
-
-    /// Returns the first timed-out waiter, or else the first expired lease that blocks a waiter.
-    pub(super) fn due_contended(&self, now_ms: u64) -> Option<Due> {
-        first_due(&self.waits, now_ms, Due::Wait)
-            .or_else(|| first_due(&self.contended, now_ms, Due::Lease))
-    }
-
-    /// Returns the first waiter disconnected for too long, or else an uncontended expired lease.
-    pub(super) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
+    /// Returns the first expired disconnected waiter, or expired lease that nobody waits for.
+    pub(crate) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
         first_due(&self.tickets, now_ms, Due::Wait)
             .or_else(|| first_due(&self.uncontended, now_ms, Due::Lease))
     }
 
-    pub(super) fn first_deadline_ms(&self) -> Option<u64> {
-        let all = [
-            &self.waits,
-            &self.contended,
-            &self.tickets,
-            &self.uncontended,
-        ];
-        let firsts = all.iter().filter_map(|deadlines| deadlines.first());
-        firsts.map(|((deadline_ms, _), _)| deadline_ms).min()
+    pub(crate) fn first_deadline_ms(&self) -> Option<u64> {
+        let urgent = [&self.waits, &self.contended].map(|queue| Some(queue.first(None)?.1));
+        let others = [&self.tickets, &self.uncontended].map(|queue| Some(queue.first()?.0.0));
+        urgent.into_iter().chain(others).flatten().min()
     }
 }
 

@@ -20,7 +20,7 @@ impl Locks {
     /// issued, and no holder waits for its own lock.
     pub(crate) fn check(&self, now_ms: u64) -> Result<(), String> {
         ensure!(self.leases() <= LOCKS_MAX, "too many locks");
-        for (identity, counts) in &self.index.counts {
+        for (identity, counts) in &self.index.usages.of_identity {
             ensure!(
                 counts.leases <= LOCKS_PER_IDENTITY_MAX
                     && counts.waiters <= WAITERS_PER_IDENTITY_MAX,

@@ -4,10 +4,10 @@ use super::grant::Grant;
 use super::grants::Grants;
 use super::queue::Queue;
 use super::waiter::Waiter;
-use crate::claim::{ClaimOptions, LockMode};
+use crate::claim::LockMode;
 use crate::collections::CowMap;
 use crate::ids::SessionId;
-use crate::names::Resource;
+use crate::limits::MAX_HOLD_MS_MIN;
 use crate::outcome::Refusal;
 use crate::request::RequestId;
 use crate::session::Session;
@@ -18,6 +18,12 @@ pub struct Lock {
     pub(crate) grants: Grants,
     pub(crate) queue: Queue,
 }
+
+/// A lock in the table. Shared, so that copying a shard during a snapshot does not copy its locks.
+/// Unlike `std::sync::Arc`, this type has no weak count, so a lease fits an allocation of 128 bytes.
+pub(crate) type SharedLock = triomphe::Arc<Lock>;
+
+const _: () = assert!(size_of::<usize>() + size_of::<Lock>() <= 128);
 
 impl Lock {
     pub(super) fn is_empty(&self) -> bool {
@@ -30,6 +36,7 @@ impl Lock {
         now_ms: u64,
         sessions: &CowMap<SessionId, Session>,
     ) -> Option<Self> {
+        crate::mutant!(RestoreDropsLocks: return None);
         let lock = Self {
             grants: self.grants.restored(now_ms, |id| {
                 let session = sessions.get(&id);
@@ -69,16 +76,11 @@ impl Lock {
         self.grants.is_in_phase(shared).then_some(shared)
     }
 
-    /// Returns the session and fencing token of the oldest holder, if the lock is contended. A
-    /// multi-key holder always counts as contended on its first key.
+    /// Returns the session and fencing token of the oldest holder, if a connected client waits.
     #[inline]
-    pub(super) fn contended_session(&self, resource: &Resource) -> Option<(SessionId, u64)> {
+    pub(crate) fn contended_session(&self) -> Option<(SessionId, u64)> {
         let held = self.grants.oldest_session()?;
-        let is_contended = match self.grants.keys() {
-            None => self.queue.first_attached().is_some(),
-            Some(keys) => keys.is_led_by(resource),
-        };
-        is_contended.then_some(held)
+        self.queue.first_attached().map(|_| held)
     }
 
     /// Returns the mode of the oldest holder, or else of the first waiter.
@@ -98,10 +100,22 @@ impl Lock {
         }
     }
 
-    /// Returns the cluster time beyond which a lease cannot be extended, if it has such a limit.
-    pub(crate) fn latest_end_ms(&self, grant: &Grant) -> Option<u64> {
+    /// Returns the cluster time past which a lease cannot be extended now, if there is such a limit.
+    /// If a waiting writer causes the limit, also returns the writer's ticket.
+    pub(crate) fn latest_end_ms(&self, grant: &Grant, now_ms: u64) -> Option<(u64, Option<u64>)> {
         let held = self.grants.holding(grant.fencing_token)?;
-        held.latest_end_ms(self.queue.first_attached().is_some())
+        if let Some(end_ms) = held.max_hold_end_ms() {
+            crate::mutant!(MaxHoldIgnored: return None);
+            return Some((end_ms, None));
+        }
+        let writer = self.queue.at(self.queue.first_attached()?)?;
+        let is_blocked =
+            (held.options.mode, writer.mode()) == (LockMode::Shared, LockMode::Exclusive);
+        // A writer that times out before the readers' leases end gains nothing from stopping them.
+        // One that has waited for long may be renewing a short window, and must not starve.
+        let will_wait = Some(writer.ends_ms()) > self.grants.holders()?.last_end_ms()
+            || now_ms.saturating_sub(writer.joined_ms) >= MAX_HOLD_MS_MIN;
+        (is_blocked && will_wait).then(|| (held.reader_end_ms(), Some(writer.ticket)))
     }
 
     /// Returns `true` if the lock stores an idempotency key digest, which needs cluster version 2.
@@ -112,10 +126,5 @@ impl Lock {
         let waiting = self.queue.iter().flat_map(|waiter| &waiter.names);
         let mut names = granted.chain(waiting);
         names.any(|name| matches!(name, RequestId::Digest(_)))
-    }
-
-    /// Returns the stored acquire options of all holders and waiters.
-    pub(crate) fn options_mut(&mut self) -> impl Iterator<Item = &mut ClaimOptions> {
-        self.grants.options_mut().chain(self.queue.options_mut())
     }
 }

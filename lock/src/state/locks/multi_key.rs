@@ -1,12 +1,74 @@
 //! Multi-key locks: several keys that are acquired atomically.
 //!
-//! Each key stores a copy of the grant or waiter, with the same fencing token or queue ticket. The
-//! indexes of deadlines, requests and sessions refer only to the first key.
+//! A multi-key grant or waiter is stored once, in the record of its first key. In memory each other
+//! key has a copy with the same fencing token or ticket; the copies share the key names, and the
+//! whole waiter. Without such claims there is no overhead.
+
+use std::sync::Arc;
 
 use super::Locks;
+use super::grants::Grants;
+use super::lock::{Lock, SharedLock};
+use super::queue::Queue;
 use super::waiter::Waiter;
+use crate::collections::CowMap;
+use crate::ensure::ensure;
 use crate::key_set::KeySet;
 use crate::names::{Holder, Resource};
+
+impl Lock {
+    /// Returns the part of this lock that its record stores: all but the copies of multi-key claims
+    /// whose first key is another one.
+    pub(crate) fn without_copies(mut self, resource: &Resource) -> Self {
+        if (self.grants.keys()).is_some_and(|keys| !keys.is_led_by(resource)) {
+            self.grants = Grants::None;
+        }
+        if self.queue.has_options() && !self.queue.iter().all(|waiter| waiter.leads(resource)) {
+            let mut own = Queue::default();
+            for waiter in self.queue.shared().filter(|waiter| waiter.leads(resource)) {
+                own.put(Arc::clone(waiter));
+            }
+            self.queue = own;
+        }
+        self
+    }
+
+    /// Returns `true` if a grant or a waiter of this lock may have several keys.
+    pub(crate) fn may_have_multi_key(&self) -> bool {
+        self.grants.keys().is_some() || self.queue.has_options()
+    }
+}
+
+/// Reverses [`Lock::without_copies`]: copies the multi-key claims in the stored locks `leads` to
+/// their other keys. Fails if a copy conflicts with the other key's own record.
+pub(crate) fn add_copies(
+    locks: &mut CowMap<Resource, SharedLock>,
+    leads: Vec<(Resource, SharedLock)>,
+) -> Result<(), String> {
+    for (lead, lock) in leads {
+        let mut change = |other: &Resource, add: &dyn Fn(&mut Lock) -> bool| {
+            let add = |other: &mut SharedLock| (add(SharedLock::make_mut(other)), true);
+            let (is_added, ..) = locks.alter(other, add);
+            ensure!(is_added, "a multi-key claim conflicts on {}", other.key);
+            Ok(())
+        };
+        for other in lead.others(lock.grants.keys()) {
+            change(&other, &|other| {
+                std::mem::replace(&mut other.grants, lock.grants.clone()).is_empty()
+            })?;
+        }
+        for waiter in lock.queue.shared() {
+            for other in lead.others(waiter.keys()) {
+                change(&other, &|other| {
+                    let is_new = other.queue.at(waiter.ticket).is_none();
+                    other.queue.put(Arc::clone(waiter));
+                    is_new
+                })?;
+            }
+        }
+    }
+    Ok(())
+}
 
 impl Locks {
     /// Returns all keys of a holder's multi-key grant; `None` for a single key.
@@ -44,9 +106,10 @@ impl Locks {
         self.waiter(resource, ticket).map_or(1, Waiter::key_count)
     }
 
-    /// Returns `true` if all of a waiter's keys are available. Assumes that at least one is.
-    pub(crate) fn is_ready(&self, ticket: u64) -> bool {
-        self.index.multi_key == 0 || self.index.grantable.contains_key(&ticket)
+    /// Returns `true` if a waiter that can be granted its first lock can be granted all of them.
+    pub(crate) fn is_ready(&self, lead: &Resource, ticket: u64) -> bool {
+        self.index.multi_key == 0
+            || (self.index.grantable).contains(&lead.identity, 0, (ticket, lead.key.clone()))
     }
 
     /// Returns `true` if a waiter could get its lock now, provided that its client is connected.
@@ -70,15 +133,14 @@ impl Locks {
         })
     }
 
-    /// Copies a multi-key waiter's entry to the queues of its other keys.
+    /// Puts a multi-key waiter into the queues of its other keys, replacing older copies.
     pub(super) fn copy_waiter(&mut self, resource: &Resource, ticket: u64) {
-        let Some(waiter) = self.waiter(resource, ticket).cloned() else {
+        let lock = self.get(resource);
+        let Some(waiter) = lock.and_then(|lock| lock.queue.shared_at(ticket)).cloned() else {
             return;
         };
         for other in resource.others(waiter.keys()) {
-            self.change(&other, |lock| {
-                lock.queue.change(ticket, |copy| *copy = waiter.clone())
-            });
+            self.change(&other, |lock| lock.queue.put(Arc::clone(&waiter)));
         }
     }
 

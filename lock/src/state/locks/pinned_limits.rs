@@ -65,7 +65,7 @@ impl PinnedLimits {
     pub(crate) fn limit(&self, resource: &Resource) -> Option<Limit> {
         let identity = &resource.identity;
         let is_full = self.shares.own(identity) >= PINNED_LIMITS_PER_IDENTITY_MAX
-            || self.shares.is_used_up(identity, PINNED_LIMITS_MAX);
+            || !self.shares.has_room(identity, 1, PINNED_LIMITS_MAX);
         (is_full && self.get(resource).is_none()).then_some(Limit::PinnedLimits)
     }
 

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::waiter::Waiter;
-use crate::claim::{ClaimOptions, LockMode};
+use crate::claim::LockMode;
 use crate::names::Holder;
 
 /// The wait queue of one lock. Cheap to clone, because copy-on-write clones every queue in a shard.
@@ -28,6 +28,8 @@ struct Waiters {
     multi_key: BTreeSet<u64>,
     /// The number of waiters that request more than a plain exclusive lease on one key.
     with_options: usize,
+    /// Derived: the number of waiters for which [`Waiter::adds_lease`] is true.
+    adding_leases: usize,
 }
 
 /// The properties of a waiter that determine if it may overtake, or be overtaken, in the queue.
@@ -49,11 +51,19 @@ impl From<&Waiter> for Kind {
 }
 
 impl Waiters {
-    fn add(&mut self, waiter: Waiter) {
-        self.with_options += usize::from(waiter.options.is_some());
-        self.attach(waiter.ticket, !waiter.attached.is_empty(), (&waiter).into());
-        self.tickets.insert(waiter.holder.clone(), waiter.ticket);
-        self.by_ticket.insert(waiter.ticket, Arc::new(waiter));
+    /// Adds a waiter, or replaces the waiter with its ticket.
+    fn put(&mut self, waiter: Arc<Waiter>) {
+        self.attach(
+            waiter.ticket,
+            !waiter.attached.is_empty(),
+            (&*waiter).into(),
+        );
+        if !self.by_ticket.contains_key(&waiter.ticket) {
+            self.with_options += usize::from(waiter.options.is_some());
+            self.adding_leases += usize::from(waiter.adds_lease());
+            self.tickets.insert(waiter.holder.clone(), waiter.ticket);
+        }
+        self.by_ticket.insert(waiter.ticket, waiter);
     }
 
     /// Records whether a waiter has a connected request.
@@ -82,7 +92,7 @@ impl From<Vec<Waiter>> for Queue {
     fn from(waiters: Vec<Waiter>) -> Self {
         let mut queue = Queue::default();
         for waiter in waiters {
-            queue.join(waiter);
+            queue.put(Arc::new(waiter));
         }
         crate::mutant!(WaiterLostOverSnapshot: queue.lose_attached());
         queue
@@ -104,8 +114,7 @@ impl Queue {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Waiter> {
-        let queue = self.0.iter();
-        queue.flat_map(|queue| queue.by_ticket.values().map(AsRef::as_ref))
+        self.shared().map(AsRef::as_ref)
     }
 
     /// Returns the waiters whose ticket (queue sequence number) is above `ticket`, in order.
@@ -127,7 +136,7 @@ impl Queue {
     }
 
     pub(crate) fn at(&self, ticket: u64) -> Option<&Waiter> {
-        self.0.as_ref()?.by_ticket.get(&ticket).map(AsRef::as_ref)
+        self.shared_at(ticket).map(AsRef::as_ref)
     }
 
     /// Returns the queue sequence number (ticket) of the first waiter with a connected client.
@@ -160,16 +169,24 @@ impl Queue {
         self.0.as_ref().is_some_and(|queue| queue.with_options > 0)
     }
 
-    pub(super) fn options_mut(&mut self) -> impl Iterator<Item = &mut ClaimOptions> {
-        let queue = self.0.as_mut().filter(|queue| queue.with_options > 0);
-        let waiters = queue
-            .into_iter()
-            .flat_map(|queue| Arc::make_mut(queue).by_ticket.values_mut());
-        waiters.filter_map(|waiter| Arc::make_mut(waiter).options.as_deref_mut())
+    /// Returns the number of waiters whose grant would add a lease instead of replacing one.
+    pub(super) fn adding_leases(&self) -> usize {
+        self.0.as_ref().map_or(0, |queue| queue.adding_leases)
     }
 
-    pub(super) fn join(&mut self, waiter: Waiter) {
-        Arc::make_mut(self.0.get_or_insert_default()).add(waiter);
+    /// Returns the waiters in their shared allocations. The queues of all keys of a multi-key claim
+    /// share one.
+    pub(super) fn shared(&self) -> impl Iterator<Item = &Arc<Waiter>> {
+        self.0.iter().flat_map(|queue| queue.by_ticket.values())
+    }
+
+    pub(super) fn shared_at(&self, ticket: u64) -> Option<&Arc<Waiter>> {
+        self.0.as_ref()?.by_ticket.get(&ticket)
+    }
+
+    /// Adds a waiter, or replaces the waiter with its ticket.
+    pub(super) fn put(&mut self, waiter: Arc<Waiter>) {
+        Arc::make_mut(self.0.get_or_insert_default()).put(waiter);
     }
 
     /// Modifies a waiter. `change` must not alter the holder or the ticket.
@@ -206,16 +223,17 @@ impl Queue {
         ended
     }
 
-    pub(super) fn remove(&mut self, ticket: u64) -> Option<Waiter> {
+    pub(super) fn remove(&mut self, ticket: u64) -> Option<Arc<Waiter>> {
         let queue = Arc::make_mut(self.0.as_mut()?);
         let waiter = queue.by_ticket.remove(&ticket)?;
         queue.tickets.remove(&waiter.holder);
         queue.attach(ticket, false, (&*waiter).into());
         queue.with_options -= usize::from(waiter.options.is_some());
+        queue.adding_leases -= usize::from(waiter.adds_lease());
         if queue.by_ticket.is_empty() {
             self.0 = None;
         }
-        Some(Arc::unwrap_or_clone(waiter))
+        Some(waiter)
     }
 
     #[cfg(evermind_mutants)]

@@ -41,8 +41,13 @@ impl Watcher {
                 | LockChange::ForceReleased(token) => known.tokens.remove(&token),
                 LockChange::Queued(ticket) => known.tickets.insert(ticket),
                 LockChange::WaitEnded(ticket, _) => known.tickets.remove(&ticket),
-                LockChange::Extended(token) => known.tokens.contains(&token),
-                LockChange::Used(_) | LockChange::SessionEnded { .. } => true,
+                LockChange::Extended(token) | LockChange::Downgraded(token) => {
+                    known.tokens.contains(&token)
+                }
+                LockChange::Used(_)
+                | LockChange::SessionEnded(_)
+                | LockChange::DelayEnded(_)
+                | LockChange::LimitChanged(_) => true,
             };
             prop_assert!(is_news, "{change:?} a second time");
         }

@@ -90,6 +90,7 @@ impl World {
                 caller: KeyId(u64::from(caller)),
                 keys: key(on).into(),
                 holder: holder(by),
+                after_ms: 0,
                 idempotency: idempotency(named, on, Some(by)),
             }),
             What::DeleteKey { caller } => Action::DeleteApiKey {

@@ -1,0 +1,167 @@
+//! The grants, waiters and bytes that each identity uses, and their limits.
+
+use std::collections::BTreeMap;
+
+use super::Locks;
+use super::lock::Lock;
+use crate::claim::{Claim, LockMode};
+use crate::level::{ClusterVersion, LEVEL_2};
+use crate::limits::{
+    CLAIM_BYTES_MAX, HOLDER_BYTES_MAX, HOLDING_BYTES, LEASE_BYTES, LOCKS_MAX,
+    LOCKS_PER_IDENTITY_MAX, WAITER_BYTES, WAITERS_MAX, WAITERS_PER_IDENTITY_MAX,
+    WAITERS_PER_RESOURCE_MAX,
+};
+use crate::names::{IdentityId, Resource};
+use crate::outcome::Limit;
+use crate::state::shares::has_room;
+
+/// The resources that one lock, one identity or the whole table uses.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Usage {
+    pub(super) leases: usize,
+    pub(super) waiters: usize,
+    /// The number of shared, semaphore and multi-key waiters. Granting these can add leases,
+    /// whereas other grants only replace one.
+    sharing: usize,
+    /// The bytes counted towards [`CLAIM_BYTES_MAX`].
+    bytes: usize,
+}
+
+impl Usage {
+    #[inline]
+    pub(super) fn of(lock: &Lock, resource: &Resource) -> Self {
+        let (waiters, key_bytes) = (lock.queue.len(), resource.key.as_str().len());
+        Self {
+            leases: lock.grants.count(),
+            waiters,
+            sharing: lock.queue.adding_leases(),
+            bytes: lock.grants.bytes(key_bytes) + waiters * (WAITER_BYTES + key_bytes),
+        }
+    }
+
+    #[inline]
+    fn change(&mut self, before: Self, after: Self) {
+        self.leases = self.leases + after.leases - before.leases;
+        self.waiters = self.waiters + after.waiters - before.waiters;
+        self.sharing = self.sharing + after.sharing - before.sharing;
+        self.bytes = self.bytes + after.bytes - before.bytes;
+    }
+}
+
+/// The usage of the whole table, and of each identity that has a grant or a waiter.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Usages {
+    pub(super) of_identity: BTreeMap<IdentityId, Usage>,
+    pub(super) total: Usage,
+}
+
+impl Usages {
+    #[inline]
+    pub(super) fn change(&mut self, identity: &IdentityId, before: Usage, after: Usage) {
+        if before == after {
+            return;
+        }
+        self.total.change(before, after);
+        let Some(own) = self.of_identity.get_mut(identity) else {
+            self.of_identity.insert(identity.clone(), after);
+            return;
+        };
+        own.change(before, after);
+        if *own == Usage::default() {
+            self.of_identity.remove(identity);
+        }
+    }
+
+    #[inline]
+    fn own_and_total(&self, identity: &IdentityId) -> (Usage, Usage) {
+        let own = self.of_identity.get(identity);
+        (own.copied().unwrap_or_default(), self.total)
+    }
+}
+
+impl Locks {
+    /// Returns the limit that `key_count` more leases would exceed, if any.
+    pub(crate) fn lease_limit(
+        &self,
+        resource: &Resource,
+        key_count: u32,
+        level: ClusterVersion,
+    ) -> Option<Limit> {
+        // Leases that are about to be granted count already, and expired ones until they are
+        // removed. Those that wait for a shared lock, a semaphore or several keys can be granted
+        // together, so they count too.
+        let new = self.index.grantable.len() + key_count as usize;
+        let (own, total) = self.index.usages.own_and_total(&resource.identity);
+        let (own, total) = (own.leases + own.sharing, total.leases + total.sharing);
+        if total + new > LOCKS_MAX {
+            Some(Limit::Locks)
+        } else if own + new > LOCKS_PER_IDENTITY_MAX {
+            Some(Limit::LocksPerIdentity)
+        } else if level >= LEVEL_2 && !has_room(own, total, key_count as usize, LOCKS_MAX) {
+            Some(Limit::Locks)
+        } else {
+            None
+        }
+    }
+
+    /// Returns the limit that granting a new claim at once would exceed, if any.
+    pub(crate) fn grant_limit(
+        &self,
+        resource: &Resource,
+        claim: &Claim,
+        level: ClusterVersion,
+    ) -> Option<Limit> {
+        let each_bytes = if claim.has_options() {
+            HOLDING_BYTES
+        } else {
+            LEASE_BYTES + HOLDER_BYTES_MAX
+        };
+        self.lease_limit(resource, claim.keys.count(), level)
+            .or_else(|| self.byte_limit(resource, claim, each_bytes, level))
+    }
+
+    /// Returns the limit that one more waiter would exceed, if any. `waiting` is the queue length.
+    pub(crate) fn waiter_limit(
+        &self,
+        resource: &Resource,
+        waiting: usize,
+        claim: &Claim,
+        level: ClusterVersion,
+    ) -> Option<Limit> {
+        let key_count = claim.keys.count();
+        let (own, total) = self.index.usages.own_and_total(&resource.identity);
+        let new = key_count as usize;
+        if (claim.mode != LockMode::Exclusive || key_count > 1)
+            && let Some(limit) = self.lease_limit(resource, key_count, level)
+        {
+            Some(limit)
+        } else if waiting >= WAITERS_PER_RESOURCE_MAX {
+            Some(Limit::WaitersPerResource)
+        } else if own.waiters + new > WAITERS_PER_IDENTITY_MAX {
+            Some(Limit::WaitersPerIdentity)
+        } else if level >= LEVEL_2 && !has_room(own.waiters, total.waiters, new, WAITERS_MAX) {
+            Some(Limit::Waiters)
+        } else {
+            self.byte_limit(resource, claim, WAITER_BYTES, level)
+        }
+    }
+
+    /// Returns the limit that a claim would exceed, if it takes `each_bytes` for each of its keys.
+    #[inline]
+    pub(crate) fn byte_limit(
+        &self,
+        resource: &Resource,
+        claim: &Claim,
+        each_bytes: usize,
+        level: ClusterVersion,
+    ) -> Option<Limit> {
+        let keys = claim.keys.as_slice().iter();
+        let new: usize = keys.map(|key| each_bytes + key.as_str().len()).sum();
+        // The second test saves the lookup while the pool is at most half full.
+        if level < LEVEL_2 || self.index.usages.total.bytes + new <= CLAIM_BYTES_MAX / 2 {
+            return None;
+        }
+        let (own, total) = self.index.usages.own_and_total(&resource.identity);
+        (!has_room(own.bytes, total.bytes, new, CLAIM_BYTES_MAX)).then_some(Limit::ClaimBytes)
+    }
+}

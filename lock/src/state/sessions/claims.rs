@@ -1,0 +1,91 @@
+//! The grants and waits of one session, in the order in which they are removed when it ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::claim::LockMode;
+use crate::collections::CowMap;
+use crate::ids::SessionId;
+use crate::names::Resource;
+use crate::state::locks::Due;
+use crate::state::locks::lock::SharedLock;
+
+/// A grant or a wait that belongs to a session, with its first lock.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SessionClaim {
+    /// The wait with this ticket.
+    Wait(Resource, u64),
+    /// The semaphore grant with this fencing token.
+    Permits(Resource, u64),
+    /// The exclusive or shared grant with this fencing token.
+    Lock(Resource, u64),
+}
+
+impl SessionClaim {
+    pub(crate) fn grant(resource: &Resource, fencing_token: u64, mode: LockMode) -> Self {
+        match mode {
+            LockMode::Permits { .. } => Self::Permits(resource.clone(), fencing_token),
+            LockMode::Exclusive | LockMode::Shared => Self::Lock(resource.clone(), fencing_token),
+        }
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Claims {
+    pub(super) all: BTreeSet<SessionClaim>,
+    /// The fencing token and lock of each grant that is the oldest of a lock with a connected
+    /// waiter. A multi-key grant is listed for each such key.
+    pub(super) contended: BTreeSet<(u64, Resource)>,
+}
+
+impl Claims {
+    /// Returns the claims of every session that has any.
+    pub(super) fn of(locks: &CowMap<Resource, SharedLock>) -> BTreeMap<SessionId, Self> {
+        let mut claims: BTreeMap<SessionId, Self> = BTreeMap::new();
+        for (resource, lock) in locks.iter() {
+            let leads = (lock.grants.keys()).is_none_or(|keys| keys.is_led_by(resource));
+            let held = lock.grants.iter().filter(|_| leads).filter_map(|grant| {
+                let options = lock.grants.options_of(grant.fencing_token);
+                let session = options.session?;
+                let claim = SessionClaim::grant(resource, grant.fencing_token, options.mode);
+                Some((session, claim))
+            });
+            let waiting = lock.queue.iter().filter(|waiter| waiter.leads(resource));
+            let waiting = waiting.filter_map(|waiter| {
+                let session = waiter.session()?;
+                Some((session, SessionClaim::Wait(resource.clone(), waiter.ticket)))
+            });
+            for (session, claim) in held.chain(waiting) {
+                claims.entry(session).or_default().all.insert(claim);
+            }
+            if let Some((session, token)) = lock.contended_session() {
+                let contended = &mut claims.entry(session).or_default().contended;
+                contended.insert((token, resource.clone()));
+            }
+        }
+        claims
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty() && self.contended.is_empty()
+    }
+
+    /// Returns `true` if a client may be waiting for the removal of one of these claims. All permits
+    /// count, because tracking the waiters of a semaphore for each holder would be too expensive.
+    pub(super) fn are_urgent(&self) -> bool {
+        !self.contended.is_empty()
+            || (self.all.first()).is_some_and(|first| !matches!(first, SessionClaim::Lock(..)))
+    }
+
+    /// Returns the next claim to remove: contended grants, then waits, permits and other grants.
+    pub(super) fn next(&self) -> Option<Due> {
+        if let Some((token, resource)) = self.contended.first() {
+            return Some(Due::Lease(resource.clone(), *token));
+        }
+        Some(match self.all.first()?.clone() {
+            SessionClaim::Wait(resource, ticket) => Due::Wait(resource, ticket),
+            SessionClaim::Permits(resource, token) | SessionClaim::Lock(resource, token) => {
+                Due::Lease(resource, token)
+            }
+        })
+    }
+}

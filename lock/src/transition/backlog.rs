@@ -1,0 +1,172 @@
+//! Processes overdue expiries and grants in batches, within the work budget of an entry.
+//!
+//! Urgent work, which a waiting client depends on, comes first. From cluster version 2, identities
+//! take turns, so that the backlog of one tenant does not delay the others.
+
+use super::Transition;
+use crate::ids::SessionId;
+use crate::level::LEVEL_2;
+use crate::limits::{HOLDERS_PER_COPY_UNIT, TURNS_PER_ROUND_MAX};
+use crate::names::{IdentityId, Key, Resource};
+use crate::state::State;
+use crate::state::locks::{Due, LockQueue};
+
+fn resource(identity: &IdentityId, key: &Key) -> Resource {
+    Resource {
+        identity: identity.clone(),
+        key: key.clone(),
+    }
+}
+
+impl State {
+    /// Returns the next urgent work of one identity, or of any if `identity` is `None`.
+    #[inline]
+    fn urgent(&self, identity: Option<&IdentityId>) -> Option<Due> {
+        let index = &self.locks.index;
+        if let Some((identity, _, (_, key))) = index.grantable.first(identity) {
+            return Some(Due::Grant(resource(identity, key)));
+        }
+        let first = |queue: &LockQueue, due: fn(Resource, u64) -> Due| {
+            let (identity, deadline_ms, (number, key)) = queue.due(identity, self.now_ms)?;
+            Some((deadline_ms, due(resource(identity, key), *number)))
+        };
+        let session = self.sessions.index.urgent.due(identity, self.now_ms);
+        let session = session.and_then(|(_, ms, id)| Some((ms, self.sessions.next_claim(*id)?)));
+        let wait = first(&index.waits, Due::Wait);
+        let lease = first(&index.contended, Due::Lease);
+        let next = if self.level() < LEVEL_2 {
+            session.or(wait).or(lease)
+        } else {
+            // In the order of time, so that a lock which became free within a window is granted.
+            let all = [wait, session, lease].into_iter().flatten();
+            all.min_by_key(|(deadline_ms, _)| *deadline_ms)
+        };
+        next.map(|(_, due)| due)
+    }
+
+    /// Returns identities that have urgent work, possibly several times.
+    fn urgent_identities(&self) -> Vec<IdentityId> {
+        let (index, now_ms, max) = (&self.locks.index, self.now_ms, TURNS_PER_ROUND_MAX);
+        (index.grantable.due_groups(u64::MAX, max))
+            .chain(index.waits.due_groups(now_ms, max))
+            .chain(index.contended.due_groups(now_ms, max))
+            .chain(self.sessions.index.urgent.due_groups(now_ms, max))
+            .cloned()
+            .collect()
+    }
+}
+
+/// The identities whose turn is still to come in the current round, last first.
+#[derive(Default)]
+struct Round(Vec<IdentityId>);
+
+impl Round {
+    /// Returns the work of the next identity that has any. When the round is over, starts another
+    /// with `identities`, ordered by name from a position that changes with each log entry.
+    fn next<T>(
+        &mut self,
+        log_index: u64,
+        identities: impl Fn() -> Vec<IdentityId>,
+        work: impl Fn(&IdentityId) -> Option<T>,
+    ) -> Option<T> {
+        if let Some(next) = std::iter::from_fn(|| self.0.pop()).find_map(|id| work(&id)) {
+            return Some(next);
+        }
+        self.0 = identities();
+        self.0.sort();
+        self.0.dedup();
+        let first = log_index.checked_rem(self.0.len() as u64)?;
+        self.0.rotate_left(usize::try_from(first).ok()?);
+        self.0.reverse();
+        work(&self.0.pop()?)
+    }
+}
+
+impl Transition<'_> {
+    /// Removes expired leases, waits and records, as long as the budget lasts.
+    pub(crate) fn expire_all_due(&mut self) {
+        // Otherwise each command of a batch would grant that many from the backlog.
+        self.free_readers = 0;
+        let (mut urgent, mut sessions, mut copied) = Default::default();
+        while self.budget > 0 {
+            self.state.index_contentions();
+            let (state, now_ms) = (&*self.state, self.now_ms());
+            // The first four grant a lock or end a wait. The others change no outcome.
+            if let Some(due) = self.next_urgent(&mut urgent) {
+                self.process(due, &mut copied);
+            } else if let Some((resource, ticket)) = state.attachments.first_stale().cloned() {
+                self.expire_due_wait(&resource, ticket);
+            } else if let Some(key) = state.revocations.first() {
+                self.end_wait_of_key(key);
+            } else if state.has_settled_waits() {
+                self.end_settled_wait();
+            } else if let Some(id) = self.next_over_session(&mut sessions) {
+                if let Some(due) = state.sessions.next_claim(id) {
+                    self.process(due, &mut copied);
+                } else {
+                    self.state.remove_session(id);
+                    self.spend();
+                }
+            } else if let Some(due) = state.locks.index.due_uncontended(now_ms) {
+                self.process(due, &mut copied);
+            } else if let Some(work) = self.state.requests.remove_expired(now_ms) {
+                let work = u32::try_from(work).unwrap_or(u32::MAX);
+                self.budget = self.budget.saturating_sub(work);
+            } else if self.state.forced_releases.remove_expired(now_ms) || self.end_pinned_limit() {
+                self.spend();
+            } else {
+                return;
+            }
+        }
+    }
+
+    #[inline]
+    fn next_urgent(&self, round: &mut Round) -> Option<Due> {
+        let state = &*self.state;
+        let first = state.urgent(None)?;
+        if state.level() < LEVEL_2 {
+            return Some(first);
+        }
+        let identities = || state.urgent_identities();
+        round.next(self.log_index, identities, |id| state.urgent(Some(id)))
+    }
+
+    #[inline]
+    fn next_over_session(&self, round: &mut Round) -> Option<SessionId> {
+        let (ends, now_ms) = (&self.state.sessions.index.ends, self.now_ms());
+        ends.due(None, now_ms)?;
+        let identities = || (ends.due_groups(now_ms, TURNS_PER_ROUND_MAX).cloned()).collect();
+        round.next(self.log_index, identities, |id| {
+            Some(*ends.due(Some(id), now_ms)?.2)
+        })
+    }
+
+    /// Does one piece of work. `copied` lists the locks with many holders that this batch has
+    /// already changed: the first change of each is charged for copying its holders.
+    fn process(&mut self, due: Due, copied: &mut Vec<Resource>) {
+        match due {
+            Due::Grant(resource) => drop(self.grant_next(&resource, None)),
+            Due::Wait(resource, ticket) => self.expire_due_wait(&resource, ticket),
+            Due::Lease(resource, token) => {
+                let lock = self.state.locks.get(&resource);
+                let units = lock.map_or(0, |lock| lock.grants.count() / HOLDERS_PER_COPY_UNIT);
+                self.end_over(&resource, token);
+                if units > 0 && !copied.contains(&resource) {
+                    self.spend_keys(u32::try_from(units).unwrap_or(u32::MAX));
+                    copied.push(resource);
+                }
+            }
+        }
+    }
+
+    /// Ends the first waiting acquire that its client has abandoned.
+    fn end_settled_wait(&mut self) {
+        let wait = self.state.requests.clients.first_settled_wait();
+        let wait = wait.and_then(|(resource, holder)| {
+            let waiter = self.state.locks.get(resource)?.queue.of(holder)?;
+            Some((resource.clone(), waiter.ticket))
+        });
+        let (resource, ticket) = wait.expect("a numbered acquire that waits has a queue entry");
+        self.expire_due_wait(&resource, ticket);
+    }
+}
