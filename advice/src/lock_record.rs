@@ -141,7 +141,10 @@ impl LockRecord {
                 self.arrived(asked, ArrivalEnd::Refused, 0);
             }
             LockChange::Used(LockUse::CameTooLate) => self.came_too_late(now_ms),
-            LockChange::SessionEnded { .. } => {}
+            LockChange::SessionEnded(_)
+            | LockChange::DelayEnded(_)
+            | LockChange::Downgraded(_)
+            | LockChange::LimitChanged(_) => {}
             LockChange::Extended(token) => {
                 counts.extended += 1;
                 let mut open = self.open.iter_mut();

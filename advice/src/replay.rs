@@ -271,6 +271,7 @@ impl Run<'_> {
             caller: KeyId(1),
             keys: Key::new("k").expect("`k` is a valid key").into(),
             holder: holder(number),
+            after_ms: 0,
             idempotency: None,
         };
         let outcome = self.apply(Action::Release(release));

@@ -29,8 +29,9 @@ const ABOUT: &str = "A distributed lock server with leases, queues and fencing t
     405, 431, or 503 `not_ready` (too many connections).";
 
 #[rustfmt::skip]
-const TAGS: [(&str, &str); 6] = [
+const TAGS: [(&str, &str); 7] = [
     ("locks", "Acquire, extend and release locks."),
+    ("sessions", "Open, keep alive, list and close sessions, which keep their locks alive."),
     ("reads", "Read the state of locks and of the cluster."),
     ("lock-admin", "Lock administration: list or evict waiters, force a release, change a limit."),
     ("keys", "Create and delete the API keys of a licence, using its licence key."),

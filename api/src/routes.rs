@@ -15,6 +15,7 @@ pub(crate) mod members;
 pub(crate) mod metrics;
 pub(crate) mod pages;
 pub(crate) mod read;
+pub(crate) mod session_admin;
 pub(crate) mod sessions;
 pub(crate) mod statistics;
 pub(crate) mod window;
@@ -76,7 +77,7 @@ documented_routes! {
     "/v1/locks/{key}" => get(read::lock), patch(lock_admin::set_limit), delete(lock_admin::release);
     "/v1/locks/{key}/waiters" => get(lock_admin::waiters);
     "/v1/locks/{key}/waiters/{ticket}" => delete(lock_admin::evict);
-    "/v1/sessions" => post(sessions::open);
+    "/v1/sessions" => get(session_admin::list), post(sessions::open);
     "/v1/sessions/keepalive" => post(sessions::keep_alive);
     "/v1/sessions/close" => post(sessions::close);
     "/v1/sessions/{id}" => delete(sessions::close_by_path);
@@ -97,6 +98,8 @@ documented_routes! {
         get(lock_admin::lock), patch(lock_admin::set_limit), delete(lock_admin::release);
     "/admin/locks/{identity}/{key}/waiters" => get(lock_admin::waiters);
     "/admin/locks/{identity}/{key}/waiters/{ticket}" => delete(lock_admin::evict);
+    "/admin/sessions" => get(session_admin::list_all);
+    "/admin/sessions/{identity}/{name}" => delete(session_admin::close);
     "/admin/events" => get(events::watch_all);
     "/admin/audit" => get(audit::list);
     "/admin/backup" => get(backup::download);

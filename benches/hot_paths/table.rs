@@ -119,6 +119,7 @@ fn release_of(key: &Key, holder: &Holder) -> Action {
         caller: CALLER,
         keys: key.clone().into(),
         holder: holder.clone(),
+        after_ms: 0,
         idempotency: None,
     })
 }

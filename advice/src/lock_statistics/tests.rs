@@ -18,6 +18,7 @@ fn happens(statistics: &mut LockStatistics, at_ms: u64, since_ms: u64, change: L
         resource: resource("a", "k"),
         change,
         at_ms,
+        held_ms: None,
         details: None,
         asked: AcquireParams {
             since_ms,
@@ -132,6 +133,7 @@ fn contend(statistics: &mut LockStatistics, identity: &str, keys: usize, times: 
             resource: resource(identity, &(number % keys).to_string()),
             change: LockChange::Used(LockUse::RefusedAtOnce),
             at_ms,
+            held_ms: None,
             details: None,
             asked: AcquireParams::default(),
         });
@@ -203,6 +205,7 @@ fn the_hottest_of_a_million_locks_are_known_in_12_mib() {
             resource: resource("a", &number.to_string()),
             change: LockChange::Granted(at_ms, None),
             at_ms,
+            held_ms: None,
             details: None,
             asked: AcquireParams::default(),
         };

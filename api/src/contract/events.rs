@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
-use evermind_lock::lock_event::{LockChange, LockEvent, WaitEnd};
+use evermind_lock::lock_event::{LockChange, LockEvent, SessionEnd, WaitEnd};
 use evermind_lock::names::Key;
 use evermind_lock::outcome::HeldReason;
 use evermind_lock::view::GrantView;
@@ -25,12 +25,7 @@ pub(crate) const OPTIONAL_TYPES: [EventType; 2] = [EventType::Extended, EventTyp
 /// The JSON form of a lock event, with borrowed strings.
 pub(crate) type EventReply<'a> = evermind_protocol::LockEvent<&'a str, &'a RawValue>;
 
-pub(crate) fn change(
-    event: &LockEvent,
-    cursor: String,
-    held_ms: Option<u64>,
-    is_for_operator: bool,
-) -> EventReply<'_> {
+pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -> EventReply<'_> {
     let description = event.description();
     let resource = &event.resource;
     let mut reply = EventReply {
@@ -40,7 +35,7 @@ pub(crate) fn change(
         owner: description.and_then(owner),
         metadata: description.and_then(metadata),
         cluster_ms: Some(event.at_ms),
-        held_ms,
+        held_ms: event.held_ms,
         share: share_fields(event.mode()),
         ..EventReply::new(kind(event.change))
     };
@@ -49,18 +44,24 @@ pub(crate) fn change(
         LockChange::Released(token)
         | LockChange::Expired(token)
         | LockChange::ForceReleased(token)
+        | LockChange::DelayEnded(token)
+        | LockChange::Downgraded(token)
         | LockChange::Extended(token) => (Some(token), None),
         LockChange::Queued(ticket) => (None, Some(ticket)),
         LockChange::WaitEnded(ticket, why) => {
             reply.reason = Some(wait_end(why));
             (None, Some(ticket))
         }
-        LockChange::SessionEnded { is_closed } => {
+        LockChange::LimitChanged(limit) => {
+            reply.share.limit = Some(limit);
+            (None, None)
+        }
+        LockChange::SessionEnded(why) => {
             reply.key = None;
-            reply.reason = Some(if is_closed {
-                EndReason::Closed
-            } else {
-                EndReason::Expired
+            reply.reason = Some(match why {
+                SessionEnd::Expired => EndReason::Expired,
+                SessionEnd::Closed => EndReason::Closed,
+                SessionEnd::ForceClosed => EndReason::ForceClosed,
             });
             (None, None)
         }
@@ -104,7 +105,10 @@ pub(crate) fn kind(change: LockChange) -> EventType {
         LockChange::Queued(_) => EventType::Queued,
         LockChange::WaitEnded(..) => EventType::WaitEnded,
         LockChange::Extended(_) => EventType::Extended,
-        LockChange::SessionEnded { .. } => EventType::SessionEnded,
+        LockChange::DelayEnded(_) => EventType::DelayEnded,
+        LockChange::Downgraded(_) => EventType::Downgraded,
+        LockChange::LimitChanged(_) => EventType::LimitChanged,
+        LockChange::SessionEnded(_) => EventType::SessionEnded,
         // The event log does not store usage events, and no query matches the default type.
         LockChange::Used(_) => EventType::default(),
     }

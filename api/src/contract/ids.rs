@@ -1,4 +1,5 @@
-//! The text form of the ids of licences (`lic_7`), API keys (`key_12`) and sessions (`evs_0f…`).
+//! The text form of the ids of licences (`lic_7`), API keys (`key_12`) and sessions (`evs_0f…`),
+//! and of the public names of sessions (`ses_7`).
 
 use data_encoding::HEXLOWER;
 use evermind_lock::command::{KeyId, LicenceId, SessionId};
@@ -19,6 +20,14 @@ pub(crate) fn parse_key_id(text: &str) -> Option<KeyId> {
 
 pub(crate) fn parse_licence_id(text: &str) -> Option<LicenceId> {
     number(text, "lic_").map(LicenceId)
+}
+
+pub(crate) fn session_name(number: u64) -> String {
+    format!("ses_{number}")
+}
+
+pub(crate) fn parse_session_name(text: &str) -> Option<u64> {
+    number(text, "ses_")
 }
 
 fn number(text: &str, prefix: &str) -> Option<u64> {

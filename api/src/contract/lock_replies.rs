@@ -9,6 +9,9 @@ use evermind_protocol::{
 };
 use serde_json::value::RawValue;
 
+use super::ids::key_id;
+use super::query::cursor;
+
 /// The parameters of an acquire, as returned in its response.
 pub(crate) type Config = GrantConfig<Key, KeySet, Holder, Owner>;
 
@@ -22,8 +25,10 @@ pub(super) fn metadata(description: &Description) -> Option<&RawValue> {
     serde_json::from_str(text).ok()
 }
 
-fn key_names(keys: &KeySet) -> Vec<&str> {
-    keys.iter().map(Key::as_str).collect()
+/// Returns the keys that start with `prefix`, the prefix of the reader's API key.
+fn key_names<'a>(keys: &'a KeySet, prefix: &str) -> Vec<&'a str> {
+    let names = keys.iter().map(Key::as_str);
+    names.filter(|name| name.starts_with(prefix)).collect()
 }
 
 pub(crate) fn share_fields(share: LockMode) -> protocol::Share {
@@ -34,7 +39,7 @@ pub(crate) fn share_fields(share: LockMode) -> protocol::Share {
     }
 }
 
-pub(crate) fn lock_info(view: &LockView) -> LockInfo<&str, &RawValue> {
+pub(crate) fn lock_info<'a>(view: &'a LockView, prefix: &str) -> LockInfo<&'a str, &'a RawValue> {
     let grant = view.oldest();
     let is_shared = grant.mode != LockMode::Exclusive;
     let mut share = share_fields(grant.mode);
@@ -45,12 +50,15 @@ pub(crate) fn lock_info(view: &LockView) -> LockInfo<&str, &RawValue> {
         key: view.key.as_str(),
         fencing_token: grant.fencing_token,
         expires_in_ms: grant.expires_in_ms,
+        held_for_ms: grant.held_ms,
+        api_key: grant.api_key.map(key_id),
+        released: grant.is_released,
         waiting: view.waiting,
         fifo: grant.fifo,
         owner: owner(&grant.description),
         metadata: metadata(&grant.description),
         share,
-        keys: grant.keys.as_ref().map(key_names),
+        keys: grant.keys.as_ref().map(|keys| key_names(keys, prefix)),
         holders: holders.map(shared_holder).collect(),
         holder_count: is_shared.then_some(view.holders),
         fence_from: view.fence_from,
@@ -62,28 +70,44 @@ fn shared_holder(grant: &GrantView) -> SharedHolder<&str, &RawValue> {
     SharedHolder {
         fencing_token: grant.fencing_token,
         expires_in_ms: grant.expires_in_ms,
+        held_for_ms: grant.held_ms,
+        api_key: grant.api_key.map(key_id),
+        released: grant.is_released,
         permits: share_fields(grant.mode).permits,
         owner: owner(&grant.description),
         metadata: metadata(&grant.description),
     }
 }
 
-pub(crate) fn locks_page(
-    page: &view::LocksPage,
-    cursor: Option<String>,
-) -> LocksPage<&str, &RawValue> {
-    let locks = page.locks.iter().map(lock_info).collect();
-    LocksPage { locks, cursor }
+pub(crate) fn locks_page<'a>(
+    page: &'a view::LocksPage,
+    prefix: &str,
+) -> LocksPage<&'a str, &'a RawValue> {
+    LocksPage {
+        locks: page
+            .locks
+            .iter()
+            .map(|lock| lock_info(lock, prefix))
+            .collect(),
+        cursor: page.next_after.as_ref().map(cursor),
+    }
 }
 
-pub(crate) fn waiters_page(page: &view::WaitersPage) -> WaitersPage<&str, &RawValue> {
+pub(crate) fn waiters_page<'a>(
+    page: &'a view::WaitersPage,
+    prefix: &str,
+) -> WaitersPage<&'a str, &'a RawValue> {
     WaitersPage {
-        waiters: page.waiters.iter().map(waiter_info).collect(),
+        waiters: page
+            .waiters
+            .iter()
+            .map(|waiter| waiter_info(waiter, prefix))
+            .collect(),
         cursor: page.next_after.map(|ticket| ticket.to_string()),
     }
 }
 
-fn waiter_info(waiter: &WaiterView) -> WaiterInfo<&str, &RawValue> {
+fn waiter_info<'a>(waiter: &'a WaiterView, prefix: &str) -> WaiterInfo<&'a str, &'a RawValue> {
     WaiterInfo {
         ticket: waiter.ticket,
         waited_ms: waiter.waited_ms,
@@ -92,6 +116,6 @@ fn waiter_info(waiter: &WaiterView) -> WaiterInfo<&str, &RawValue> {
         owner: owner(&waiter.description),
         metadata: metadata(&waiter.description),
         share: share_fields(waiter.mode),
-        keys: waiter.keys.as_ref().map(key_names),
+        keys: waiter.keys.as_ref().map(|keys| key_names(keys, prefix)),
     }
 }

@@ -26,6 +26,7 @@ const FIFO: &str = "fifo";
 const OWNER: &str = "owner";
 const METADATA: &str = "metadata";
 const EXTEND_BY: &str = "extendBy";
+const AFTER: &str = "after";
 
 /// A validated [`AcquireRequest`](evermind_protocol::AcquireRequest).
 #[derive(Debug)]
@@ -220,29 +221,34 @@ pub(crate) struct ReleaseBody {
     pub(crate) key: Key,
     pub(crate) keys: Option<KeySet>,
     pub(crate) uuid: Holder,
+    pub(crate) after_ms: u64,
     pub(crate) soft_fail: bool,
 }
 
 impl ReleaseBody {
-    pub(crate) const FIELDS: [&str; 4] = [KEY, KEYS, UUID, SOFT_FAIL];
+    pub(crate) const FIELDS: [&str; 5] = [KEY, KEYS, UUID, AFTER, SOFT_FAIL];
 
-    pub(crate) fn read(fields: &Fields<'_, 4>) -> Result<Self, Problem> {
+    pub(crate) fn read(fields: &Fields<'_, 5>) -> Result<Self, Problem> {
         fields.only_known_once()?;
         let (key, keys) = key_or_keys(fields)?;
         Ok(Self {
             key,
             keys,
             uuid: uuid(fields)?,
+            after_ms: fields.number_or(AFTER, 0, 0..=LEASE_MS_MAX)?,
             soft_fail: fields.flag(SOFT_FAIL)?,
         })
     }
 
     pub(crate) fn fingerprint(&self) -> [u8; 16] {
+        // Cannot equal the joined keys, which contain a newline.
+        let after = (self.after_ms > 0).then(|| self.after_ms.to_string());
         Fingerprint::new("release")
             .text(Some(self.key.as_str()))
             .text(Some(&self.uuid.text()))
             .number(u64::from(self.soft_fail))
             .texts_if_any([joined(self.keys.as_ref()).as_deref()])
+            .texts_if_any([after.as_deref()])
             .finish()
     }
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use evermind_lock::command::Description;
-use evermind_lock::names::{Key, NameError};
+use evermind_lock::names::{Key, NameError, Owner};
 use evermind_lock::outcome::CurrentGrant;
-use evermind_protocol::{Code, LockHolder, ProblemBody};
+use evermind_protocol::{BlockingWaiter, Code, LockHolder, ProblemBody};
 use http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use serde_json::value::RawValue;
@@ -34,6 +34,8 @@ pub(crate) struct Facts {
     pub(crate) description: Option<Description>,
     pub(crate) expires_in: Option<u64>,
     pub(crate) max_hold_left: Option<u64>,
+    pub(crate) writer: Option<BlockingWaiter<Owner>>,
+    pub(crate) reserved: Option<BlockingWaiter<Owner>>,
     pub(crate) limit: Option<u32>,
     pub(crate) delay: Option<u64>,
     pub(crate) oldest: Option<String>,
@@ -211,6 +213,10 @@ impl Problem {
         let facts = self.facts.as_deref();
         let key = facts.and_then(|facts| facts.key.as_ref());
         let description = facts.and_then(|facts| facts.description.as_ref());
+        let borrowed = |waiter: &'a BlockingWaiter<Owner>| BlockingWaiter {
+            ticket: waiter.ticket,
+            owner: waiter.owner.as_ref().map(Owner::as_str),
+        };
         ProblemBody {
             acquired: failed(LockOperation::Acquire),
             extended: failed(LockOperation::Extend),
@@ -226,6 +232,10 @@ impl Problem {
             request_id: Some(request_id),
             expires_in: facts.and_then(|facts| facts.expires_in),
             max_hold_left: facts.and_then(|facts| facts.max_hold_left),
+            writer: facts.and_then(|facts| facts.writer.as_ref()).map(borrowed),
+            reserved: facts
+                .and_then(|facts| facts.reserved.as_ref())
+                .map(borrowed),
             limit: facts.and_then(|facts| facts.limit),
             delay: facts.and_then(|facts| facts.delay),
             oldest: facts.and_then(|facts| facts.oldest.as_deref()),

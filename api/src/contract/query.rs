@@ -2,7 +2,7 @@
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use evermind_lock::command::LicenceId;
-use evermind_lock::names::{Key, NameError, Reason};
+use evermind_lock::names::{IdentityId, Key, NameError, Reason};
 use evermind_raft::api::Consistency;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -86,6 +86,21 @@ pub(crate) struct WaitersQuery {
     pub(crate) consistency: Consistency,
 }
 
+/// The query of `GET /v1/sessions` and `GET /admin/sessions`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SessionsQuery {
+    /// Only for the operator.
+    pub(crate) identity: Option<IdentityId>,
+    /// The identity and the number of the last session on the previous page.
+    #[serde(default, rename = "cursor", deserialize_with = "parse_session_cursor")]
+    pub(crate) after: Option<(IdentityId, u64)>,
+    #[serde(default = "default_limit", deserialize_with = "limit")]
+    pub(crate) limit: usize,
+    #[serde(default = "linearizable", deserialize_with = "consistency")]
+    pub(crate) consistency: Consistency,
+}
+
 /// The query of `DELETE /v1/locks/{key}`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -157,6 +172,21 @@ pub(super) fn parameter<'de, D: Deserializer<'de>, T>(
 
 fn licence_cursor<'de, D: Deserializer<'de>>(input: D) -> Result<Option<LicenceId>, D::Error> {
     parameter(input, CURSOR, parse_licence_id).map(Some)
+}
+
+/// Returns the cursor of the page after this session. It is opaque to clients.
+pub(super) fn session_cursor((identity, number): &(IdentityId, u64)) -> String {
+    format!("{identity}.{number}")
+}
+
+fn parse_session_cursor<'de, D: Deserializer<'de>>(
+    input: D,
+) -> Result<Option<(IdentityId, u64)>, D::Error> {
+    let parse = |text: &str| {
+        let (identity, number) = text.split_once('.')?;
+        Some((IdentityId::new(identity).ok()?, number.parse().ok()?))
+    };
+    parameter(input, CURSOR, parse).map(Some)
 }
 
 pub(super) fn default_limit() -> usize {

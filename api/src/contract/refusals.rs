@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use evermind_lock::limits;
 use evermind_lock::mutant;
+use evermind_lock::names::{Key, Owner};
 use evermind_lock::outcome::{
     CurrentGrant, HeldReason, Limit, MemberRefusal, Missing, Refusal, RevokeReason,
 };
-use evermind_protocol::Code;
+use evermind_lock::view::WaiterView;
+use evermind_protocol::{BlockingWaiter, Code};
 use evermind_raft::api::NodeError;
 
 use super::dates;
@@ -143,7 +145,8 @@ impl From<Refusal> for Problem {
             Refusal::MaxHold {
                 left_ms,
                 extendable_ms,
-            } => max_hold(left_ms, extendable_ms),
+                writer,
+            } => max_hold(left_ms, extendable_ms, writer, None),
             Refusal::GrantEnded { attempts } => Problem::new(
                 Code::GrantEnded,
                 "this request was already applied, and its grant has since expired or been released",
@@ -158,7 +161,11 @@ const KIND_MISMATCH: &str = "a key with holders or waiters cannot switch between
 const SESSION_NOT_FOUND: &str =
     "the session has expired, was closed, or never existed, and holds no locks: open a new session";
 
-const UUID_IN_USE: &str = "this uuid already holds or waits for the lock with a different `mode`, `limit` or `permits`: use a new uuid";
+const UUID_IN_USE: &str = "this uuid already holds or waits for the lock with different `keys`, `session`, `mode`, `limit`, `permits`, `maxHold` or `lockDelay`: repeat the options of its first request, or use a new uuid";
+
+const CLEANUP: &str = "the outcome depends on expired locks or waits that the cluster is still removing; nothing was done: retry in a moment";
+
+const SESSIONS_PER_API_KEY: &str = "limit reached: an API key with a prefix may have at most as many sessions as its identity has left: close unused sessions of this API key";
 
 const WOULD_DEADLOCK: &str = "this uuid holds the lock in shared mode: release it first. Upgrading to exclusive mode is not supported, because two holders that both tried \
     would deadlock";
@@ -173,16 +180,55 @@ fn other_limit(limit: u32) -> Problem {
     })
 }
 
-fn max_hold(left_ms: u64, extendable_ms: u64) -> Problem {
+/// Returns the `max_hold` error. `writer` and `owner` are the ticket and the owner label of the
+/// waiter that limits a reader; `writer` is `None` if the limit is the holder's own `maxHold`.
+pub(crate) fn max_hold(
+    left_ms: u64,
+    extendable_ms: u64,
+    writer: Option<u64>,
+    owner: Option<Owner>,
+) -> Problem {
+    let writer = writer.map(|ticket| BlockingWaiter { ticket, owner });
+    let cause = writer.as_ref().map_or_else(
+        || "of its `maxHold`".to_owned(),
+        |writer| format!(
+            "a writer ({}) waits for the lock: release it soon, or retry in case the writer gives up",
+            waiter_text(writer)
+        ),
+    );
     let detail = format!(
-        "the lease expires in {left_ms} ms and can be extended by {extendable_ms} ms at most, because of `maxHold` or because other clients \
-         wait for a shared lock or a semaphore"
+        "the lease expires in {left_ms} ms and can be extended by {extendable_ms} ms at most, because {cause}"
     );
     Problem::new(Code::MaxHold, detail).facts(Facts {
         expires_in: Some(left_ms),
         max_hold_left: Some(extendable_ms),
+        writer,
         ..Facts::default()
     })
+}
+
+/// Explains in `problem` that the lock `key` is reserved for a multi-key request.
+pub(crate) fn reserved(problem: Problem, key: &Key, waiter: WaiterView) -> Problem {
+    let waiter = BlockingWaiter {
+        ticket: waiter.ticket,
+        owner: waiter.description.owner,
+    };
+    let detail = format!(
+        "the lock {:?} has no holder, but is reserved for a multi-key request ({}) that waits for its other locks",
+        key.as_str(),
+        waiter_text(&waiter)
+    );
+    problem.explain(detail).facts(Facts {
+        reserved: Some(waiter),
+        ..Facts::default()
+    })
+}
+
+fn waiter_text(BlockingWaiter { ticket, owner }: &BlockingWaiter<Owner>) -> String {
+    match owner {
+        Some(owner) => format!("ticket {ticket}, owner {:?}", owner.as_str()),
+        None => format!("ticket {ticket}"),
+    }
 }
 
 fn lock_held(reason: HeldReason, current: Option<CurrentGrant>) -> Problem {
@@ -201,10 +247,10 @@ fn forbidden(missing: Missing) -> &'static str {
         Missing::Acquire => "the API key lacks the `acquire` permission",
         Missing::Read => "the API key lacks the `read` permission",
         Missing::Force => {
-            "the API key lacks the `force` permission, which is required to force-release a lock, evict a waiter or change a limit"
+            "the API key lacks the `force` permission, which is required to force-release a lock, evict a waiter, change a limit or close a session by its name"
         }
         Missing::Prefix => {
-            "the API key is restricted to locks whose keys start with its prefix: see `evermind keys list`"
+            "the API key is restricted to locks whose keys start with its prefix, and the request covers other locks: see `evermind keys list`"
         }
     }
 }
@@ -277,6 +323,13 @@ fn held(reason: HeldReason) -> &'static str {
 
 fn limit(which: Limit) -> String {
     let (what, max) = match which {
+        Limit::Cleanup => return CLEANUP.to_owned(),
+        Limit::SessionsPerApiKey => return SESSIONS_PER_API_KEY.to_owned(),
+        Limit::Waiters => ("waiters in the cluster", limits::WAITERS_MAX as u64),
+        Limit::ClaimBytes => (
+            "bytes for the locks and waiters of the cluster",
+            limits::CLAIM_BYTES_MAX as u64,
+        ),
         Limit::WaitersPerResource => (
             "waiters for one lock",
             limits::WAITERS_PER_RESOURCE_MAX as u64,
@@ -335,5 +388,28 @@ fn limit(which: Limit) -> String {
         Limit::Licences => ("licences in the cluster", limits::LICENCES_MAX as u64),
         Limit::Members => ("members of the cluster", limits::MEMBERS_MAX as u64),
     };
-    format!("limit reached: at most {max} {what}")
+    format!("limit reached: at most {max} {what}{}", limit_advice(which))
+}
+
+/// Returns the end of a `limit_reached` message. An identity can be refused below the stated
+/// maximum of a pool that all identities share.
+fn limit_advice(which: Limit) -> &'static str {
+    match which {
+        Limit::Waiters => ", and this identity has used its share: cancel waits, or retry later",
+        Limit::ClaimBytes => {
+            ", and this identity has used its share: release locks, or use fewer or shorter keys"
+        }
+        Limit::Sessions => {
+            ", or fewer if it has used its share of the cluster's sessions or of their owner labels and metadata: close unused sessions (`GET /v1/sessions` lists them)"
+        }
+        Limit::Locks
+        | Limit::IdempotencyKeys
+        | Limit::Clients
+        | Limit::ClientOperations
+        | Limit::PinnedLimits
+        | Limit::Descriptions
+        | Limit::ApiKeys => "; the limit is lower once a tenant has used its share of the cluster",
+        Limit::IdempotencyKeysPerWaiter => ": settle the earlier operations of this wait",
+        _ => "",
+    }
 }

@@ -1,16 +1,19 @@
-//! Validates a request to open a session, and hashes it for deduplication.
+//! Validates a request to open a session, and converts sessions to their JSON types.
 
-use evermind_lock::command::{Description, KeyId};
+use evermind_lock::command::{Description, KeyId, SessionId};
 use evermind_lock::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
 use evermind_lock::names::{Metadata, Owner};
-use evermind_protocol::SessionRequest;
+use evermind_lock::view::{self, ForcedView, SessionReport, SessionView};
+use evermind_protocol::{ForceReleasedLock, Session, SessionInfo, SessionRequest, SessionsPage};
 use serde_json::value::RawValue;
 
 use super::accounts::optional_name;
 use super::decode::in_range;
 use super::idempotency::Fingerprint;
-use super::metadata;
+use super::ids::{key_id, session_name, session_text};
 use super::problem::Problem;
+use super::query::session_cursor;
+use super::{lock_replies, metadata};
 
 /// Validates the request. Returns the session's owner label and metadata.
 pub(crate) fn validate(request: &SessionRequest<&RawValue>) -> Result<Description, Problem> {
@@ -31,4 +34,50 @@ pub(crate) fn fingerprint(KeyId(key): KeyId, ttl_ms: u64, description: &Descript
         .text(description.owner.as_ref().map(Owner::as_str))
         .text(description.metadata.as_ref().map(Metadata::as_str))
         .finish()
+}
+
+/// Returns the response to an open or a keep-alive. `report` is `None` if the session has ended
+/// since. Omits force-released locks outside `prefix`, the prefix of the caller's API key.
+pub(crate) fn reply(
+    id: SessionId,
+    expires_in_ms: u64,
+    report: Option<&SessionReport>,
+    prefix: &str,
+) -> Session {
+    let forced = report.into_iter().flat_map(|report| &report.forced);
+    let visible = forced.filter(|lock| lock.key.as_str().starts_with(prefix));
+    let force_released = |lock: &ForcedView| ForceReleasedLock {
+        key: lock.key.to_string(),
+        fencing_token: lock.fencing_token,
+        reason: lock.reason.to_string(),
+    };
+    Session {
+        id: session_text(id),
+        name: report.map_or_else(String::new, |report| session_name(report.number)),
+        expires_in_ms,
+        prefer_other_node: false,
+        force_release_count: report.map_or(0, |report| report.forced_count),
+        force_released: visible.map(force_released).collect(),
+    }
+}
+
+pub(crate) fn page<'a>(
+    page: &'a view::SessionsPage,
+    is_for_operator: bool,
+) -> SessionsPage<&'a str, &'a RawValue> {
+    let info = |session: &'a SessionView| SessionInfo {
+        name: session_name(session.number),
+        identity: is_for_operator.then(|| session.identity.as_str()),
+        api_key: key_id(session.api_key),
+        ttl_ms: session.ttl_ms,
+        expires_in_ms: session.expires_in_ms,
+        open_for_ms: session.open_ms,
+        locks: session.claims,
+        owner: lock_replies::owner(&session.description),
+        metadata: lock_replies::metadata(&session.description),
+    };
+    SessionsPage {
+        sessions: page.sessions.iter().map(info).collect(),
+        cursor: page.next_after.as_ref().map(session_cursor),
+    }
 }

@@ -48,6 +48,9 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::SessionRequest>(),
         of::<protocol::SessionIdRequest>(),
         of::<protocol::Session>(),
+        of::<protocol::ForceReleasedLock>(),
+        of::<protocol::SessionInfo>(),
+        of::<protocol::SessionsPage>(),
         of::<protocol::LocksPage>(),
         of::<protocol::WaiterInfo>(),
         of::<protocol::WaitersPage>(),
@@ -91,6 +94,7 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         ("ProblemCode".to_owned(), codes()),
         ("File".to_owned(), file()),
         of::<protocol::LockHolder>(),
+        of::<protocol::BlockingWaiter>(),
     ]
 }
 

@@ -14,7 +14,7 @@ use super::document;
 use crate::contract::decode;
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
 use crate::contract::lock_statistics::{ArrivalsQuery, OptimizeQuery, StatisticsQuery};
-use crate::contract::query::{AuditQuery, LicencesQuery, LockQuery, LocksQuery};
+use crate::contract::query::{AuditQuery, LicencesQuery, LockQuery, LocksQuery, SessionsQuery};
 
 fn text() -> String {
     let mut text = document().to_pretty_json().unwrap();
@@ -96,6 +96,8 @@ fn queries_have_the_parameters_that_are_read() {
         ("/v1/locks", parameters::<LocksQuery>()),
         ("/v1/locks/{key}", parameters::<LockQuery>()),
         ("/admin/licences", parameters::<LicencesQuery>()),
+        ("/admin/sessions", parameters::<SessionsQuery>()),
+        ("/admin/locks/{identity}/{key}", parameters::<LockQuery>()),
         ("/admin/audit", parameters::<AuditQuery>()),
         ("/v1/optimize", parameters::<OptimizeQuery>()),
         ("/v1/stats/keys", parameters::<StatisticsQuery>()),
@@ -154,4 +156,20 @@ fn every_reference_resolves_and_every_component_is_used() {
             .collect();
         assert!(document.pointer(&pointer).is_some(), "{pointer}");
     }
+}
+
+#[test]
+fn every_tag_is_described() {
+    let document = value();
+    let name = |tag: &Value| tag["name"].to_string();
+    let described: BTreeSet<_> = document["tags"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(name)
+        .collect();
+    let paths = document["paths"].as_object().unwrap().values();
+    let operations = paths.flat_map(|item| item.as_object().unwrap().values());
+    let used = operations.map(|operation| operation["tags"][0].to_string());
+    assert_eq!(described, used.collect());
 }

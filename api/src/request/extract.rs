@@ -10,13 +10,13 @@ use evermind_protocol::Code;
 use http::request::Parts;
 use serde::de::DeserializeOwned;
 
-use super::auth::{Admitted, authenticate, authenticate_operator};
+use super::auth::{Admitted, Authentication, authenticate, authenticate_operator};
 use super::connection::ClientConnection;
 use super::state::AppState;
 use crate::admission::Purpose;
 use crate::backend::Backend;
 use crate::contract::decode;
-use crate::contract::ids::{parse_key_id, parse_licence_id, parse_session};
+use crate::contract::ids::{parse_key_id, parse_licence_id, parse_session, parse_session_name};
 use crate::contract::problem::Problem;
 use crate::contract::query::key_in_path;
 
@@ -76,6 +76,27 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Keeper {
     }
 }
 
+/// Like [`Keeper`], for a request whose `softFail` field also applies to an inactive licence.
+pub(crate) struct SoftKeeper(Authentication);
+
+impl SoftKeeper {
+    pub(crate) fn admitted(self) -> Result<Keeper, Problem> {
+        self.0.admitted().map(Keeper)
+    }
+}
+
+impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for SoftKeeper {
+    type Rejection = Problem;
+
+    async fn from_request_parts(
+        head: &mut Parts,
+        state: &Arc<AppState<B>>,
+    ) -> Result<Self, Problem> {
+        let caller = authenticate(state, &head.headers, connection(head), Purpose::Keep);
+        caller.await.map(Self)
+    }
+}
+
 pub(crate) struct Query<T>(pub(crate) T);
 
 impl<S: Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
@@ -104,7 +125,7 @@ fn key_at(head: &Parts, segment: usize) -> Result<Key, Problem> {
     key_in_path(segment.unwrap_or_default())
 }
 
-/// The caller of a lock administration route or an event stream.
+/// The caller of a lock or session administration route, or of an event stream.
 pub(crate) enum Principal {
     /// A client with an API key, which can access only the locks of its own identity.
     Key(Box<Admitted>),
@@ -137,6 +158,31 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
             key: key_at(head, 4)?,
         };
         Ok(Self(Principal::Operator(name), resource))
+    }
+}
+
+/// The caller and the session of `DELETE /v1/sessions/{id}`.
+pub(crate) enum TargetSession {
+    /// The path has the session's secret id.
+    Id(Keeper, SessionId),
+    /// The path has the session's public name, with this number.
+    Name(Reader, u64),
+}
+
+impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetSession {
+    type Rejection = Problem;
+
+    async fn from_request_parts(
+        head: &mut Parts,
+        state: &Arc<AppState<B>>,
+    ) -> Result<Self, Problem> {
+        if let Some(number) = parameter(head, state, "id", parse_session_name).await {
+            let reader = Reader::from_request_parts(head, state).await?;
+            return Ok(Self::Name(reader, number));
+        }
+        let keeper = Keeper::from_request_parts(head, state).await?;
+        let SessionPath(id) = SessionPath::from_request_parts(head, state).await?;
+        Ok(Self::Id(keeper, id))
     }
 }
 
@@ -181,6 +227,8 @@ path_parameters! {
     /// An API key id, such as `key_12`.
     ApiKeyPath(KeyId) = "key", parse_key_id, Refusal::ApiKeyNotFound;
     SessionPath(SessionId) = "id", parse_session, Refusal::SessionNotFound { attempts: 0 };
+    /// The number in a session's public name, such as `ses_7`.
+    SessionNamePath(u64) = "name", parse_session_name, Refusal::SessionNotFound { attempts: 0 };
     MemberPath(NodeId) = "id", |text| text.parse().ok(),
         Problem::new(Code::MemberNotFound, "the node id must be a number");
 }

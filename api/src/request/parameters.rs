@@ -37,10 +37,12 @@ parameters! {
     KeyQuery = required(query("key", key()));
     KeyFilter = query("key", key());
     Prefix = query("prefix", text("Only include locks whose key starts with this prefix."));
-    Identity = path("identity", name(
-        "The identity that the locks belong to.", IDENTITY_BYTES_MAX, "^[A-Za-z0-9_-]+$"));
+    Identity = path("identity", identity("The identity that the lock or session belongs to."));
+    IdentityFilter = query("identity", identity("Only include the sessions of this identity."));
     Ticket = path("ticket", count("The waiter's ticket (queue sequence number)."));
     SessionId = path("id", text("The session id."));
+    SessionIdOrName = path("id", text("The session id, or its public name such as `ses_7`."));
+    SessionName = path("name", text("The session's public name, for example `ses_7`."));
     LicenceId = path("id", text("The licence id, for example `lic_7`."));
     ApiKeyId = path("key", text("The API key id, for example `key_12`."));
     NodeId = path("id", count("The node id."));
@@ -84,8 +86,8 @@ parameters! {
         header("Idempotency-Key", name(
             "Makes the operation take effect at most once. A request that is repeated within 60 s \
             of its outcome changes nothing, and reports the current state. The key is scoped to \
-            the identity and the path. Reusing it with a different body returns 422 \
-            `idempotency_mismatch`. 1 to 128 visible ASCII characters.",
+            the identity, the prefix of the API key and the path. Reusing it with a different body \
+            returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters.",
             REQUEST_ID_BYTES_MAX, VISIBLE)),
         header("Evermind-Client", name(
             "A client id: 128 random bits, as 32 hexadecimal digits. Together with \
@@ -121,6 +123,10 @@ fn name(about: &str, max: usize, pattern: &str) -> ObjectBuilder {
 fn key() -> ObjectBuilder {
     let about = "The lock key: 1 to 512 bytes of UTF-8 without control characters.";
     name(about, KEY_BYTES_MAX, PRINTABLE)
+}
+
+fn identity(about: &str) -> ObjectBuilder {
+    name(about, IDENTITY_BYTES_MAX, "^[A-Za-z0-9_-]+$")
 }
 
 fn limit() -> Parameter {

@@ -28,7 +28,7 @@ use crate::contract::accounts::permission_words;
 use crate::contract::cluster::{audit_event, wanted_role};
 use crate::contract::dates;
 use crate::contract::encode::json as json_reply;
-use crate::contract::ids::{key_id, licence_id};
+use crate::contract::ids::{key_id, licence_id, session_name};
 use crate::contract::problem::Problem;
 use crate::contract::query::AuditQuery;
 use crate::request::extract::{Operator, Query, connection};
@@ -158,6 +158,9 @@ impl Record {
                 .with("identity", &set.resource.identity)
                 .with("lock", &quoted(&set.resource.key))
                 .with("limit", &set.limit),
+            Action::CloseSession(close) => record
+                .with("identity", &close.identity)
+                .with("session", &session_name(close.number)),
             _ => record,
         }
     }

@@ -224,7 +224,7 @@ fn problem(lost: EventsLost, cluster: &[u8; 16]) -> Problem {
         }
         EventsLost::TooMany => {
             let detail = format!(
-                "this node serves at most {SUBSCRIBERS_PER_IDENTITY_MAX} subscribers per identity, and {SUBSCRIBERS_MAX} in total: use another node"
+                "this node serves at most {SUBSCRIBERS_PER_IDENTITY_MAX} subscribers per identity, and fewer as it nears {SUBSCRIBERS_MAX} in total: use another node"
             );
             Problem::new(Code::LimitReached, detail)
         }
@@ -240,7 +240,6 @@ impl<B: Backend> Feed<B> {
         events::change(
             event,
             self.cursor(at),
-            self.state.events.log.held_ms(event),
             matches!(self.who, Principal::Operator(_)),
         )
     }

@@ -159,7 +159,8 @@ pub(super) async fn find<B: Backend>(
     patch, path = "/admin/licences/{id}", operation_id = "updateLicence", params(param::LicenceId),
     request_body(content = ref("#/components/schemas/UpdateLicenceRequest")),
     responses((status = 204, description = "The licence is updated")),
-    extensions(("x-errors" = json!("LicenceNotFound LicenceInactive OutcomeUnknown"))),
+    extensions(("x-errors" = json!("LicenceNotFound LicenceInactive LimitReached
+        OutcomeUnknown"))),
 ))]
 pub(crate) async fn update<B: Backend>(
     operator: Operator,

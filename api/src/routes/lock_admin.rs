@@ -12,19 +12,18 @@ use evermind_lock::names::Owner;
 use evermind_lock::outcome::Outcome;
 use evermind_lock::table::LockTable;
 use evermind_lock::view::PageSize;
-use evermind_protocol::{Code, ForceReleased, LimitRequest, SemaphoreLimit};
-use evermind_raft::api::Consistency::Linearizable;
+use evermind_protocol::{ForceReleased, LimitRequest, SemaphoreLimit};
 use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 
 use super::audit::{Actor, Record, Sender};
-use super::read::check_terms;
+use super::read::{check_terms, held_lock, prefix_of};
 use crate::backend::Backend;
 use crate::contract::decode;
 use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::lock_replies::{lock_info, locks_page, waiters_page};
 use crate::contract::problem::Problem;
-use crate::contract::query::{ForceQuery, LocksQuery, WaitersQuery, cursor};
+use crate::contract::query::{ForceQuery, LockQuery, LocksQuery, WaitersQuery};
 use crate::request::extract::{IdentityPath, Operator, Principal, Query, TargetLock, TicketPath};
 #[cfg(test)]
 use crate::request::parameters as param;
@@ -33,14 +32,14 @@ use crate::request::{body, respond};
 
 impl Principal {
     /// Returns the API key id, or `None` for the operator.
-    fn key(&self) -> Option<KeyId> {
+    pub(super) fn key(&self) -> Option<KeyId> {
         match self {
             Self::Key(admitted) => Some(admitted.caller.id),
             Self::Operator(_) => None,
         }
     }
 
-    fn actor(&self) -> Actor {
+    pub(super) fn actor(&self) -> Actor {
         match self {
             Self::Key(admitted) => Actor::ApiKey(admitted.caller.id),
             Self::Operator(name) => Actor::AdminToken(Arc::clone(name)),
@@ -48,13 +47,13 @@ impl Principal {
     }
 
     /// Checks the `force` permission before a Raft proposal; the state machine checks it again.
-    /// Also applies the per-address rate limit, because every forced change is audited.
-    fn may_force<B>(&self, state: &AppState<B>, from: &Sender, key: &str) -> Result<(), Problem> {
+    /// Also applies the licence's rate limit, because every forced change is audited.
+    pub(super) fn may_force<B>(&self, state: &AppState<B>, key: &str) -> Result<(), Problem> {
         let Self::Key(admitted) = self else {
             return Ok(());
         };
         check_terms(&admitted.caller, Permission::Force, key)?;
-        state.address_rate.check(from.address)
+        state.audited_rate.check_forced(admitted.caller.licence)
     }
 }
 
@@ -63,7 +62,7 @@ impl Principal {
 /// Returns the same response as `/v1/locks/{key}`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/locks/{identity}/{key}", operation_id = "getLockAsOperator",
-    params(param::Identity, param::KeyPath),
+    params(param::Identity, param::KeyPath, param::Consistency),
     responses((status = 200, description = "The lock is held",
         body = ref("#/components/schemas/LockView"))),
     extensions(("x-errors" = json!("InvalidRequest LockNotFound"))),
@@ -71,11 +70,11 @@ impl Principal {
 pub(crate) async fn lock<B: Backend>(
     TargetLock(_, resource): TargetLock,
     State(state): State<Arc<AppState<B>>>,
+    Query(LockQuery { consistency }): Query<LockQuery>,
 ) -> Result<Response<Body>, Problem> {
-    match respond::read_table(&state, Linearizable, |table| table.lock(&resource)).await? {
-        Some(view) => Ok(json(&lock_info(&view))),
-        None => Err(Problem::new(Code::LockNotFound, "the lock is free")),
-    }
+    let read = |table: &LockTable| held_lock(table, &resource);
+    let view = respond::read_table(&state, consistency, read).await??;
+    Ok(json(&lock_info(&view, "")))
 }
 
 /// List the held locks of any identity
@@ -98,19 +97,18 @@ pub(crate) async fn locks<B: Backend>(
         prefix,
         after,
         limit,
-        ..
+        consistency,
     } = query
     else {
         return Err(Problem::invalid(
             "to read one lock, append its key to the path",
         ));
     };
-    let reservation = state.pages.reserve(&identity)?;
+    let reservation = state.pages.reserve_for(None)?;
     let size = PageSize::listing(limit);
-    let read = (state.backend).list(Linearizable, &identity, &prefix, after.as_ref(), size);
+    let read = (state.backend).list(consistency, &identity, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
-    let cursor = page.next_after.as_ref().map(cursor);
-    let encode = || json_bytes(&locks_page(&page, cursor));
+    let encode = || json_bytes(&locks_page(&page, ""));
     let bytes = state.time_shares.run(None, encode).await;
     Ok(ok(Body::from(reservation.hold(bytes))))
 }
@@ -130,10 +128,13 @@ pub(crate) async fn waiters<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<WaitersQuery>,
 ) -> Result<Response<Body>, Problem> {
+    let mut prefix = "";
     if let Principal::Key(admitted) = &who {
         check_terms(&admitted.caller, Permission::Read, resource.key.as_str())?;
+        prefix = prefix_of(&admitted.caller);
     }
-    let reservation = state.pages.reserve(&resource.identity)?;
+    let payer = who.key().map(|_| &resource.identity);
+    let reservation = state.pages.reserve_for(payer)?;
     let WaitersQuery {
         after,
         limit,
@@ -144,8 +145,7 @@ pub(crate) async fn waiters<B: Backend>(
         checked.map(|()| table.waiters(&resource, after, limit))
     };
     let page = respond::read_table(&state, consistency, read).await??;
-    let encode = || json_bytes(&waiters_page(&page));
-    let payer = who.key().map(|_| &resource.identity);
+    let encode = || json_bytes(&waiters_page(&page, prefix));
     let bytes = state.time_shares.run(payer, encode).await;
     Ok(ok(Body::from(reservation.hold(bytes))))
 }
@@ -154,9 +154,9 @@ pub(crate) async fn waiters<B: Backend>(
 ///
 /// Releases the grant with this fencing token, never a later grant, so the request is safe to
 /// repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
-/// extend or release, which returns 409 `force_released` with the reason. The protected resource
-/// should therefore check fencing tokens. Requires an API key with the `force` permission, or the
-/// admin token.
+/// extend or release, which returns 409 `force_released` with the reason, or at its session's next
+/// keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
+/// with the `force` permission, or the admin token.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/locks/{key}", operation_id = "forceReleaseLock", tag = "lock-admin",
     params(param::KeyPath, param::ForceRelease),
@@ -172,7 +172,7 @@ pub(crate) async fn release<B: Backend>(
     Query(query): Query<ForceQuery>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    who.may_force(&state, &sender, resource.key.as_str())?;
+    who.may_force(&state, resource.key.as_str())?;
     let bytes = if request.body().is_end_stream() || !request.headers().contains_key(CONTENT_TYPE) {
         Bytes::new()
     } else {
@@ -209,7 +209,8 @@ pub(crate) async fn release<B: Backend>(
     params(param::KeyPath), request_body(content = ref("#/components/schemas/LimitRequest")),
     responses((status = 200, description = "The limit is changed",
         body = ref("#/components/schemas/LimitResponse"))),
-    extensions(("x-errors" = json!("KindMismatch ClusterConflict NotReady OutcomeUnknown"))),
+    extensions(("x-errors" = json!("KindMismatch LimitReached ClusterConflict NotReady
+        OutcomeUnknown"))),
 ))]
 pub(crate) async fn set_limit<B: Backend>(
     TargetLock(who, resource): TargetLock,
@@ -217,7 +218,7 @@ pub(crate) async fn set_limit<B: Backend>(
     sender: Sender,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    who.may_force(&state, &sender, resource.key.as_str())?;
+    who.may_force(&state, resource.key.as_str())?;
     let bytes = body::take(request, state.limits.body_timeout).await?;
     let LimitRequest { limit, soft_fail } = decode::body(&bytes)?;
     decode::in_range("limit", limit, 1..=PERMITS_MAX)
@@ -258,7 +259,7 @@ pub(crate) async fn evict<B: Backend>(
     sender: Sender,
     TicketPath(ticket): TicketPath,
 ) -> Result<Response<Body>, Problem> {
-    who.may_force(&state, &sender, resource.key.as_str())?;
+    who.may_force(&state, resource.key.as_str())?;
     let action = Action::EvictWaiter(EvictWaiter {
         caller: who.key(),
         resource,

@@ -22,7 +22,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use uuid::{NoContext, Timestamp, Uuid};
 
 use super::delivery::{DeliveryBody, WaitedGrant};
-use super::holder::describe_holder;
+use super::holder::{describe_holder, show_terms_in_force};
 use super::window;
 use crate::admission::Purpose;
 use crate::backend::{Backend, PendingAcquire};
@@ -32,6 +32,7 @@ use crate::contract::idempotency::idempotency;
 use crate::contract::lock_replies::{Config, share_fields};
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
 use crate::contract::problem::Problem;
+use crate::contract::refusals::max_hold;
 use crate::request::auth::{Admitted, Authentication, authenticate};
 use crate::request::body;
 use crate::request::connection::ClientConnection;
@@ -52,7 +53,8 @@ const HEDGE_MIN: Duration = Duration::from_millis(500);
 /// x (`retryDelay` + a random 0 to `retryJitter`) ms, and at most 10 minutes. The server does not
 /// poll: a release grants the lock to the next waiter in the same step. Repeating the request with
 /// the holder's uuid returns the existing grant. A client that loses its connection keeps its queue
-/// position if it repeats the request with the same uuid within 3 s.
+/// position if it repeats the request with the same uuid within 3 s. A repeated request also renews
+/// the maximum wait, so a client can wait without a time limit.
 ///
 /// The client may rely on the lock for `waited` + `expiresIn` ms, counted from just before it sent
 /// the request, minus 1% for clock drift.
@@ -63,8 +65,8 @@ const HEDGE_MIN: Duration = Duration::from_millis(500);
     responses((status = 200, description = "The lock is granted",
         body = ref("#/components/schemas/AcquireResponse"))),
     extensions(("x-errors" = json!("LockHeld Evicted GrantEnded KindMismatch LimitMismatch UuidInUse
-        SessionNotFound WouldDeadlock QuotaExceeded Restoring IdempotencyMismatch
-        OutcomeUnknown"))),
+        SessionNotFound WouldDeadlock QuotaExceeded Restoring IdempotencyMismatch OperationStale
+        ClusterConflict OutcomeUnknown"))),
 ))]
 pub(crate) async fn acquire<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
@@ -165,6 +167,7 @@ async fn wait_for_grant<B: Backend>(
     }
     let expires_in = granted.expires_in_ms;
     mutant!(FullLeaseReported: let expires_in = wanted.lease_ms);
+    show_terms_in_force(state, &caller.identity, &granted, config);
     config.uuid = granted.holder;
     let fence_from = wanted.mode.as_ref().and_then(|_| {
         let resource = resource(&caller.identity, &config.key);
@@ -301,27 +304,44 @@ pub(crate) async fn extend<B: Backend>(
             extend_by_ms: wanted.extend_by_ms,
             idempotency,
         };
-        let extending = pin!(state.backend.decide(Action::Extend(extend)));
-        let reply = |outcome| match outcome {
+        let extending = pin!(
+            state
+                .backend
+                .decide_for(&caller.identity, Action::Extend(extend))
+        );
+        let Decision { log_index, outcome } =
+            respond::decision(state.limits.answer_margin, extending).await?;
+        match outcome {
             Outcome::Extended {
                 fencing_token,
                 expires_in_ms,
-            } => Ok(json(&Extended {
-                extended: true,
-                keys: wanted.keys,
-                message: (),
-                expires_in_ms,
-                fencing_token,
-                waiting: state.find_local(|table| {
-                    match table.grant_status(&resource, fencing_token) {
-                        GrantStatus::Sharing { waiting } => Some(waiting),
-                        GrantStatus::Plain | GrantStatus::Delayed => None,
-                    }
-                }),
-            })),
-            other => Err(other),
-        };
-        respond::write(&state, extending, reply).await
+            } => {
+                let status =
+                    state.find_local(|table| Some(table.grant_status(&resource, fencing_token)));
+                let extended = json(&Extended {
+                    extended: true,
+                    keys: wanted.keys,
+                    message: (),
+                    expires_in_ms,
+                    fencing_token,
+                    waiting: match status {
+                        Some(GrantStatus::Sharing { waiting }) => Some(waiting),
+                        _ => None,
+                    },
+                });
+                Ok(decided(log_index, extended))
+            }
+            Outcome::Refused(Refusal::MaxHold {
+                left_ms,
+                extendable_ms,
+                writer,
+            }) => {
+                let owner =
+                    state.find_local(|table| table.waiter(&resource, writer?)?.description.owner);
+                Err(max_hold(left_ms, extendable_ms, writer, owner).decided_at(log_index))
+            }
+            other => Err(refused(&state, log_index, other)),
+        }
     };
     extended
         .await
@@ -331,7 +351,8 @@ pub(crate) async fn extend<B: Backend>(
 /// Release a lock
 ///
 /// If the uuid is still waiting for the lock, it is removed from the queue, and its acquire returns
-/// 423.
+/// 423. With `after`, the uuid stops holding the lock immediately, but the lock stays closed to all
+/// clients for that time, or until its lease or its session ends if that is earlier.
 #[cfg_attr(test, utoipa::path(
     post, path = "/lock/release", operation_id = "releaseLock", tag = "locks",
     params(param::Deduplication),
@@ -339,7 +360,7 @@ pub(crate) async fn extend<B: Backend>(
     responses((status = 200, description = "The lock is released",
         body = ref("#/components/schemas/ReleaseResponse"))),
     extensions(("x-errors" = json!("NotOwner LockNotFound ForceReleased IdempotencyMismatch
-        OutcomeUnknown"))),
+        ClusterConflict OutcomeUnknown"))),
 ))]
 pub(crate) async fn release<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
@@ -360,9 +381,14 @@ pub(crate) async fn release<B: Backend>(
             caller: caller.id,
             keys: LockKeys::new(wanted.key, wanted.keys.clone()),
             holder: wanted.uuid,
+            after_ms: wanted.after_ms,
             idempotency,
         };
-        let releasing = pin!(state.backend.decide(Action::Release(release)));
+        let releasing = pin!(
+            state
+                .backend
+                .decide_for(&caller.identity, Action::Release(release))
+        );
         let reply = |outcome| match outcome {
             Outcome::Released => Ok(json(&Released {
                 released: true,

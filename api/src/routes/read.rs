@@ -10,7 +10,7 @@ use evermind_lock::mutant;
 use evermind_lock::names::{Key, Resource};
 use evermind_lock::outcome::{Missing, Refusal};
 use evermind_lock::table::LockTable;
-use evermind_lock::view::PageSize;
+use evermind_lock::view::{LockView, PageSize};
 use evermind_protocol::{Code, Liveness, Readiness};
 use evermind_raft::api::Consistency;
 use http::Response;
@@ -20,7 +20,8 @@ use crate::contract::cluster::cluster_info;
 use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::lock_replies::{lock_info, locks_page};
 use crate::contract::problem::Problem;
-use crate::contract::query::{LockQuery, LocksQuery, cursor};
+use crate::contract::query::{LockQuery, LocksQuery};
+use crate::contract::refusals::reserved;
 use crate::request::auth::check_key;
 use crate::request::extract::{LockPath, Query, Reader};
 #[cfg(test)]
@@ -62,15 +63,37 @@ async fn one<B: Backend>(
         identity: caller.identity.clone(),
         key: key.clone(),
     };
-    let read = |table: &LockTable| table.check_key(caller.id).map(|()| table.lock(&resource));
-    match respond::read_table(state, consistency, read).await?? {
-        Some(view) if view.grants.len() <= FEW_HOLDERS => Ok(json(&lock_info(&view))),
-        Some(view) => {
-            let encode = || json(&lock_info(&view));
-            Ok(state.time_shares.run(Some(&caller.identity), encode).await)
-        }
-        None => Err(Problem::new(Code::LockNotFound, "the lock is free")),
+    let read = |table: &LockTable| {
+        table.check_key(caller.id)?;
+        held_lock(table, &resource)
+    };
+    let view = respond::read_table(state, consistency, read).await??;
+    let encode = || json(&lock_info(&view, prefix_of(caller)));
+    if view.grants.len() <= FEW_HOLDERS {
+        return Ok(encode());
     }
+    Ok(state.time_shares.run(Some(&caller.identity), encode).await)
+}
+
+/// Returns a held lock. Otherwise fails with `lock_not_found`, which reports any reservation.
+pub(super) fn held_lock(table: &LockTable, resource: &Resource) -> Result<LockView, Problem> {
+    table.lock(resource).ok_or_else(|| {
+        let free = Problem::new(Code::LockNotFound, "the lock is free");
+        match table.reservation(resource) {
+            Some(waiter) => reserved(free, &resource.key, waiter),
+            None => free,
+        }
+    })
+}
+
+/// Returns the prefix of the caller's API key; empty if it has none. A response must not contain
+/// any lock key outside this prefix.
+pub(super) fn prefix_of(caller: &FoundKey) -> &str {
+    let prefix = caller
+        .terms
+        .as_ref()
+        .and_then(|terms| terms.prefix.as_ref());
+    prefix.map_or("", Key::as_str)
 }
 
 /// Checks that the caller's API key has `permission` for the lock `key`. Reads bypass the state
@@ -122,8 +145,7 @@ pub(crate) async fn locks<B: Backend>(
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     // Check the API key again after the listing, so that it never sees state after its deletion.
     check_key(&state, caller.id)?;
-    let cursor = page.next_after.as_ref().map(cursor);
-    let encode = || json_bytes(&locks_page(&page, cursor));
+    let encode = || json_bytes(&locks_page(&page, prefix_of(caller)));
     let bytes = state.time_shares.run(Some(&caller.identity), encode).await;
     Ok(ok(Body::from(reservation.hold(bytes))))
 }

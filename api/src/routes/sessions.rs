@@ -9,13 +9,16 @@ use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_protocol::{Session, SessionIdRequest, SessionRequest};
 use http::{HeaderMap, Request, Response};
 
+use super::audit::Sender;
+use super::read::prefix_of;
+use super::session_admin::force_close;
 use crate::backend::{Backend, Condition};
 use crate::contract::encode::json;
 use crate::contract::idempotency::idempotency;
-use crate::contract::ids::{parse_session, session_text};
+use crate::contract::ids::parse_session;
 use crate::contract::problem::Problem;
 use crate::contract::{decode, session};
-use crate::request::extract::{Keeper, SessionPath};
+use crate::request::extract::{Keeper, Principal, Reader, SessionPath, SoftKeeper, TargetSession};
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::state::AppState;
@@ -36,34 +39,38 @@ use crate::request::{body, respond};
         OutcomeUnknown"))),
 ))]
 pub(crate) async fn open<B: Backend>(
-    keeper: Keeper,
+    keeper: SoftKeeper,
     State(state): State<Arc<AppState<B>>>,
     headers: HeaderMap,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
     let wanted: SessionRequest<_> = decode::body(&bytes)?;
-    let (soft_fail, ttl_ms) = (wanted.soft_fail, wanted.ttl_ms);
-    let description = session::validate(&wanted).map_err(|problem| problem.soften(soft_fail))?;
-    let mut id = SessionId([0; 16]);
-    getrandom::fill(&mut id.0)?;
-    let idempotency = idempotency(
-        &headers,
-        || session::fingerprint(keeper.0.caller.id, ttl_ms, &description),
-        || state.cluster_ms(),
-    )?;
-    let step = SessionStep::Open {
-        ttl_ms,
-        description,
-        idempotency,
+    let opened = async {
+        let keeper = keeper.admitted()?;
+        let (ttl_ms, description) = (wanted.ttl_ms, session::validate(&wanted)?);
+        let mut id = SessionId([0; 16]);
+        getrandom::fill(&mut id.0)?;
+        let idempotency = idempotency(
+            &headers,
+            || session::fingerprint(keeper.0.caller.id, ttl_ms, &description),
+            || state.cluster_ms(),
+        )?;
+        let step = SessionStep::Open {
+            ttl_ms,
+            description,
+            idempotency,
+        };
+        decide(&state, &keeper, id, step).await
     };
-    let opened = decide(&state, &keeper, id, step).await;
-    opened.map_err(|problem| problem.soften(soft_fail))
+    let opened = opened.await;
+    opened.map_err(|problem| problem.soften(wanted.soft_fail))
 }
 
 /// Keep a session alive
 ///
 /// Resets the remaining lifetime of the session to its `ttl`. Send a keep-alive every `ttl` / 3.
+/// The response reports the locks of the session that were force-released.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/sessions/keepalive", operation_id = "keepSession", tag = "sessions",
     request_body(content = ref("#/components/schemas/SessionIdRequest")),
@@ -72,11 +79,11 @@ pub(crate) async fn open<B: Backend>(
     extensions(("x-errors" = json!("SessionNotFound ClusterConflict NotReady OutcomeUnknown"))),
 ))]
 pub(crate) async fn keep_alive<B: Backend>(
-    keeper: Keeper,
+    keeper: SoftKeeper,
     State(state): State<Arc<AppState<B>>>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    by_body(&state, &keeper, request, SessionStep::KeepAlive).await
+    by_body(&state, keeper, request, SessionStep::KeepAlive).await
 }
 
 /// Close a session
@@ -89,24 +96,25 @@ pub(crate) async fn keep_alive<B: Backend>(
     extensions(("x-errors" = json!("SessionNotFound ClusterConflict NotReady OutcomeUnknown"))),
 ))]
 pub(crate) async fn close<B: Backend>(
-    keeper: Keeper,
+    keeper: SoftKeeper,
     State(state): State<Arc<AppState<B>>>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    by_body(&state, &keeper, request, SessionStep::Close).await
+    by_body(&state, keeper, request, SessionStep::Close).await
 }
 
 async fn by_body<B: Backend>(
     state: &AppState<B>,
-    keeper: &Keeper,
+    keeper: SoftKeeper,
     request: Request<Body>,
     step: SessionStep,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
     let SessionIdRequest { session, soft_fail } = decode::body_with_secrets(&bytes)?;
-    let decided = match parse_session(&session) {
-        Some(id) => decide(state, keeper, id, step).await,
-        None => Err(Refusal::SessionNotFound { attempts: 0 }.into()),
+    let decided = match (keeper.admitted(), parse_session(&session)) {
+        (Err(problem), _) => Err(problem),
+        (Ok(keeper), Some(id)) => decide(state, &keeper, id, step).await,
+        (Ok(_), None) => Err(Refusal::SessionNotFound { attempts: 0 }.into()),
     };
     decided.map_err(|problem| problem.soften(soft_fail))
 }
@@ -129,21 +137,33 @@ pub(crate) async fn keep_alive_by_path<B: Backend>(
     decide(&state, &keeper, id, SessionStep::KeepAlive).await
 }
 
-/// Close a session (discouraged)
+/// Close a session by its name or its id
 ///
-/// Use `POST /v1/sessions/close` instead: the id is a secret, and proxies log paths.
+/// With a public name (`ses_7`), closes any session of this identity by force, and force-releases
+/// its locks. That requires an API key with the `force` permission and without a prefix, and is
+/// recorded in the audit log.
+///
+/// With a session id, use `POST /v1/sessions/close` instead: the id is a secret, and proxies log
+/// paths.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/sessions/{id}", operation_id = "closeSessionByPath", tag = "sessions",
-    params(param::SessionId),
+    params(param::SessionIdOrName),
     responses((status = 204, description = "The session is closed")),
     extensions(("x-errors" = json!("SessionNotFound ClusterConflict NotReady OutcomeUnknown"))),
 ))]
 pub(crate) async fn close_by_path<B: Backend>(
-    keeper: Keeper,
+    target: TargetSession,
     State(state): State<Arc<AppState<B>>>,
-    SessionPath(id): SessionPath,
+    sender: Sender,
 ) -> Result<Response<Body>, Problem> {
-    decide(&state, &keeper, id, SessionStep::Close).await
+    match target {
+        TargetSession::Id(keeper, id) => decide(&state, &keeper, id, SessionStep::Close).await,
+        TargetSession::Name(Reader(admitted), number) => {
+            let identity = admitted.caller.identity.clone();
+            let who = Principal::Key(Box::new(admitted));
+            force_close(&state, &who, sender, identity, number).await
+        }
+    }
 }
 
 async fn decide<B: Backend>(
@@ -159,10 +179,11 @@ async fn decide<B: Backend>(
         step,
     }));
     let open = |id, expires_in_ms| {
+        let report = state.find_local(|table| table.session_report(id));
+        let prefix = prefix_of(&admitted.caller);
         json(&Session {
-            id: session_text(id),
-            expires_in_ms,
             prefer_other_node: is_keep_alive && state.backend.is(Condition::SheddingKeepAlives),
+            ..session::reply(id, expires_in_ms, report.as_ref(), prefix)
         })
     };
     let reply = |outcome| match outcome {
@@ -170,5 +191,10 @@ async fn decide<B: Backend>(
         Outcome::SessionOpenedBefore { id, expires_in_ms } => Ok(open(id, expires_in_ms)),
         other => respond::done(other),
     };
-    respond::write(state, state.backend.decide(command), reply).await
+    respond::write(
+        state,
+        state.backend.decide_for(&admitted.caller.identity, command),
+        reply,
+    )
+    .await
 }

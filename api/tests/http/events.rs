@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use evermind_lock::claim::LockMode;
-use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, WaitEnd};
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, SessionEnd, WaitEnd};
 use evermind_lock::names::{IdentityId, Key, Metadata, Owner, Resource};
 use evermind_lock::outcome::HeldReason;
 use evermind_raft::api::NodeError;
@@ -34,6 +34,7 @@ fn happens_to(fake: &Fake, log_index: u64, identity: &str, key: &str, change: Lo
         resource,
         change,
         at_ms: 1_500,
+        held_ms: matches!(change, LockChange::ForceReleased(_)).then_some(900),
         details: matches!(change, LockChange::Granted(..))
             .then(|| Box::new((description, LockMode::Exclusive))),
         asked: AcquireParams::default(),
@@ -317,4 +318,40 @@ async fn a_client_that_stops_reading_resumes_without_a_gap() {
             assert_eq!(event["fencingToken"].as_u64(), tokens.next());
         }
     }
+}
+
+#[tokio::test]
+async fn every_change_that_can_unblock_a_client_is_sent_by_default() {
+    let server = Server::start(Answer::Grant).await;
+    let changes = [
+        LockChange::DelayEnded(4),
+        LockChange::Downgraded(5),
+        LockChange::LimitChanged(8),
+        LockChange::ForceReleased(5),
+        LockChange::SessionEnded(SessionEnd::ForceClosed),
+    ];
+    for (index, change) in (10..).zip(changes) {
+        happens(&server.fake, index, "k", change);
+    }
+    let mut events = Vec::new();
+    for types in ["", "&types=limit_changed,session_ended"] {
+        let path = format!("/v1/events?after=c1c1c1c1-9&wait=0{types}");
+        let mut page = server.get(&path).await.json();
+        events.append(page["events"].as_array_mut().unwrap());
+    }
+    for event in &mut events {
+        let fields = event.as_object_mut().unwrap();
+        fields.retain(|name, _| !["cursor", "key", "clusterMs"].contains(&name.as_str()));
+    }
+    assert_eq!(
+        events,
+        [
+            json!({ "type": "delay_ended", "fencingToken": 4 }),
+            json!({ "type": "downgraded", "fencingToken": 5 }),
+            json!({ "type": "limit_changed", "limit": 8 }),
+            json!({ "type": "force_released", "fencingToken": 5, "heldMs": 900 }),
+            json!({ "type": "limit_changed", "limit": 8 }),
+            json!({ "type": "session_ended", "reason": "force_closed" }),
+        ]
+    );
 }

@@ -1,10 +1,11 @@
 //! Owner labels, waiter lists, forced releases, evictions and semaphore limits.
 
-use evermind_lock::outcome::{CurrentGrant, HeldReason, Refusal};
+use evermind_lock::names::Holder;
+use evermind_lock::outcome::{CurrentGrant, Granted, HeldReason, Outcome, Refusal};
 use serde_json::json;
 
 use crate::support::fake::Answer;
-use crate::support::fixtures::ACME;
+use crate::support::fixtures::{ACME, TESTS};
 use crate::support::script::API_KEY;
 use crate::support::server::{Server, refuse};
 
@@ -180,4 +181,57 @@ async fn the_reason_of_a_forced_release_can_be_in_the_body() {
         );
     }
     assert_eq!(server.fake.commands(), ["force acme 42 by None: it hangs"]);
+}
+
+#[tokio::test]
+async fn the_operator_can_read_stale_state() {
+    let server = Server::start(Answer::Grant).await;
+    for path in [
+        "/admin/locks/tests",
+        "/admin/locks/tests/k",
+        "/admin/sessions",
+    ] {
+        for (query, reads) in [("?consistency=stale", 0), ("", 1)] {
+            let before = server.fake.linearizable_reads();
+            let reply = server.admin("GET", &format!("{path}{query}"), None).await;
+            assert_eq!(
+                (reply.status, server.fake.linearizable_reads() - before),
+                (200, reads),
+                "{path}{query}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_config_has_the_terms_of_the_first_request() {
+    let server = Server::upgraded().await;
+    for (key, first, shown) in [("a", Some("ann"), Some(json!("ann"))), ("b", None, None)] {
+        let body = |owner| json!({ "key": key, "uuid": "u", "owner": owner }).to_string();
+        server.post("/lock/acquire", body(first)).await;
+        let again = server.post("/lock/acquire", body(Some("bob"))).await.json();
+        assert_eq!(again["config"].get("owner"), shown.as_ref());
+    }
+    // A request with `fifo` joins a wait without it, which then gets the lock.
+    server.fake.queue(TESTS, "tests", &["k"]);
+    server
+        .post("/lock/release", r#"{"key":"k","uuid":"ann"}"#)
+        .await;
+    let fencing_token = server.get("/v1/locks/k").await.json()["fencingToken"]
+        .as_u64()
+        .unwrap();
+    server
+        .fake
+        .answer(Answer::Outcome(Outcome::Granted(Granted {
+            holder: Holder::new("queued").unwrap(),
+            fencing_token,
+            expires_in_ms: 5_000,
+            waited_ms: 1,
+            attempts: 1,
+        })));
+    let joined = server.post(
+        "/lock/acquire",
+        r#"{"key":"k","uuid":"queued","fifo":true}"#,
+    );
+    assert_eq!(joined.await.json()["config"]["fifo"], false);
 }

@@ -107,8 +107,13 @@ fn bearer_for(path: &str) -> &'static str {
 /// Includes optional properties, which [`crate::documented::check`] allows to be absent.
 #[tokio::test]
 async fn successful_responses_have_every_documented_property() {
-    let server = Server::start(Answer::Apply).await;
+    let server = Server::upgraded().await;
+    let session = server.post("/v1/sessions", r#"{"ttl":5000}"#).await.json()["id"].clone();
+    let in_session = json!({ "key": "lost", "session": session }).to_string();
+    let keep_alive = json!({ "session": session }).to_string();
     for acquire in [
+        &in_session,
+        r#"{"key":"released","uuid":"u"}"#,
         r#"{"key":"semaphore","limit":5}"#,
         r#"{"key":"shared","uuid":"u","mode":"shared"}"#,
         r#"{"key":"delayed","lease":1,"lockDelay":5000}"#,
@@ -136,6 +141,23 @@ async fn successful_responses_have_every_documented_property() {
             "ReleaseResponse",
         ),
         ("POST /v1/sessions", r#"{"ttl":5000}"#, "SessionResponse"),
+        (
+            "DELETE /admin/locks/tests/lost?fencingToken=2",
+            "",
+            "ForceReleaseResponse",
+        ),
+        (
+            "POST /v1/sessions/keepalive",
+            &keep_alive,
+            "SessionResponse",
+        ),
+        ("GET /v1/sessions", "", "SessionsPage"),
+        (
+            "POST /lock/release",
+            r#"{"key":"released","uuid":"u","after":500}"#,
+            "ReleaseResponse",
+        ),
+        ("GET /v1/locks/released", "", "LockView"),
         ("GET /v1/locks", "", "LocksPage"),
         ("GET /v1/locks/k", "", "LockView"),
         ("GET /v1/locks/semaphore", "", "LockView"),

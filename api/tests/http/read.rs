@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::support::fake::{Answer, Fake};
 use crate::support::fixtures::TESTS;
 use crate::support::script::API_KEY;
-use crate::support::server::{ADMIN_TOKEN, Server};
+use crate::support::server::{ADMIN_TOKEN, Server, right_headers};
 
 #[tokio::test]
 async fn one_lock() {
@@ -229,4 +229,31 @@ async fn unknown_paths_and_methods_are_problems() {
             reply.header("x-request-id").unwrap()
         );
     }
+}
+
+#[tokio::test]
+async fn a_lock_that_is_released_with_a_delay_stays_closed() {
+    let server = Server::upgraded().await;
+    server
+        .post("/lock/acquire", r#"{"key":"cron","uuid":"u"}"#)
+        .await;
+    server.fake.advance(700);
+    let headers = [right_headers(), vec!["idempotency-key: once".into()]].concat();
+    for (after, status) in [(2_000, 200), (2_000, 200), (2_001, 422), (0, 422)] {
+        let body = json!({ "key": "cron", "uuid": "u", "after": after }).to_string();
+        let reply = server.post_with("/lock/release", &headers, body).await;
+        assert_eq!(reply.status, status, "{after}");
+    }
+    server.fake.advance(500);
+    assert_eq!(
+        server.get("/v1/locks/cron").await.json(),
+        json!({
+            "key": "cron", "fencingToken": 2, "expiresIn": 1500, "heldFor": 1200, "apiKey": "key_1",
+            "released": true, "waiting": 0, "fifo": false,
+        })
+    );
+    let extended = server.post("/lock/extend", r#"{"key":"cron","uuid":"u","extendBy":1}"#);
+    assert_eq!(extended.await.error(), (409, "not_owner"));
+    server.fake.advance(1_501);
+    assert_eq!(server.get("/v1/locks/cron").await.status, 404);
 }

@@ -1,10 +1,11 @@
 //! `/v1/sessions`, and acquires that belong to a session.
 
 use evermind_lock::outcome::Refusal;
+use serde_json::{Value, json};
 
 use crate::support::fake::Answer;
 use crate::support::script::API_KEY;
-use crate::support::server::{Server, refuse};
+use crate::support::server::{Server, refuse, right_headers};
 
 const OPEN: &str = r#"{"ttl":5000,"owner":"ann"}"#;
 
@@ -92,4 +93,165 @@ async fn refusals_of_sessions_have_their_codes() {
     let extension = r#"{"key":"k","uuid":"u","extendBy":1}"#;
     let reply = server.post("/lock/extend", extension).await;
     assert_eq!(reply.error(), (409, "session_lock"));
+}
+
+#[tokio::test]
+async fn an_inactive_licence_can_be_softened() {
+    let server = Server::start(Answer::Grant).await;
+    server.fake.revoke_licences();
+    let named = r#"{"session":"7","softFail":true}"#;
+    for (path, body) in [
+        ("/v1/sessions", r#"{"ttl":5000,"softFail":true}"#),
+        ("/v1/sessions/keepalive", named),
+        ("/v1/sessions/close", named),
+    ] {
+        let reply = server.post(path, body).await;
+        assert_eq!(reply.error(), (200, "licence_inactive"), "{path}");
+    }
+}
+
+#[tokio::test]
+async fn an_invalid_header_is_a_soft_failure() {
+    let server = Server::start(Answer::Grant).await;
+    let headers = [right_headers(), vec!["idempotency-key: a b".into()]].concat();
+    let reply = server.post_with("/v1/sessions", &headers, r#"{"ttl":5000,"softFail":true}"#);
+    assert_eq!(reply.await.error(), (200, "invalid_request"));
+}
+
+async fn open(server: &Server, api_key: &str) -> Value {
+    let opened = server.call("POST", "/v1/sessions", api_key, Some(OPEN));
+    opened.await.json()
+}
+
+/// Acquires a lock in a session, and returns its fencing token.
+async fn lock(server: &Server, api_key: &str, session: &Value, key: &str) -> u64 {
+    let body = json!({ "key": key, "session": session["id"] }).to_string();
+    let granted = server.call("POST", "/lock/acquire", api_key, Some(&body));
+    granted.await.json()["fencingToken"].as_u64().unwrap()
+}
+
+#[tokio::test]
+async fn sessions_are_listed_without_their_ids() {
+    let server = Server::upgraded().await;
+    let (acme, ci) = (
+        server.acme_key(None).await,
+        server.acme_key(Some("ci/")).await,
+    );
+    let own = open(&server, API_KEY).await;
+    let others = [open(&server, &acme).await, open(&server, &ci).await];
+    lock(&server, API_KEY, &own, "job").await;
+    server.fake.advance(1_000);
+    let mut listed = json!({
+        "name": own["name"], "apiKey": "key_1", "ttl": 5000, "expiresIn": 4000, "openFor": 1000,
+        "locks": 1, "owner": "ann",
+    });
+    let page = server.get("/v1/sessions").await.json();
+    assert_eq!(page, json!({ "sessions": [listed], "cursor": null }));
+    listed["identity"] = json!("tests");
+    let page = server
+        .admin("GET", "/admin/sessions?identity=tests", None)
+        .await;
+    assert_eq!(page.json()["sessions"], json!([listed]));
+
+    let (mut names, mut path) = (Vec::new(), Some("/admin/sessions?limit=1".to_owned()));
+    while let Some(next) = path {
+        let page = server.admin("GET", &next, None).await.json();
+        names.push(page["sessions"][0]["name"].clone());
+        path = (page["cursor"].as_str()).map(|at| format!("/admin/sessions?limit=1&cursor={at}"));
+    }
+    assert_eq!(
+        names,
+        [&others[0], &others[1], &own].map(|one| one["name"].clone())
+    );
+
+    // A cursor does not lead into another identity.
+    let page = server.get("/v1/sessions?cursor=acme.0").await.json();
+    assert_eq!(page["sessions"].as_array().unwrap().len(), 1);
+    for query in ["identity=acme", "cursor=7", "limit=0"] {
+        let reply = server.get(&format!("/v1/sessions?{query}")).await;
+        assert_eq!(reply.error(), (400, "invalid_request"), "{query}");
+    }
+    let reply = server.call("GET", "/v1/sessions", &ci, None).await;
+    assert_eq!(reply.error(), (403, "forbidden"));
+}
+
+#[tokio::test]
+async fn a_session_is_closed_by_force_under_its_name() {
+    let server = Server::upgraded().await;
+    let (acme, ci) = (
+        server.acme_key(None).await,
+        server.acme_key(Some("ci/")).await,
+    );
+    let sessions = [open(&server, &ci).await, open(&server, API_KEY).await];
+    let [name, other] = sessions.each_ref().map(|one| one["name"].as_str().unwrap());
+    lock(&server, &ci, &sessions[0], "ci/job").await;
+    for (api_key, name, status) in [
+        (API_KEY, other, 403),
+        (&ci, name, 403),
+        (&acme, other, 404),
+        (&acme, name, 204),
+        (&acme, name, 404),
+    ] {
+        let path = format!("/v1/sessions/{name}");
+        let reply = server.call("DELETE", &path, api_key, None).await;
+        assert_eq!(reply.status, status, "{name}: {reply:?}");
+    }
+    let free = server
+        .admin("GET", "/admin/locks/acme/ci%2Fjob", None)
+        .await;
+    assert_eq!(free.status, 404);
+    for (identity, name, status) in [
+        ("acme", other, 404),
+        ("tests", "7", 404),
+        ("tests", other, 204),
+    ] {
+        let path = format!("/admin/sessions/{identity}/{name}");
+        assert_eq!(
+            server.admin("DELETE", &path, None).await.status,
+            status,
+            "{path}"
+        );
+    }
+    let kept = json!({ "session": sessions[1]["id"] }).to_string();
+    assert_eq!(
+        server.post("/v1/sessions/keepalive", kept).await.status,
+        404
+    );
+    let audited = server.fake.audited().pop().unwrap().entry;
+    assert_eq!(audited.action.as_str(), "close-session");
+    assert_eq!(
+        audited.details.as_str(),
+        format!("identity=tests session={other}")
+    );
+}
+
+#[tokio::test]
+async fn a_keep_alive_reports_forced_releases_within_the_prefix() {
+    let server = Server::upgraded().await;
+    let (acme, ci) = (
+        server.acme_key(None).await,
+        server.acme_key(Some("ci")).await,
+    );
+    let session = open(&server, &acme).await;
+    assert_eq!(session.get("forceReleaseCount"), None);
+    let mut lost = Vec::new();
+    for key in ["ci", "prod"] {
+        let token = lock(&server, &acme, &session, key).await;
+        let path = format!("/admin/locks/acme/{key}?fencingToken={token}&reason=hung");
+        assert_eq!(server.admin("DELETE", &path, None).await.status, 200);
+        lost.insert(
+            0,
+            json!({ "key": key, "fencingToken": token, "reason": "hung" }),
+        );
+    }
+    let body = json!({ "session": session["id"] }).to_string();
+    for (api_key, shown) in [(&acme, &lost[..]), (&ci, &lost[1..])] {
+        let kept = server.call("POST", "/v1/sessions/keepalive", api_key, Some(&body));
+        let kept = kept.await.json();
+        assert_eq!(
+            (&kept["name"], &kept["forceReleaseCount"]),
+            (&session["name"], &json!(2))
+        );
+        assert_eq!(kept["forceReleased"], json!(shown));
+    }
 }

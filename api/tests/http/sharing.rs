@@ -4,6 +4,7 @@ use evermind_lock::outcome::Refusal;
 use serde_json::json;
 
 use crate::support::fake::Answer;
+use crate::support::fixtures::{ACME, TESTS};
 use crate::support::server::{Server, refuse};
 
 #[tokio::test]
@@ -89,7 +90,7 @@ async fn refusals_of_shared_locks_have_their_codes() {
 
 #[tokio::test]
 async fn a_semaphore_shows_its_holders() {
-    let server = Server::start(Answer::Apply).await;
+    let server = Server::upgraded().await;
     let acquire = json!({
         "key": "semaphore", "limit": 5, "permits": 2, "lease": 5000, "fifo": true,
         "owner": "ann@desk:12", "metadata": { "job": 7 },
@@ -98,12 +99,14 @@ async fn a_semaphore_shows_its_holders() {
     let reply = server.get("/v1/locks/semaphore").await;
     let holder = json!({
         "fencingToken": 2, "expiresIn": 5000, "permits": 2, "owner": "ann@desk:12", "metadata": { "job": 7 },
+        "heldFor": 0, "apiKey": "key_1",
     });
     assert_eq!(
         reply.json(),
         json!({
             "key": "semaphore", "fencingToken": 2, "expiresIn": 5000, "waiting": 0, "fifo": true, "owner": "ann@desk:12",
             "metadata": { "job": 7 }, "permits": 2, "limit": 5, "holders": [holder], "holderCount": 1,
+            "heldFor": 0, "apiKey": "key_1",
         })
     );
 }
@@ -163,5 +166,113 @@ async fn extend_and_release_repeat_their_keys() {
             .post(path, &format!(r#"{{"keys":["b","a"],"uuid":"u"{more}}}"#))
             .await;
         assert_eq!(reply.json()["keys"], json!(["a", "b"]));
+    }
+}
+
+#[tokio::test]
+async fn max_hold_names_the_writer_that_limits_a_reader() {
+    let server = Server::upgraded().await;
+    let extend = r#"{"key":"db","uuid":"u","extendBy":100000}"#;
+    server
+        .post(
+            "/lock/acquire",
+            r#"{"key":"db","uuid":"u","mode":"shared","lease":1000}"#,
+        )
+        .await;
+    let ticket = server.fake.queue(TESTS, "tests", &["db"]);
+    let refused = server.post("/lock/extend", extend).await;
+    assert_eq!(refused.error(), (409, "max_hold"));
+    assert_eq!(
+        refused.json()["writer"],
+        json!({ "ticket": ticket, "owner": "bob" })
+    );
+    assert!(refused.message().contains(r#"owner "bob""#), "{refused:?}");
+
+    server
+        .post(
+            "/lock/acquire",
+            r#"{"key":"own","uuid":"u","maxHold":10000}"#,
+        )
+        .await;
+    let refused = server
+        .post("/lock/extend", extend.replace("db", "own"))
+        .await;
+    assert_eq!(
+        (refused.error(), refused.json().get("writer")),
+        ((409, "max_hold"), None)
+    );
+}
+
+#[tokio::test]
+async fn a_reserved_lock_names_its_waiter() {
+    let server = Server::upgraded().await;
+    let ticket = server.fake.queue(TESTS, "tests", &["free", "k"]);
+    for (reply, status) in [
+        (
+            server
+                .post("/lock/acquire", r#"{"key":"free","retryAttempts":0}"#)
+                .await,
+            423,
+        ),
+        (
+            server
+                .post(
+                    "/lock/acquire",
+                    r#"{"keys":["a","free"],"retryAttempts":0}"#,
+                )
+                .await,
+            423,
+        ),
+        (server.get("/v1/locks/free").await, 404),
+        (
+            server.admin("GET", "/admin/locks/tests/free", None).await,
+            404,
+        ),
+    ] {
+        assert_eq!(reply.status, status);
+        assert_eq!(
+            reply.json()["reserved"],
+            json!({ "ticket": ticket, "owner": "bob" })
+        );
+        assert!(reply.message().contains("reserved"), "{reply:?}");
+    }
+    assert_eq!(server.get("/v1/locks/a").await.json().get("reserved"), None);
+}
+
+#[tokio::test]
+async fn a_refusal_names_the_owner_of_any_key_of_a_multi_key_lock() {
+    let server = Server::upgraded().await;
+    server
+        .post("/lock/acquire", r#"{"keys":["a","b"],"owner":"ann"}"#)
+        .await;
+    let refused = server
+        .post("/lock/acquire", r#"{"key":"b","retryAttempts":0}"#)
+        .await;
+    assert_eq!(refused.json()["holder"]["owner"], "ann");
+}
+
+#[tokio::test]
+async fn reads_omit_the_keys_outside_the_prefix() {
+    let server = Server::upgraded().await;
+    let (acme, ci) = (
+        server.acme_key(None).await,
+        server.acme_key(Some("ci")).await,
+    );
+    let keys = ["ci", "prod"];
+    let body = json!({ "keys": keys }).to_string();
+    server
+        .call("POST", "/lock/acquire", &acme, Some(&body))
+        .await;
+    server.fake.queue(ACME, "acme", &keys);
+    for (path, pointer) in [
+        ("/v1/locks/ci", "/keys"),
+        ("/v1/locks?key=ci", "/keys"),
+        ("/v1/locks?prefix=ci", "/locks/0/keys"),
+        ("/v1/locks/ci/waiters", "/waiters/0/keys"),
+    ] {
+        for (api_key, shown) in [(&acme, &keys[..]), (&ci, &keys[..1])] {
+            let reply = server.call("GET", path, api_key, None).await.json();
+            assert_eq!(reply.pointer(pointer), Some(&json!(shown)), "{path}");
+        }
     }
 }

@@ -20,6 +20,7 @@ fn used(fake: &Fake, identity: &str, key: &str, count: u64) {
                 resource: resource.clone(),
                 change,
                 at_ms,
+                held_ms: None,
                 details: None,
                 asked: AcquireParams {
                     since_ms: at_ms,

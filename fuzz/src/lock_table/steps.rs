@@ -220,6 +220,7 @@ pub(super) fn action(what: &What) -> Action {
             caller: KeyId(u64::from(caller % 8)),
             keys: key(on).into(),
             holder: holder(by),
+            after_ms: 0,
             idempotency: idempotency(named),
         }),
         What::AcquireWithOptions(caller, on, by) => {

@@ -34,6 +34,7 @@ pub(super) fn check_limits(action: &Action) {
         Action::Release(request) => {
             names(request.keys.first(), &request.holder.text());
             idempotent(request.idempotency.as_ref());
+            assert!(request.after_ms <= 86_400_000);
         }
         Action::CreateLicence(create) => {
             let identity = create.identity.as_str();
@@ -81,6 +82,7 @@ pub(super) fn check_against(action: &Action, values: &BTreeMap<&'static str, Val
         Action::Release(request) => {
             assert_eq!(Some(request.keys.first().as_str()), text("key"));
             assert_eq!(Some(&*request.holder.text()), text("uuid"));
+            assert_eq!(request.after_ms, number("after", 0));
         }
         other => panic!("{other:?} of a lock request"),
     }

@@ -40,6 +40,7 @@ pub(super) const EXTEND: &[Field] = &[
 pub(super) const RELEASE: &[Field] = &[
     Field("key", true, Kind::Key),
     Field("uuid", true, Kind::Uuid),
+    Field("after", false, Kind::Number(0, 86_400_000)),
     Field("softFail", false, Kind::Flag),
 ];
 

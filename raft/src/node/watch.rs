@@ -4,7 +4,6 @@
 //! client can resume on another node without a gap. The log starts after the last checkpoint, and
 //! is cleared when a snapshot replaces the table.
 
-mod grant_times;
 mod lock_snapshot;
 mod ring;
 mod subscribers;
@@ -13,7 +12,6 @@ mod subscription;
 use evermind_lock::lock_event::{LockChange, LockEvent};
 use parking_lot::Mutex;
 
-use self::grant_times::GrantTimes;
 pub use self::ring::EventPosition;
 use self::ring::Ring;
 use self::subscribers::Subscribers;
@@ -30,7 +28,6 @@ struct State {
     changes: Ring,
     /// Lease extension and session end events, kept apart so that they cannot evict the others.
     optional: Ring,
-    grant_times: GrantTimes,
     /// Index of the last entry whose events were appended.
     upto: u64,
     subscribers: Subscribers,
@@ -42,7 +39,6 @@ impl LockEventLog {
         Self(Mutex::new(State {
             changes: Ring::new(upto),
             optional: Ring::new(upto),
-            grant_times: GrantTimes::default(),
             upto,
             subscribers: Subscribers::default(),
         }))
@@ -68,12 +64,9 @@ impl LockEventLog {
                 count: count - 1,
             };
             last = EventPosition { log_index, count };
-            if let LockChange::Granted(token, _) = event.change {
-                state.grant_times.note(token, event.at_ms);
-            }
             let is_optional = matches!(
                 event.change,
-                LockChange::Extended(_) | LockChange::SessionEnded { .. }
+                LockChange::Extended(_) | LockChange::SessionEnded(_)
             );
             state.subscribers.wake(&event.resource, is_optional, before);
             let ring = if is_optional {
@@ -86,26 +79,11 @@ impl LockEventLog {
         state.upto = upto.max(state.upto);
     }
 
-    /// Returns the hold time, in ms, of the grant that `event` releases or expires. `None` for
-    /// other events, and if the grant time is no longer stored.
-    pub fn held_ms(&self, event: &LockEvent) -> Option<u64> {
-        let (LockChange::Released(token)
-        | LockChange::Expired(token)
-        | LockChange::ForceReleased(token)) = event.change
-        else {
-            return None;
-        };
-        event
-            .at_ms
-            .checked_sub(self.0.lock().grant_times.granted_ms(token)?)
-    }
-
     pub(crate) fn restart(&self, upto: u64) {
         let mut state = self.0.lock();
         evermind_lock::mutant!(EventsLostOverSnapshot: state.upto = upto; return);
         state.changes = Ring::new(upto);
         state.optional = Ring::new(upto);
-        state.grant_times = GrantTimes::default();
         state.upto = upto;
         state.subscribers.wake_all(EventPosition::default());
     }

@@ -2,8 +2,10 @@
 
 use evermind_lock::audit::AuditEvent;
 use evermind_lock::command::{
-    Acquire, Action, CreateLicence, Extend, LicenceId, Release, UpdateLicence,
+    Acquire, Action, Claim, CreateLicence, Extend, KeyId, KeySet, LicenceId, LockKeys, Release,
+    UpdateLicence,
 };
+use evermind_lock::names::{Holder, IdentityId, Key, Owner, Resource};
 
 use super::fake::{Answer, Ends, Fake, WALL_MS};
 use super::fixtures::TESTS;
@@ -33,6 +35,33 @@ impl Fake {
     pub(crate) fn advance(&self, ms: u64) {
         self.state.send_modify(|state| state.cluster_ms += ms);
         self.apply(Action::Expire);
+    }
+
+    /// Queues an exclusive request of the owner `bob` that waits for 60 s. Returns its ticket.
+    pub(crate) fn queue(&self, caller: KeyId, identity: &str, keys: &[&str]) -> u64 {
+        let keys: Vec<_> = keys.iter().map(|key| Key::new(key).unwrap()).collect();
+        let resource = Resource {
+            identity: IdentityId::new(identity).unwrap(),
+            key: keys[0].clone(),
+        };
+        let mut claim = Claim::exclusive(resource.key.clone(), 5_000);
+        claim.keys = LockKeys::new(resource.key.clone(), KeySet::try_from(keys).ok());
+        claim.description.owner = Owner::new("bob").ok();
+        let holder = Holder::new("queued").unwrap();
+        self.apply(Action::Acquire(Acquire {
+            caller,
+            claim,
+            holder: holder.clone(),
+            retry_attempts: 1,
+            window_ms: 60_000,
+            fifo: false,
+            idempotency: None,
+        }));
+        self.state
+            .borrow()
+            .table
+            .ticket(&resource, &holder)
+            .unwrap()
     }
 
     pub(crate) fn expire_licences(&self) {

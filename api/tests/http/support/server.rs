@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_api::{Access, AdminTokens, App, AuditFile, Limits, serve};
+use evermind_lock::command::Action;
+use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::outcome::{Outcome, Refusal};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::oneshot;
@@ -14,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::fake::{Answer, Fake};
-use super::script::API_KEY;
+use super::script::{API_KEY, LICENCE_KEY};
 use crate::documented;
 
 /// The smallest acquire, 11 bytes.
@@ -36,6 +38,28 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) async fn start(answer: Answer) -> Self {
         Self::with(answer, Limits::default()).await
+    }
+
+    /// Starts a server at the highest cluster version, which applies every action to its table.
+    pub(crate) async fn upgraded() -> Self {
+        let server = Self::start(Answer::Apply).await;
+        assert_eq!(
+            server.fake.apply(Action::RaiseLevel(LEVEL_MAX)),
+            Outcome::Done
+        );
+        server
+    }
+
+    /// Creates an API key of the identity `acme` with every permission. Returns its secret.
+    pub(crate) async fn acme_key(&self, prefix: Option<&str>) -> String {
+        let permissions = ["acquire", "read", "force"];
+        let body =
+            json!({ "licenceKey": LICENCE_KEY, "prefix": prefix, "permissions": permissions });
+        let reply = self.post("/api-key", body.to_string()).await;
+        reply.json()["apiKey"]
+            .as_str()
+            .expect(&reply.body)
+            .to_owned()
     }
 
     pub(crate) async fn with(answer: Answer, limits: Limits) -> Self {

@@ -34,7 +34,10 @@ impl Counters {
                 LockChange::Queued(_)
                 | LockChange::WaitEnded(..)
                 | LockChange::Extended(_)
-                | LockChange::SessionEnded { .. }
+                | LockChange::DelayEnded(_)
+                | LockChange::Downgraded(_)
+                | LockChange::LimitChanged(_)
+                | LockChange::SessionEnded(_)
                 | LockChange::Used(_) => continue,
             };
             counter.fetch_add(1, Ordering::Relaxed);

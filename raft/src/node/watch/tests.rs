@@ -18,6 +18,7 @@ fn event(identity: &str, key: &str, token: u64) -> LockEvent {
         },
         change: LockChange::Granted(token, None),
         at_ms: 0,
+        held_ms: None,
         details: None,
         asked: AcquireParams::default(),
     }
@@ -144,6 +145,10 @@ fn one_identity_cannot_take_the_place_of_others() {
         kept.push(subscription);
     }
     assert_eq!(kept.len(), SUBSCRIBERS_PER_IDENTITY_MAX);
+    for number in 0..10 {
+        let subscribe = || Subscription::new(&log, of(&number.to_string(), ""), None).ok();
+        kept.extend(std::iter::from_fn(subscribe));
+    }
     assert!(Subscription::new(&log, of("other", ""), None).is_ok());
 }
 
@@ -217,34 +222,4 @@ fn extensions_come_in_order_on_request_and_displace_nothing_else() {
     assert!(plain.changed().now_or_never().is_none());
     assert_eq!(tokens(&mut from_start(of("a", "")).unwrap()), [1, 3]);
     assert!(asking.read(|_| true).is_err() && from_start(all).is_err());
-}
-
-#[test]
-fn the_length_of_a_hold_is_exact_or_unknown() {
-    let log = LockEventLog::new(0);
-    for (token, at_ms) in [(5, 100), (6, 100), (7, 250)] {
-        log.append(
-            &mut vec![(
-                token,
-                LockEvent {
-                    at_ms,
-                    ..event("a", "k", token)
-                },
-            )],
-            token,
-        );
-    }
-    let held_ms = |token| {
-        log.held_ms(&LockEvent {
-            at_ms: 1_000,
-            change: LockChange::Released(token),
-            ..event("a", "k", 0)
-        })
-    };
-    assert_eq!(
-        [4, 5, 6, 7].map(held_ms),
-        [None, Some(900), Some(900), Some(750)]
-    );
-    log.restart(20);
-    assert_eq!(held_ms(8), None, "the snapshot hides this grant");
 }

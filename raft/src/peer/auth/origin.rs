@@ -59,6 +59,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::ForceRelease(_)
         | Action::EvictWaiter(_)
         | Action::SetLimit(_)
+        | Action::CloseSession(_)
         | Action::Extend(_)
         | Action::Release(_)
         | Action::CreateLicence(_)

@@ -175,6 +175,7 @@ impl Log {
                 caller,
                 keys: key.into(),
                 holder,
+                after_ms: 0,
                 idempotency,
             }),
             _ => Action::Expire,

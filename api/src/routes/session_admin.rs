@@ -1,0 +1,126 @@
+//! Session administration: list sessions and close them by force, without their secret ids.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use evermind_lock::command::{Action, CloseSession};
+use evermind_lock::key_terms::Permission;
+use evermind_lock::names::IdentityId;
+use evermind_lock::table::LockTable;
+use http::Response;
+
+use super::audit::{Record, Sender};
+use super::read::check_terms;
+use crate::backend::Backend;
+use crate::contract::encode::{json_bytes, ok};
+use crate::contract::problem::Problem;
+use crate::contract::query::SessionsQuery;
+use crate::contract::session;
+use crate::request::extract::{IdentityPath, Operator, Principal, Query, Reader, SessionNamePath};
+#[cfg(test)]
+use crate::request::parameters as param;
+use crate::request::respond;
+use crate::request::state::AppState;
+
+/// The prefix of every lock key. A session can hold any lock of its identity, so an API key must
+/// cover this prefix to list or close the sessions of other clients.
+const ALL_LOCKS: &str = "";
+
+/// List the open sessions
+///
+/// Returns the sessions of this identity, oldest first, without their secret ids. Requires an API
+/// key with the `read` permission and without a prefix.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/sessions", operation_id = "listSessions", tag = "sessions",
+    params(param::Page, param::Consistency),
+    responses((status = 200, description = "A page of sessions",
+        body = ref("#/components/schemas/SessionsPage"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
+))]
+pub(crate) async fn list<B: Backend>(
+    Reader(admitted): Reader,
+    State(state): State<Arc<AppState<B>>>,
+    Query(query): Query<SessionsQuery>,
+) -> Result<Response<Body>, Problem> {
+    let caller = &admitted.caller;
+    if query.identity.is_some() {
+        let detail = "`identity` requires the admin token and the path /admin/sessions";
+        return Err(Problem::invalid(detail));
+    }
+    check_terms(caller, Permission::Read, ALL_LOCKS)?;
+    let reservation = state.pages.reserve(&caller.identity)?;
+    let identity = Some(&caller.identity);
+    let read = |table: &LockTable| {
+        let checked = table.check_key(caller.id);
+        checked.map(|()| table.list_sessions(identity, query.after.as_ref(), query.limit))
+    };
+    let page = respond::read_table(&state, query.consistency, read).await??;
+    let encode = || json_bytes(&session::page(&page, false));
+    let bytes = state.time_shares.run(identity, encode).await;
+    Ok(ok(Body::from(reservation.hold(bytes))))
+}
+
+/// List the open sessions of every identity
+///
+/// Works like `/v1/sessions`, but requires the admin token. Each session includes its identity.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/sessions", operation_id = "listSessionsAsOperator",
+    params(param::IdentityFilter, param::Page, param::Consistency),
+    responses((status = 200, description = "A page of sessions",
+        body = ref("#/components/schemas/SessionsPage"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
+))]
+pub(crate) async fn list_all<B: Backend>(
+    _: Operator,
+    State(state): State<Arc<AppState<B>>>,
+    Query(query): Query<SessionsQuery>,
+) -> Result<Response<Body>, Problem> {
+    let reservation = state.pages.reserve_for(None)?;
+    let (identity, after) = (query.identity.as_ref(), query.after.as_ref());
+    let read = |table: &LockTable| table.list_sessions(identity, after, query.limit);
+    let page = respond::read_table(&state, query.consistency, read).await?;
+    let encode = || json_bytes(&session::page(&page, true));
+    let bytes = state.time_shares.run(None, encode).await;
+    Ok(ok(Body::from(reservation.hold(bytes))))
+}
+
+/// Close a session by force
+///
+/// Force-releases all locks of the session. Its waiting acquires and its next keep-alive return 404
+/// `session_not_found`. Until then the client may still use the locks, so the protected resource
+/// should check fencing tokens.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/admin/sessions/{identity}/{name}", operation_id = "closeSessionAsOperator",
+    params(param::Identity, param::SessionName),
+    responses((status = 204, description = "The session is closed")),
+    extensions(("x-errors" = json!("InvalidRequest SessionNotFound ClusterConflict NotReady
+        OutcomeUnknown"))),
+))]
+pub(crate) async fn close<B: Backend>(
+    Operator(name): Operator,
+    IdentityPath(identity): IdentityPath,
+    SessionNamePath(number): SessionNamePath,
+    State(state): State<Arc<AppState<B>>>,
+    sender: Sender,
+) -> Result<Response<Body>, Problem> {
+    force_close(&state, &Principal::Operator(name), sender, identity, number).await
+}
+
+/// Closes the session with this public number, and audits the change.
+pub(super) async fn force_close<B: Backend>(
+    state: &Arc<AppState<B>>,
+    who: &Principal,
+    sender: Sender,
+    identity: IdentityId,
+    number: u64,
+) -> Result<Response<Body>, Problem> {
+    who.may_force(state, ALL_LOCKS)?;
+    let action = Action::CloseSession(CloseSession {
+        caller: who.key(),
+        identity,
+        number,
+    });
+    let record = Record::new(sender, who.actor(), &action);
+    record.decide(state, action, respond::done).await
+}
