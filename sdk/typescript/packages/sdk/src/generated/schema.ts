@@ -39,7 +39,8 @@ export interface paths {
          *     x (`retryDelay` + a random 0 to `retryJitter`) ms, and at most 10 minutes. The server does not
          *     poll: a release grants the lock to the next waiter in the same step. Repeating the request with
          *     the holder's uuid returns the existing grant. A client that loses its connection keeps its queue
-         *     position if it repeats the request with the same uuid within 3 s.
+         *     position if it repeats the request with the same uuid within 3 s. A repeated request also renews
+         *     the maximum wait, so a client can wait without a time limit.
          *
          *     The client may rely on the lock for `waited` + `expiresIn` ms, counted from just before it sent
          *     the request, minus 1% for clock drift.
@@ -84,7 +85,8 @@ export interface paths {
         /**
          * Release a lock
          * @description If the uuid is still waiting for the lock, it is removed from the queue, and its acquire returns
-         *     423.
+         *     423. With `after`, the uuid stops holding the lock immediately, but the lock stays closed to all
+         *     clients for that time, or until its lease or its session ends if that is earlier.
          */
         post: operations["releaseLock"];
         delete?: never;
@@ -134,9 +136,9 @@ export interface paths {
          * Force the release of a lock
          * @description Releases the grant with this fencing token, never a later grant, so the request is safe to
          *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
-         *     extend or release, which returns 409 `force_released` with the reason. The protected resource
-         *     should therefore check fencing tokens. Requires an API key with the `force` permission, or the
-         *     admin token.
+         *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
+         *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
+         *     with the `force` permission, or the admin token.
          */
         delete: operations["forceReleaseLock"];
         options?: never;
@@ -170,9 +172,9 @@ export interface paths {
          * Force the release of a lock
          * @description Releases the grant with this fencing token, never a later grant, so the request is safe to
          *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
-         *     extend or release, which returns 409 `force_released` with the reason. The protected resource
-         *     should therefore check fencing tokens. Requires an API key with the `force` permission, or the
-         *     admin token.
+         *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
+         *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
+         *     with the `force` permission, or the admin token.
          */
         delete: operations["forceReleaseLockAsOperator"];
         options?: never;
@@ -277,7 +279,12 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        get?: never;
+        /**
+         * List the open sessions
+         * @description Returns the sessions of this identity, oldest first, without their secret ids. Requires an API
+         *     key with the `read` permission and without a prefix.
+         */
+        get: operations["listSessions"];
         put?: never;
         /**
          * Open a session
@@ -304,6 +311,7 @@ export interface paths {
         /**
          * Keep a session alive
          * @description Resets the remaining lifetime of the session to its `ttl`. Send a keep-alive every `ttl` / 3.
+         *     The response reports the locks of the session that were force-released.
          */
         post: operations["keepSession"];
         delete?: never;
@@ -343,8 +351,13 @@ export interface paths {
         put?: never;
         post?: never;
         /**
-         * Close a session (discouraged)
-         * @description Use `POST /v1/sessions/close` instead: the id is a secret, and proxies log paths.
+         * Close a session by its name or its id
+         * @description With a public name (`ses_7`), closes any session of this identity by force, and force-releases
+         *     its locks. That requires an API key with the `force` permission and without a prefix, and is
+         *     recorded in the audit log.
+         *
+         *     With a session id, use `POST /v1/sessions/close` instead: the id is a secret, and proxies log
+         *     paths.
          */
         delete: operations["closeSessionByPath"];
         options?: never;
@@ -628,6 +641,48 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/sessions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the open sessions of every identity
+         * @description Works like `/v1/sessions`, but requires the admin token. Each session includes its identity.
+         */
+        get: operations["listSessionsAsOperator"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/sessions/{identity}/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Close a session by force
+         * @description Force-releases all locks of the session. Its waiting acquires and its next keep-alive return 404
+         *     `session_not_found`. Until then the client may still use the locks, so the protected resource
+         *     should check fencing tokens.
+         */
+        delete: operations["closeSessionAsOperator"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/events": {
         parameters: {
             query?: never;
@@ -869,7 +924,10 @@ export interface components {
             uuid: string;
             /** @description True if the request required FIFO order. */
             fifo: boolean;
-            /** @description The owner label, if the request had one. */
+            /**
+             * @description Set if the request had `owner`: the owner label that other clients see. That is the label of
+             *     the uuid's first request, if the uuid already held the lock or waited for it.
+             */
             owner?: string;
             /**
              * Format: int64
@@ -1024,19 +1082,20 @@ export interface components {
             /**
              * Format: int64
              * @description The time that the request waited in the queue, in ms. 0 if the uuid already held the lock.
+             *     Can exceed the maximum wait, if the lock became free in time but was granted later.
              */
             waited: number;
             /**
              * Format: int64
-             * @description Set if the request had `mode`: the lowest fencing token that the resource should accept from
-             *     now on. For an exclusive lock, this grant's token. For a shared lock, the first token issued
-             *     since the lock became shared, so that shared holders do not fence each other out.
+             * @description Set if the request had `mode`: the lowest fencing token that the protected resource should
+             *     now accept. For an exclusive lock, it is this grant's token. For a shared lock, it is the
+             *     first token issued since the lock became shared, so that all shared holders are accepted.
              */
             fenceFrom?: number;
         };
         /**
-         * @description The retry settings that keep the maximum wait unchanged and use the least quota. `evermind
-         *     optimize` recommends them only after at least 200 waits.
+         * @description The retry settings that use the least quota without changing the maximum wait.
+         *     `evermind optimize` recommends them only if at least 200 acquires have waited.
          */
         AdvisedSettings: {
             /**
@@ -1056,7 +1115,7 @@ export interface components {
             retryJitter: number;
             /**
              * Format: int64
-             * @description The number of acquire attempts that the quota would have been charged with these settings.
+             * @description The number of acquire attempts that these settings would have charged to the quota.
              */
             attempts: number;
         };
@@ -1122,7 +1181,7 @@ export interface components {
             repeats: number;
             /**
              * Format: int32
-             * @description The mean time between a refusal and the next attempt, in ms.
+             * @description The mean time that the client paused between a refused acquire and its retry, in ms.
              */
             pause: number;
             /** @description True if the acquire was refused without waiting. */
@@ -1142,7 +1201,7 @@ export interface components {
             id: number;
             /**
              * Format: date-time
-             * @description The time at which the change started.
+             * @description The time at which the administrative action started.
              */
             time: string | null;
             /** @description The actor: the name of an admin token, or the id of a licence or an API key. */
@@ -1153,7 +1212,7 @@ export interface components {
             requestId: string;
             /** @description The type of change, for example `update-licence`. */
             action: string;
-            /** @description The target of the change, and the new values. */
+            /** @description The object that the administrative action changed, and its new values. */
             details: string;
             /**
              * @description The result: `done`, followed by the id of any created object, or an error code. Null if the
@@ -1165,6 +1224,16 @@ export interface components {
         AuditPage: {
             /** @description The events, oldest first. */
             events: components["schemas"]["AuditEvent"][];
+        };
+        /** @description The waiting request that is the cause of an error response. */
+        BlockingWaiter: {
+            /**
+             * Format: int64
+             * @description The waiter's ticket (queue sequence number), as in the list of waiters.
+             */
+            ticket: number;
+            /** @description The waiter's owner label, if it sent one. */
+            owner?: string;
         };
         /** @description The cluster status as reported by one node. */
         ClusterStatus: {
@@ -1225,7 +1294,7 @@ export interface components {
             timing: "lan" | "wan";
             /**
              * Format: int64
-             * @description The remaining time in ms for which a cluster restored from a backup grants no locks, else 0.
+             * @description The time in ms until a cluster restored from a backup starts granting locks; otherwise 0.
              */
             holdOffMs: number;
             /**
@@ -1388,6 +1457,18 @@ export interface components {
             /** @description The former holder's owner label, if it sent one. */
             owner?: string;
         };
+        /** @description A lock that a session has lost, because another client or an operator force-released it. */
+        ForceReleasedLock: {
+            /** @description The lock key. For a multi-key lock, the first key in byte order. */
+            key: string;
+            /**
+             * Format: int64
+             * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
+             */
+            fencingToken: number;
+            /** @description The reason that was given for the forced release. */
+            reason: string;
+        };
         /**
          * @description A request to create a join token. All fields are optional.
          * @example {
@@ -1410,8 +1491,8 @@ export interface components {
             ttl?: number | null;
             /**
              * Format: int64
-             * @description The id of the member that the new node replaces once it has caught up. Requires `uses` to be
-             *     1. By default, a new node replaces a failed member that had the same address.
+             * @description The id of an existing member to replace, once the new node has caught up with the log.
+             *     Requires `uses` to be 1. By default, a new node replaces a failed member at its address.
              */
             replaces?: number | null;
             /**
@@ -1520,12 +1601,13 @@ export interface components {
              *     failed counts as a lower bound (a censored sample).
              */
             waits: components["schemas"]["Times"];
-            /** @description The intervals between a holder's consecutive requests: acquire, extends and release. */
+            /** @description The intervals between a holder's consecutive requests (acquire, each extend, release). */
             extensions: components["schemas"]["Times"];
             /**
              * Format: int64
-             * @description The leader failover time that lease advice assumes, in ms: the longest recent failover, or
-             *     the `lan` or `wan` estimate if that is higher. Recommended leases cover twice this time.
+             * @description The leader failover time that lease advice assumes, in ms: the longest recent failover, but
+             *     at least the estimate for the timing profile (`lan` or `wan`). A recommended lease is at
+             *     least twice this time.
              */
             failover: number;
             /** @description The recommended changes, most important first. Empty with fewer than 200 acquires. */
@@ -1695,7 +1777,7 @@ export interface components {
             setting: string;
             /**
              * Format: int64
-             * @description The recommended value in ms. Null for `key`.
+             * @description The recommended value in ms. Null if `setting` is `key`.
              */
             value?: number | null;
             /** @description A human-readable explanation. */
@@ -1735,6 +1817,9 @@ export interface components {
              *     - `force_released`: The lock was force-released.
              *     - `queued`: A request joined the queue.
              *     - `wait_ended`: A request left the queue without getting the lock.
+             *     - `delay_ended`: The `lockDelay` after an expired lease has ended, so the lock can be granted again.
+             *     - `downgraded`: An exclusive grant became a shared one.
+             *     - `limit_changed`: The limit of a semaphore was changed to `limit`.
              *     - `extended`: A lease was extended. Sent only if requested in the `types` parameter.
              *     - `session_ended`: A session expired or was closed. Sent only if requested in the `types` parameter.
              *     - `progress`: A heartbeat: all events up to its `cursor` have been sent.
@@ -1742,7 +1827,7 @@ export interface components {
              *     - `error`: The API key is no longer valid. The stream closes.
              * @enum {string}
              */
-            type: "held" | "granted" | "released" | "expired" | "force_released" | "queued" | "wait_ended" | "extended" | "session_ended" | "progress" | "lagged" | "error";
+            type: "held" | "granted" | "released" | "expired" | "force_released" | "queued" | "wait_ended" | "delay_ended" | "downgraded" | "limit_changed" | "extended" | "session_ended" | "progress" | "lagged" | "error";
             /**
              * @description The position of this event. Pass it as `after` to resume the stream on any node. Absent from
              *     `held`, `lagged` and `error` events.
@@ -1775,9 +1860,10 @@ export interface components {
              *     - `limit_lowered`: The semaphore's limit was lowered below the requested number of permits.
              *     - `expired`: The session expired.
              *     - `closed`: The session was closed.
+             *     - `force_closed`: The session was closed by an operator, or by an API key with the `force` permission.
              * @enum {string}
              */
-            reason?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "expired" | "closed";
+            reason?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "expired" | "closed" | "force_closed";
             /**
              * Format: int64
              * @description The remaining lease in ms. Set on `held` events.
@@ -1785,8 +1871,8 @@ export interface components {
             expiresIn?: number;
             /**
              * Format: int64
-             * @description The time for which the lock was held, in ms. Set on the event that ends a grant, if the node
-             *     still has the matching `granted` event.
+             * @description The time for which the lock was held, in ms. Set on the event that ends a grant, unless the
+             *     grant is from before cluster version 2.
              */
             heldMs?: number;
             /** @description The client's owner label, if it sent one. */
@@ -1887,6 +1973,18 @@ export interface components {
             expiresIn: number;
             /**
              * Format: int64
+             * @description The time since the grant, in ms. Absent for a grant from before cluster version 2.
+             */
+            heldFor?: number;
+            /**
+             * @description The id of the API key that acquired the lock, for example `key_7`. Absent for a grant from
+             *     before cluster version 2.
+             */
+            apiKey?: string;
+            /** @description True if the holder has released the lock with `after`: it stays closed for `expiresIn` ms. */
+            released?: boolean;
+            /**
+             * Format: int64
              * @description The number of requests waiting for the lock.
              */
             waiting: number;
@@ -1898,7 +1996,7 @@ export interface components {
             metadata?: {
                 [key: string]: unknown;
             };
-            /** @description Set for a multi-key lock: all its keys. */
+            /** @description Set for a multi-key lock: its keys, except those outside the prefix of the API key. */
             keys?: string[];
             /** @description Set for a shared lock or a semaphore: its 100 oldest holders. */
             holders?: components["schemas"]["SharedHolder"][];
@@ -1996,8 +2094,8 @@ export interface components {
              */
             replaces?: number | null;
             /**
-             * @description If true, a voter's removal or demotion is accepted even if too few other voters are up to
-             *     form a quorum. The node keeps its vote until enough are up.
+             * @description If true, a request to remove or demote a voter is accepted even if too few other voters are
+             *     up to form a quorum. The voter keeps its vote until enough of the others are up.
              * @default false
              */
             force?: boolean | null;
@@ -2072,9 +2170,19 @@ export interface components {
             expiresIn?: number;
             /**
              * Format: int64
-             * @description Set for `max_hold`: the largest extension that is still allowed, in ms.
+             * @description Set for `max_hold`: the largest lease extension that is still allowed, in ms.
              */
             maxHoldLeft?: number;
+            /**
+             * @description Set for `max_hold` if a waiting writer limits this reader, not the reader's own `maxHold`.
+             *     The limit is lifted if the writer stops waiting, so retry the extend while the lease lasts.
+             */
+            writer?: components["schemas"]["BlockingWaiter"];
+            /**
+             * @description Set for `lock_held` and `lock_not_found` if the lock has no holder, but is reserved for this
+             *     multi-key request, which still waits for its other locks.
+             */
+            reserved?: components["schemas"]["BlockingWaiter"];
             /**
              * Format: int32
              * @description Set for `limit_mismatch`: the current limit of the semaphore.
@@ -2161,6 +2269,13 @@ export interface components {
             /** @description The uuid that holds or waits for the lock. */
             uuid: string;
             /**
+             * Format: int64
+             * @description Keeps the lock closed to all clients for this many ms, up to 24 h, but never beyond its
+             *     lease or its session. The uuid stops holding the lock immediately.
+             * @default 0
+             */
+            after?: number | null;
+            /**
              * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
              */
@@ -2239,6 +2354,11 @@ export interface components {
             /** @description The session id. Keep it secret: it is required to use or close the session. */
             id: string;
             /**
+             * @description The session's public name, for example `ses_7`, as in the list of sessions. Not a secret.
+             *     Absent if the session has already ended when the response is built.
+             */
+            name?: string;
+            /**
              * Format: int64
              * @description The time in ms until the session expires without another keep-alive, counted from when the
              *     cluster applied the request.
@@ -2249,6 +2369,59 @@ export interface components {
              *     leader and is overloaded. This keep-alive was still applied.
              */
             preferOtherNode: boolean;
+            /**
+             * Format: int64
+             * @description The number of the session's grants that were force-released since it was opened. Absent
+             *     if 0.
+             */
+            forceReleaseCount?: number;
+            /**
+             * @description The newest 64 of the force-released grants, except those outside the prefix of the API key.
+             *     Each is reported for the session's `ttl`, and at least 10 minutes. Absent if empty.
+             */
+            forceReleased?: components["schemas"]["ForceReleasedLock"][];
+        };
+        /** @description An open session in a listing. The session's id is secret and is never included. */
+        SessionView: {
+            /** @description The session's public name, for example `ses_7`, needed to close the session by force. */
+            name: string;
+            /** @description The identity (lock namespace) that the session belongs to. Set only for the operator. */
+            identity?: string;
+            /** @description The id of the API key that opened the session, for example `key_7`. */
+            apiKey: string;
+            /**
+             * Format: int64
+             * @description The session's time to live after a keep-alive, in ms.
+             */
+            ttl: number;
+            /**
+             * Format: int64
+             * @description The time in ms until the session expires without another keep-alive.
+             */
+            expiresIn: number;
+            /**
+             * Format: int64
+             * @description The time since the session was opened, in ms.
+             */
+            openFor: number;
+            /**
+             * Format: int64
+             * @description The number of locks that the session holds or waits for. A multi-key lock counts once.
+             */
+            locks: number;
+            /** @description The session's owner label, if it has one. */
+            owner?: string;
+            /** @description The session's metadata, if it has any. */
+            metadata?: {
+                [key: string]: unknown;
+            };
+        };
+        /** @description One page of open sessions. */
+        SessionsPage: {
+            /** @description The sessions, sorted by identity and then oldest first. Can be empty before the last page. */
+            sessions: components["schemas"]["SessionView"][];
+            /** @description The `cursor` parameter for the next page. Null on the last page. */
+            cursor: string | null;
         };
         /** @description The quota used by the requests that waited with the same retry settings. */
         SettingsCost: {
@@ -2299,6 +2472,18 @@ export interface components {
              * @description The remaining lease in ms.
              */
             expiresIn: number;
+            /**
+             * Format: int64
+             * @description The time since the grant, in ms. Absent for a grant from before cluster version 2.
+             */
+            heldFor?: number;
+            /**
+             * @description The id of the API key that acquired the lock, for example `key_7`. Absent for a grant from
+             *     before cluster version 2.
+             */
+            apiKey?: string;
+            /** @description True if the holder has released the lock with `after`: it stays closed for `expiresIn` ms. */
+            released?: boolean;
             /**
              * Format: int32
              * @description Set for a semaphore: the number of permits held.
@@ -2436,7 +2621,7 @@ export interface components {
             metadata?: {
                 [key: string]: unknown;
             };
-            /** @description Set for a multi-key request: all its keys. */
+            /** @description Set for a multi-key request: its keys, except those outside the prefix of the API key. */
             keys?: string[];
         };
         /** @description One page of the requests waiting for a lock. */
@@ -2622,8 +2807,8 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `kind_mismatch`: The key cannot be a lock and a semaphore at once (200 with `softFail`); `limit_mismatch`: The semaphore has a different limit (200 with `softFail`); `uuid_in_use`: The uuid already holds or waits for the lock with different options (200 with `softFail`); `would_deadlock`: A shared lock cannot be upgraded to exclusive (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`) */
-        KindMismatchOrLimitMismatchOrUuidInUseOrWouldDeadlockOrGrantEndedSoftLogged: {
+        /** @description `kind_mismatch`: The key cannot be a lock and a semaphore at once (200 with `softFail`); `limit_mismatch`: The semaphore has a different limit (200 with `softFail`); `uuid_in_use`: The uuid already holds or waits for the lock with different options (200 with `softFail`); `would_deadlock`: A shared lock cannot be upgraded to exclusive (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`); `operation_stale`: The client has already acknowledged or abandoned this operation; this request was not applied (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
+        KindMismatchOrLimitMismatchOrUuidInUseOrWouldDeadlockOrGrantEndedOrOperationStaleOrClusterConflictSoftLogged: {
             headers: {
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -2970,8 +3155,8 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `session_lock`: The lock is tied to a session and has no lease (200 with `softFail`); `max_hold`: The lease cannot be extended any further (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`) */
-        NotOwnerOrForceReleasedOrSessionLockOrMaxHoldOrGrantEndedSoftLogged: {
+        /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
+        NotOwnerOrForceReleasedOrClusterConflictSoftLogged: {
             headers: {
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -2982,8 +3167,8 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`) */
-        NotOwnerOrForceReleasedSoftLogged: {
+        /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `session_lock`: The lock is tied to a session and has no lease (200 with `softFail`); `max_hold`: The lease cannot be extended any further (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`) */
+        NotOwnerOrForceReleasedOrSessionLockOrMaxHoldOrGrantEndedSoftLogged: {
             headers: {
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3114,6 +3299,18 @@ export interface components {
         };
         /** @description `session_not_found`: The session has expired, was closed, or does not exist */
         SessionNotFoundLogged: {
+            headers: {
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `session_not_found`: The session has expired, was closed, or does not exist; `not_found`: The path does not exist */
+        SessionNotFoundOrNotFoundLogged: {
             headers: {
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3261,7 +3458,7 @@ export interface components {
     parameters: {
         /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/clients.md. */
         Client: string;
-        /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+        /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
         IdempotencyKey: string;
         /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/clients.md. */
         Operation: string;
@@ -3320,7 +3517,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
                 "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
                 /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/clients.md. */
                 "Evermind-Client"?: components["parameters"]["Client"];
@@ -3358,7 +3555,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
             404: components["responses"]["SessionNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
-            409: components["responses"]["KindMismatchOrLimitMismatchOrUuidInUseOrWouldDeadlockOrGrantEndedSoftLogged"];
+            409: components["responses"]["KindMismatchOrLimitMismatchOrUuidInUseOrWouldDeadlockOrGrantEndedOrOperationStaleOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             422: components["responses"]["IdempotencyMismatchSoftLogged"];
@@ -3372,7 +3569,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
                 "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
                 /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/clients.md. */
                 "Evermind-Client"?: components["parameters"]["Client"];
@@ -3421,7 +3618,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
                 "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
                 /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/clients.md. */
                 "Evermind-Client"?: components["parameters"]["Client"];
@@ -3457,7 +3654,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
             404: components["responses"]["LockNotFoundSoftLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
-            409: components["responses"]["NotOwnerOrForceReleasedSoftLogged"];
+            409: components["responses"]["NotOwnerOrForceReleasedOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             422: components["responses"]["IdempotencyMismatchSoftLogged"];
@@ -3633,13 +3830,16 @@ export interface operations {
     };
     getLockAsOperator: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The identity that the locks belong to. */
+                /** @description The identity that the lock or session belongs to. */
                 identity: string;
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
@@ -3679,7 +3879,7 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The identity that the locks belong to. */
+                /** @description The identity that the lock or session belongs to. */
                 identity: string;
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
@@ -3717,7 +3917,7 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The identity that the locks belong to. */
+                /** @description The identity that the lock or session belongs to. */
                 identity: string;
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
@@ -3750,7 +3950,7 @@ export interface operations {
             409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
-            429: components["responses"]["RateLimitedLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
@@ -3810,7 +4010,7 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The identity that the locks belong to. */
+                /** @description The identity that the lock or session belongs to. */
                 identity: string;
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
@@ -3882,7 +4082,7 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The identity that the locks belong to. */
+                /** @description The identity that the lock or session belongs to. */
                 identity: string;
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
@@ -3912,11 +4112,48 @@ export interface operations {
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
+    listSessions: {
+        parameters: {
+            query?: {
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of sessions */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SessionsPage"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
     openSession: {
         parameters: {
             query?: never;
             header?: {
-                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
                 "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
                 /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/clients.md. */
                 "Evermind-Client"?: components["parameters"]["Client"];
@@ -4051,7 +4288,7 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The session id. */
+                /** @description The session id, or its public name such as `ses_7`. */
                 id: string;
             };
             cookie?: never;
@@ -4120,7 +4357,7 @@ export interface operations {
                 key?: string;
                 /** @description Only include locks whose key starts with this prefix. */
                 prefix?: string;
-                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
+                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, delay_ended, downgraded, limit_changed, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
                 types?: string;
                 /** @description Resume after this `cursor`, which may come from any node. By default, only new events are sent. */
                 after?: string;
@@ -4579,7 +4816,7 @@ export interface operations {
             408: components["responses"]["RequestTimeoutLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
-            429: components["responses"]["RateLimitedLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
@@ -4667,7 +4904,7 @@ export interface operations {
                 "X-Request-Id"?: components["parameters"]["RequestId"];
             };
             path: {
-                /** @description The identity that the locks belong to. */
+                /** @description The identity that the lock or session belongs to. */
                 identity: string;
             };
             cookie?: never;
@@ -4692,6 +4929,81 @@ export interface operations {
             503: components["responses"]["NoLeaderOrStopping"];
         };
     };
+    listSessionsAsOperator: {
+        parameters: {
+            query?: {
+                /** @description Only include the sessions of this identity. */
+                identity?: string;
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of sessions */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SessionsPage"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    closeSessionAsOperator: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The identity that the lock or session belongs to. */
+                identity: string;
+                /** @description The session's public name, for example `ses_7`. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The session is closed */
+            204: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["SessionNotFoundOrNotFoundLogged"];
+            409: components["responses"]["ClusterConflictLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
     watchLocksAsOperator: {
         parameters: {
             query?: {
@@ -4699,7 +5011,7 @@ export interface operations {
                 key?: string;
                 /** @description Only include locks whose key starts with this prefix. */
                 prefix?: string;
-                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
+                /** @description A comma-separated list of the event types to send: held, granted, released, expired, force_released, queued, wait_ended, delay_ended, downgraded, limit_changed, extended, session_ended, progress, lagged, error. By default, all types except extended and session_ended. */
                 types?: string;
                 /** @description Resume after this `cursor`, which may come from any node. By default, only new events are sent. */
                 after?: string;
