@@ -1,25 +1,23 @@
 //! The reference model: an executable form of `docs/spec.md` that computes each log entry's result.
 //!
 //! It was written from the specification and shares no code with the server's lock table. Where the
-//! two differ, one of them is wrong. It uses plain maps, so an entry costs O(log n).
+//! two differ, one of them is wrong. It uses plain maps, and scans them where that is simpler.
 
 mod acquire;
 mod attachments;
-mod calendar;
-mod clients;
 mod expiry;
 mod extend_release;
+mod forced_releases;
 mod grants;
 mod holders;
 mod idempotency;
 mod licences;
 mod limits;
 mod members;
-mod nodes;
-mod oversight;
+mod multi_key;
+mod overdue;
 mod pinned_limits;
 mod sessions;
-mod several;
 mod views;
 mod wait_queue;
 mod watched;
@@ -44,9 +42,10 @@ use crate::records::{
     SessionRecord, WaiterRecord,
 };
 use expiry::{Budget, Scheduled};
-use limits::{AUDIT_EVENTS_MAX, LOG_GAP_MS};
-use nodes::NodeState;
+use idempotency::nodes::NodeState;
+use limits::{AUDIT_EVENTS_MAX, CLEANUP_MAX, LOG_GAP_MS};
 
+pub use overdue::Overdue;
 pub use views::{HeldLock, LockState};
 
 /// The result of applying one log entry to the reference model.
@@ -62,8 +61,8 @@ pub struct Step {
     pub repeated: bool,
     /// The cluster time at which each waiting request's outcome was due, in ms.
     pub due_ms: BTreeMap<OpId, u64>,
-    /// Number of expiries and grants that were due before this entry.
-    pub overdue: u64,
+    /// The backlog before this entry.
+    pub overdue: Overdue,
 }
 
 /// The kinds of deadline, in processing order.
@@ -131,6 +130,10 @@ pub struct Model {
     left: u32,
     /// Readers that the current command may still admit in addition to that budget.
     readers_left: u32,
+    /// The expired grants and waits that the current command may still remove for its own outcome.
+    cleanup_left: u32,
+    /// True if the current command has met more of them than it may remove.
+    is_cleanup_pending: bool,
     /// The resource and the ticket that each waiting request belongs to, detached ones included.
     requests: BTreeMap<OpId, (Resource, u64)>,
     nodes: BTreeMap<NodeId, NodeState>,
@@ -193,11 +196,12 @@ impl Model {
                 lock_events: Vec::new(),
                 repeated: false,
                 due_ms: BTreeMap::new(),
-                overdue: 0,
+                overdue: Overdue::default(),
             };
         };
         self.log_index = at.log_index;
         self.repeated = false;
+        (self.cleanup_left, self.is_cleanup_pending) = (CLEANUP_MAX, false);
         // Ignore a timestamp from another term's leader.
         if let Some(stamp) = at.stamp.filter(|stamp| stamp.term == at.term) {
             if stamp.cluster_ms > self.now_ms + LOG_GAP_MS {
@@ -260,6 +264,7 @@ impl Model {
             ) => Outcome::Stale,
             (Action::KeepSessions(all), _) => self.keep_sessions(&all),
             (Action::Session(command), _) => self.session(&command),
+            (Action::CloseSession(close), _) => self.force_close(close),
             (Action::ForceRelease(force), _) => self.force_release(&force),
             (Action::EvictWaiter(evict), _) => self.evict(&evict),
             (Action::SetLimit(set), _) => self.set_limit(&set),

@@ -4,9 +4,7 @@
 mod snapshots;
 mod text;
 
-use std::collections::HashMap;
-
-use evermind_lock::lock_event::{LockChange, LockEvent};
+use evermind_lock::lock_event::LockEvent;
 
 use self::text::{cursor, sent};
 use super::broken;
@@ -30,30 +28,13 @@ const fn behind(index: u64) -> Place {
 #[derive(Debug, Default)]
 pub(super) struct Events {
     all: Vec<(Place, LockEvent)>,
-    /// The cluster time of each grant, by its fencing token.
-    granted_ms: HashMap<u64, u64>,
 }
 
 impl Events {
     pub(super) fn add(&mut self, index: u64, events: Vec<LockEvent>) {
-        for event in &events {
-            if let LockChange::Granted(token, _) = event.change {
-                self.granted_ms.insert(token, event.at_ms);
-            }
-        }
         let numbered = (1..).zip(events);
         let placed = numbered.map(|(count, event)| ((index, count), event));
         self.all.extend(placed);
-    }
-
-    /// The duration of the grant that this event ends.
-    fn held_ms(&self, event: &LockEvent) -> Option<u64> {
-        match event.change {
-            LockChange::Released(token)
-            | LockChange::Expired(token)
-            | LockChange::ForceReleased(token) => Some(event.at_ms - self.granted_ms.get(&token)?),
-            _ => None,
-        }
     }
 
     /// The events after a position that match a watcher's filter.
@@ -136,12 +117,7 @@ fn follow(watched: &Watched, mut at: Option<Place>, events: &Events) -> Result<(
             let coming = coming.get_or_insert_with(|| events.after(before, watched).peekable());
             let expected = coming.next().map(|(place, event)| {
                 let is_for_operator = watched.filter.identity.is_none();
-                let mut expected = sent(line, place, event, is_for_operator);
-                // A node that has not seen the grant omits `heldMs`.
-                if line.get("heldMs").is_some() {
-                    expected["heldMs"] = events.held_ms(event).into();
-                }
-                expected
+                sent(line, place, event, is_for_operator)
             });
             if expected.as_ref() != Some(line) {
                 return Err(format!("received {line}, expected {expected:?}"));
@@ -161,9 +137,15 @@ fn count(watched: &Watched, verdict: &mut Verdict) {
     if watched.snapshot && has("held") {
         verdict.count_reached("events after a snapshot");
     }
-    for kind in ["extended", "session_ended"]
-        .into_iter()
-        .filter(|kind| has(kind))
+    for kind in [
+        "extended",
+        "session_ended",
+        "delay_ended",
+        "downgraded",
+        "limit_changed",
+    ]
+    .into_iter()
+    .filter(|kind| has(kind))
     {
         verdict.count_reached(&format!("events {kind}"));
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{Acquire, Description, OpId, Resume};
-use evermind_lock::key_terms::Permission;
+use evermind_lock::lock_event::LockChange;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{Granted, HeldReason, Limit, Outcome, Refusal};
 use evermind_lock::record::OperationKind;
@@ -16,7 +16,7 @@ use super::limits::{
     LEASE_MS_MAX, LOCKS_MAX, LOCKS_PER_IDENTITY_MAX, RETRY_ATTEMPTS_MAX, WAITERS_PER_IDENTITY_MAX,
     WAITERS_PER_RESOURCE_MAX, WINDOW_MS_MAX,
 };
-use super::several::locks_of;
+use super::multi_key::locks_of;
 use super::{Model, no};
 use crate::records::{HeldRecord, KeptAnswer, KeptState, OptionsRecord, RequestName, WaiterRecord};
 
@@ -68,30 +68,18 @@ impl Model {
         acquire: &Acquire,
         resumed: Option<(u64, u32)>,
     ) -> Outcome {
-        let idempotency = acquire.idempotency.as_ref();
-        let all = acquire.claim.keys.as_slice();
-        for key in all {
-            self.process_due_for(acquire.caller, key, &acquire.holder);
-        }
-        self.process_due_for_retry(acquire);
-        let found = self.look_up(
-            (acquire.caller, acquire.claim.keys.first()),
-            OperationKind::Acquire,
-            idempotency,
-        );
-        let (caller, lookup) = match found {
+        let (caller, lookup) = match self.begin_acquire(acquire) {
             Ok(found) => found,
             Err(refusal) => return no(refusal),
         };
-        let resource = Resource {
-            identity: caller.identity.clone(),
-            key: all[0].clone(),
-        };
+        let resource = caller.lock(acquire.claim.keys.first());
+        let idempotency = acquire.idempotency.as_ref();
+        let name = idempotency.map(|idempotency| self.name_of(&caller, idempotency));
         let mut attempt = Attempt {
             operation,
             caller,
             holder: acquire.holder.clone(),
-            name: idempotency.map(|idempotency| self.name_of(&resource, idempotency)),
+            name,
             credit: 0,
             terms: Some(Terms {
                 lease_ms: acquire.claim.lifetime.lease_ms().clamp(1, LEASE_MS_MAX),
@@ -118,12 +106,6 @@ impl Model {
                 return self.repeat_acquire(&resource, state, attempt.waited_ms());
             }
         };
-        for key in all {
-            let access = Some((Permission::Acquire, Some(key.as_str())));
-            if let Err(refusal) = self.caller(acquire.caller, access) {
-                return no(refusal);
-            }
-        }
         let paid = resumed.map_or(0, |(_, paid)| paid);
         attempt.credit = new.as_ref().map_or(0, |new| new.credit).max(paid);
         let outcome = self.take(&resource, &mut attempt);
@@ -150,18 +132,32 @@ impl Model {
         outcome
     }
 
-    /// A retry may belong to another uuid's wait, which may have timed out.
-    fn process_due_for_retry(&mut self, acquire: &Acquire) {
-        let idempotency = acquire.idempotency.as_ref();
-        let found = self.look_up(
-            (acquire.caller, acquire.claim.keys.first()),
-            OperationKind::Acquire,
-            idempotency,
-        );
-        self.repeated = false;
-        if let Ok((_, Lookup::Known(KeptState::Open { resource, holder }))) = found {
-            self.process_due(&resource, &holder);
+    /// Processes the due work that is in an acquire's way, authenticates it, and looks it up.
+    fn begin_acquire(&mut self, acquire: &Acquire) -> Result<(Caller, Lookup), Refusal> {
+        let keys = &acquire.claim.keys;
+        for key in keys.as_slice() {
+            self.process_due_for(acquire.caller, key, &acquire.holder);
         }
+        let caller = self.authorize(acquire.caller, keys)?;
+        let resource = caller.lock(keys.first());
+        if acquire.claim.mode != LockMode::Exclusive && keys.set().is_none() {
+            self.clean_holders(&resource);
+        }
+        let idempotency = acquire.idempotency.as_ref();
+        let mut lookup = self.look_up(&caller, OperationKind::Acquire, idempotency)?;
+        // A retry may belong to another uuid's wait, which may have timed out.
+        if let Lookup::Known(KeptState::Open { resource, holder }) = &lookup {
+            self.process_due(resource, holder);
+            lookup = self.look_up(&caller, OperationKind::Acquire, idempotency)?;
+        }
+        // The request may have settled the one that it renews.
+        if self.first_settled_wait().is_some() {
+            self.clean_wait_of(&resource, &acquire.holder);
+        }
+        if keys.set().is_some() {
+            self.check_cleanup()?;
+        }
+        Ok((caller, lookup))
     }
 
     /// A retried acquire reports the lease that remains now.
@@ -194,9 +190,11 @@ impl Model {
         }
     }
 
+    /// The rest of a lease, if its client still holds the lock.
     pub(super) fn left_ms(&self, resource: &Resource, token: u64) -> Option<u64> {
         let held = self.holding(resource)?.held.get(&token)?;
-        self.last_ms(held).checked_sub(self.now_ms)
+        let left_ms = self.last_ms(held).checked_sub(self.now_ms);
+        left_ms.filter(|_| !held.grant.holder.is_released())
     }
 
     /// More than one request was answered with the grant, so that no single disconnect may release
@@ -220,39 +218,47 @@ impl Model {
             return no(refusal);
         }
         if let Some(held) = self.held_by(resource, &attempt.holder) {
-            if held.terms.session != wanted.session {
+            if (held.terms.session, held.terms.max_hold_ms) != (wanted.session, wanted.max_hold_ms)
+            {
                 return no(Refusal::UuidInUse);
             }
             let held = held.clone();
-            return self.hold_again(resource, attempt, &held, wanted.mode);
+            return self.hold_again(resource, attempt, &held, &wanted);
         }
         if let Some(ticket) = self.ticket_of(resource, &attempt.holder) {
             let waiter = self.waiter_at(resource, ticket);
-            let is_other = |waiter: &WaiterRecord| {
-                (waiter.terms.mode, waiter.terms.session) != (wanted.mode, wanted.session)
-            };
-            if waiter.is_some_and(is_other) {
+            if waiter.is_some_and(|waiter| waiter.terms != wanted) {
                 return no(Refusal::UuidInUse);
+            }
+            if let (0, Err(refusal)) = (terms.window_ms, self.check_cleanup()) {
+                return no(refusal);
             }
             return self.attach(resource, ticket, attempt);
         }
-        if let LockMode::Permits { permits, limit } = wanted.mode
-            && permits > limit
-        {
-            let attempts = attempt.resumed.map_or(0, |(_, paid)| paid);
-            return no(Refusal::LimitMismatch { limit, attempts });
-        }
-        let mut kinds = locks.iter();
-        let possible = kinds
-            .try_for_each(|lock| self.check_kind(lock, wanted.mode))
-            .and_then(|()| self.join_session(resource, attempt, &mut terms))
-            .and_then(|()| self.check_quota(licence, (key_count, attempt.credit)));
+        let mismatch = match wanted.mode {
+            LockMode::Permits { permits, limit } if permits > limit => {
+                let attempts = attempt.resumed.map_or(0, |(_, paid)| paid);
+                Err(Refusal::LimitMismatch { limit, attempts })
+            }
+            mode => (locks.iter()).try_for_each(|lock| self.check_kind(lock, mode)),
+        };
+        let is_free = (locks.iter())
+            .all(|lock| self.fits(lock, wanted.mode) && !self.connected.contains_key(lock));
+        // Expired holders that are not removed yet must not be the reason for a refusal.
+        let is_refused = mismatch.is_err() || !is_free && terms.window_ms == 0;
+        let possible = (if is_refused {
+            self.check_cleanup()
+        } else {
+            Ok(())
+        })
+        .and(mismatch)
+        .and_then(|()| self.join_session(resource, attempt, &mut terms))
+        .and_then(|()| self.check_quota(licence, (key_count, attempt.credit)));
         if let Err(refusal) = possible {
             return no(refusal);
         }
         let first_attempt = key_count.saturating_sub(attempt.credit);
-        let mut all = locks.iter();
-        if all.all(|lock| self.fits(lock, wanted.mode) && !self.connected.contains_key(lock)) {
+        if is_free {
             if let Some(limit) = self.lease_limit(resource, key_count) {
                 return no(Refusal::LimitReached(limit));
             }
@@ -282,14 +288,14 @@ impl Model {
         resource: &Resource,
         attempt: &Attempt,
         held: &HeldRecord,
-        wanted: LockMode,
+        asked: &OptionsRecord,
     ) -> Outcome {
-        let (grant, present) = (&held.grant, held.terms.mode);
+        let (grant, present, wanted) = (&held.grant, held.terms.mode, asked.mode);
         let shares_now = present == LockMode::Exclusive && wanted == LockMode::Shared;
         if present == LockMode::Shared && wanted == LockMode::Exclusive {
             return no(Refusal::WouldDeadlock);
         }
-        if present != wanted && !shares_now {
+        if held.terms != *asked && !shares_now {
             return no(Refusal::UuidInUse);
         }
         let licence = attempt.caller.licence;
@@ -300,7 +306,14 @@ impl Model {
         self.charge(licence, key_count.saturating_sub(attempt.credit));
         self.keep_on_disconnect(resource, &attempt.holder);
         if shares_now {
-            self.share_lock(resource, &attempt.holder);
+            self.share_lock(resource, attempt.caller.key);
+            let change = LockChange::Downgraded(grant.token);
+            self.tell(
+                std::slice::from_ref(resource),
+                &grant.holder,
+                wanted,
+                change,
+            );
             self.grant_next(resource, None);
         }
         Outcome::Granted(Granted {

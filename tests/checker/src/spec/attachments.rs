@@ -6,7 +6,7 @@ use evermind_lock::outcome::{HeldReason, Limit, Outcome, Refusal};
 
 use super::acquire::Attempt;
 use super::limits::{ATTACHMENTS_PER_WAITER_MAX, DETACHED_MS, IDEMPOTENCY_KEYS_PER_WAITER_MAX};
-use super::several::locks_of;
+use super::multi_key::locks_of;
 use super::{Ends, Model, Subject, no};
 use crate::records::WaitingRequest;
 
@@ -190,7 +190,8 @@ impl Model {
         let Some(mut request) = request.cloned() else {
             return Outcome::Done;
         };
-        if waiter.attached.len() < ATTACHMENTS_PER_WAITER_MAX && !no_room {
+        let is_member = !self.is_spent(request.operation.node);
+        if is_member && waiter.attached.len() < ATTACHMENTS_PER_WAITER_MAX && !no_room {
             request.generation = self.generation(request.operation);
             self.attach_request(resource, ticket, request);
             if is_free {

@@ -1,15 +1,15 @@
 //! Extending a lease, and releasing a lock.
 
 use evermind_lock::command::{Extend, Idempotency, KeyId, Release};
-use evermind_lock::key_set::KeySet;
+use evermind_lock::key_set::{KeySet, LockKeys};
 use evermind_lock::lock_event::LockChange;
-use evermind_lock::names::{Holder, Key, Resource};
+use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{HeldReason, Outcome, Refusal};
 use evermind_lock::record::OperationKind;
 
 use super::idempotency::{Lookup, NewRequest};
 use super::limits::LEASE_MS_MAX;
-use super::several::locks_of;
+use super::multi_key::locks_of;
 use super::{Model, no};
 use crate::records::{KeptAnswer, KeptState};
 
@@ -53,18 +53,18 @@ impl Model {
     /// Returns the lock and the slot for the outcome, or the outcome if it is already known.
     fn begin(
         &mut self,
-        caller: KeyId,
+        (caller, holder): (KeyId, &Holder),
+        keys: &LockKeys,
         operation: OperationKind,
         idempotency: Option<&Idempotency>,
-        key: &Key,
     ) -> Result<(Resource, Option<NewRequest>), Outcome> {
-        let (caller, lookup) = self
-            .look_up((caller, key), operation, idempotency)
-            .map_err(no)?;
-        let resource = Resource {
-            identity: caller.identity,
-            key: key.clone(),
-        };
+        self.process_due_for(caller, keys.first(), holder);
+        let caller = self.authorize(caller, keys).map_err(no)?;
+        let resource = caller.lock(keys.first());
+        let own = self.terms_of(&resource, holder);
+        let named = own.and_then(|terms| terms.keys.as_ref());
+        caller.check_prefix(named).map_err(no)?;
+        let lookup = self.look_up(&caller, operation, idempotency).map_err(no)?;
         let new = match lookup {
             Lookup::None => None,
             Lookup::New(new) => Some(new),
@@ -75,14 +75,8 @@ impl Model {
 
     pub(super) fn extend(&mut self, extend: &Extend) -> Outcome {
         let keys = extend.keys.set();
-        self.process_due_for(extend.caller, extend.keys.first(), &extend.holder);
-        let idempotency = extend.idempotency.as_ref();
-        let begun = self.begin(
-            extend.caller,
-            OperationKind::Extend,
-            idempotency,
-            extend.keys.first(),
-        );
+        let (client, idempotency) = ((extend.caller, &extend.holder), extend.idempotency.as_ref());
+        let begun = self.begin(client, &extend.keys, OperationKind::Extend, idempotency);
         let (resource, new) = match begun {
             Ok(begun) => begun,
             Err(outcome) => return outcome,
@@ -122,18 +116,18 @@ impl Model {
         }
         let (locks, mode) = (locks_of(resource, &held.terms), held.terms.mode);
         let delay_ms = held.terms.lock_delay_ms;
-        let latest_ms = self.latest_end_ms(resource, held);
+        let latest = self.latest_end(resource, held);
         let grant = self.grant_mut(resource, holder);
         let grant = grant.ok_or(Refusal::LockNotFound)?;
         let left_ms = grant.expires_ms - now_ms;
         if by_ms > LEASE_MS_MAX - left_ms.min(LEASE_MS_MAX) {
             return Err(Refusal::ExtendPastLimit { left_ms });
         }
-        if let Some(latest_ms) = latest_ms.filter(|latest_ms| grant.expires_ms + by_ms > *latest_ms)
-        {
+        if let Some((latest_ms, writer)) = latest.filter(|(ms, _)| grant.expires_ms + by_ms > *ms) {
             return Err(Refusal::MaxHold {
                 left_ms,
                 extendable_ms: latest_ms.saturating_sub(grant.expires_ms),
+                writer,
             });
         }
         grant.expires_ms += by_ms;
@@ -159,21 +153,18 @@ impl Model {
 
     pub(super) fn release(&mut self, release: &Release) -> Outcome {
         let keys = release.keys.set();
-        self.process_due_for(release.caller, release.keys.first(), &release.holder);
-        let idempotency = release.idempotency.as_ref();
-        let begun = self.begin(
-            release.caller,
-            OperationKind::Release,
-            idempotency,
-            release.keys.first(),
+        let (client, idempotency) = (
+            (release.caller, &release.holder),
+            release.idempotency.as_ref(),
         );
+        let begun = self.begin(client, &release.keys, OperationKind::Release, idempotency);
         let (resource, new) = match begun {
             Ok(begun) => begun,
             Err(outcome) => return outcome,
         };
         let released = self
             .check_named(&resource, &release.holder, keys)
-            .and_then(|()| self.release_lock(&resource, &release.holder));
+            .and_then(|()| self.release_lock(&resource, &release.holder, release.after_ms));
         if let Some(new) = new {
             let answer = match &released {
                 Ok(()) => KeptAnswer::Released,
@@ -184,7 +175,12 @@ impl Model {
         released.map_or_else(no, |()| Outcome::Released)
     }
 
-    fn release_lock(&mut self, resource: &Resource, holder: &Holder) -> Result<(), Refusal> {
+    fn release_lock(
+        &mut self,
+        resource: &Resource,
+        holder: &Holder,
+        after_ms: u64,
+    ) -> Result<(), Refusal> {
         if let Some(ticket) = self.ticket_of(resource, holder) {
             self.end_wait(resource, ticket, HeldReason::ReleasedWhileWaiting);
             return Ok(());
@@ -192,8 +188,29 @@ impl Model {
         self.check_holder(resource, holder)?;
         let token = self.held_by(resource, holder).map(|held| held.grant.token);
         let token = token.ok_or(Refusal::LockNotFound)?;
-        self.end_grant(resource, token, LockChange::Released);
+        if after_ms == 0 {
+            self.end_grant(resource, token, LockChange::Released);
+        } else {
+            self.release_later(resource, holder, after_ms.min(LEASE_MS_MAX));
+        }
         Ok(())
+    }
+
+    /// Passes a grant to an anonymous holder, and ends its lease after at most `after_ms`.
+    fn release_later(&mut self, resource: &Resource, holder: &Holder, after_ms: u64) {
+        let (first, now_ms) = (self.kept_under(resource), self.now_ms);
+        let Some(grant) = self.grant_mut(resource, holder) else {
+            return;
+        };
+        let anonymous = Holder::released(grant.token);
+        grant.holder = anonymous.clone();
+        grant.expires_ms = grant.expires_ms.min(now_ms + after_ms);
+        grant.length_ms = grant.expires_ms - now_ms;
+        grant.release_on_disconnect = None;
+        if let Some(says) = self.descriptions.remove(&(first.clone(), holder.clone())) {
+            self.descriptions.insert((first.clone(), anonymous), says);
+        }
+        self.schedule(&first);
     }
 
     /// A retried extend reports the lease that remains now.

@@ -6,7 +6,7 @@ use evermind_lock::lock_event::LockChange;
 use evermind_lock::names::Resource;
 use evermind_lock::outcome::{CurrentGrant, Event, Granted, HeldReason, Outcome, Refusal};
 
-use super::several::locks_of;
+use super::multi_key::locks_of;
 use super::{Model, no};
 use crate::records::{GrantRecord, KeptAnswer, WaiterRecord, WaitingRequest};
 
@@ -164,7 +164,7 @@ impl Model {
             }
             // A lease that has run out ended at its last ms, however late it is processed.
             free_ms = now_ms.min(expires_ms.saturating_add(1));
-            former = Some((held.grant.holder, held.terms.mode));
+            former = Some(held);
         } else if let Some((ends_ms, _)) = holding.closed.take() {
             free_ms = now_ms.min(ends_ms + 1);
             if let Some(leases) = self.leases_of.get_mut(&resource.identity) {
@@ -174,8 +174,14 @@ impl Model {
         if holding.held.is_empty() && holding.closed.is_none() {
             self.holdings.remove(resource);
         }
-        if let Some((former, mode)) = former {
-            self.tell(&locks, &former, mode, change);
+        if let Some(held) = former {
+            for event in self.tell(&locks, &held.grant.holder, held.terms.mode, change) {
+                event.held_ms = held.origin.map(|origin| now_ms - origin.granted_ms);
+            }
+            self.descriptions
+                .remove(&(resource.clone(), held.grant.holder));
+        } else {
+            self.tell_of(resource.clone(), LockChange::DelayEnded(token), None);
         }
         for lock in &locks {
             self.spend();
@@ -188,16 +194,13 @@ impl Model {
         if locks.len() == 1 {
             self.grant_next(resource, None);
         } else {
-            // Each lock goes to its next waiter at once, in ticket order, even if no budget is
-            // left.
+            // Each lock goes to its next waiter, in ticket order. The first needs no budget.
             let turns = locks.iter().map(|lock| (self.next_in_queue(lock), lock));
             let mut turns: Vec<_> = turns.filter(|(next, _)| next.is_some()).collect();
             turns.sort_by_key(|(next, _)| *next);
+            self.left = self.left.max(u32::from(!turns.is_empty()));
             for (_, lock) in turns {
-                let left = self.left;
-                self.left = left.max(1);
                 self.grant_next(lock, None);
-                self.left = left.min(self.left);
             }
         }
         for lock in &locks {
@@ -242,7 +245,7 @@ impl Model {
             Some((token, self.last_ms(holding.held.get(&token)?)))
         });
         let first = first.filter(|(_, ends_ms)| *ends_ms >= self.now_ms);
-        let seen = first.or_else(|| self.seen_by_others(resource));
+        let seen = first.or_else(|| self.named_in_refusals(resource));
         seen.map(|(fencing_token, ends_ms)| CurrentGrant {
             fencing_token,
             expires_in_ms: ends_ms - self.now_ms,

@@ -1,19 +1,20 @@
 //! The holders of a resource, and which lock modes are compatible.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use evermind_lock::claim::LockMode;
+use evermind_lock::command::KeyId;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::Refusal;
 
 use super::Model;
 use super::limits::{
-    HOLDERS_PER_RESOURCE_MAX, LEASE_MS_MAX, LOCK_DELAY_MS_MAX, MAX_HOLD_LEASES, MAX_HOLD_MS_MIN,
-    PERMITS_MAX,
+    HOLDERS_PER_RESOURCE_MAX, HOLDERS_SEARCHED_MAX, LEASE_MS_MAX, LOCK_DELAY_MS_MAX,
+    MAX_HOLD_LEASES, MAX_HOLD_MS_MIN, PERMITS_MAX,
 };
-use super::several::locks_of;
+use super::multi_key::locks_of;
 use crate::records::{
-    GrantRecord, HeldRecord, HoldersRecord, LockRecord, LockWithOptionsRecord, OptionsRecord,
+    FullLockRecord, GrantRecord, GrantsRecord, HeldRecord, LockRecord, OptionsRecord, OriginRecord,
     TableRecord, WaiterRecord,
 };
 
@@ -97,13 +98,21 @@ impl Model {
     /// The oldest holder's token and expiry, as other clients see them. A lock in its lock delay
     /// appears held.
     pub(super) fn seen_by_others(&self, resource: &Resource) -> Option<(u64, u64)> {
-        let holder = self.live_holder(resource);
-        let closed = self.holding(resource).and_then(|holding| holding.closed);
-        let closed = closed.filter(|(until_ms, _)| *until_ms >= self.now_ms);
-        let closed = closed.map(|(until_ms, token)| (token, until_ms));
-        holder
-            .map(|held| (held.grant.token, self.last_ms(held)))
-            .or(closed)
+        self.seen_among(resource, usize::MAX)
+    }
+
+    /// As [`Self::seen_by_others`], but `None` if there are too many expired holders to search.
+    pub(super) fn named_in_refusals(&self, resource: &Resource) -> Option<(u64, u64)> {
+        self.seen_among(resource, HOLDERS_SEARCHED_MAX)
+    }
+
+    fn seen_among(&self, resource: &Resource, oldest: usize) -> Option<(u64, u64)> {
+        let holding = self.holding(resource)?;
+        let held = holding.held.values().take(oldest);
+        let held = held.map(|held| (held.grant.token, self.last_ms(held)));
+        let closed = holding.closed.map(|(until_ms, token)| (token, until_ms));
+        held.chain(closed)
+            .find(|(_, ends_ms)| *ends_ms >= self.now_ms)
     }
 
     /// Returns `true` if a new holder in this mode is compatible with the current holders.
@@ -194,13 +203,18 @@ impl Model {
         assert!(self.fits(resource, waiter.terms.mode), "it is held");
         let next_ticket = self.tickets + 1;
         let token = grant.token;
+        let has_origin = self.level >= 2 || waiter.terms != OptionsRecord::default();
+        let newest = waiter.attached.last().filter(|_| has_origin);
         let holding = self.holdings.entry(resource.clone()).or_default();
         if holding.held.is_empty() {
             holding.phase = (next_ticket, token);
         }
         let held = HeldRecord {
             terms: waiter.terms.clone(),
-            granted_ms: self.now_ms,
+            origin: newest.map(|request| OriginRecord {
+                api_key: request.caller,
+                granted_ms: self.now_ms,
+            }),
             lease_ms: waiter.lease_ms,
             grant,
         };
@@ -212,83 +226,87 @@ impl Model {
         }
     }
 
-    /// Downgrades an exclusive holder to shared.
-    pub(super) fn share_lock(&mut self, resource: &Resource, holder: &Holder) {
-        let (now_ms, next_ticket) = (self.now_ms, self.tickets + 1);
+    /// Downgrades the exclusive holder to shared. A grant from cluster version 1 counts from now.
+    pub(super) fn share_lock(&mut self, resource: &Resource, api_key: KeyId) {
+        let (granted_ms, next_ticket) = (self.now_ms, self.tickets + 1);
         let Some(holding) = self.holdings.get_mut(resource) else {
             return;
         };
         for held in holding.held.values_mut() {
-            if held.grant.holder == *holder {
-                if held.terms == OptionsRecord::default() {
-                    held.granted_ms = now_ms;
-                    held.lease_ms = held.grant.length_ms;
-                }
-                held.terms.mode = LockMode::Shared;
-                held.terms.lock_delay_ms = 0;
-                holding.phase = (next_ticket, held.grant.token);
+            if held.terms == OptionsRecord::default() {
+                held.lease_ms = held.grant.length_ms;
             }
+            held.origin.get_or_insert(OriginRecord {
+                api_key,
+                granted_ms,
+            });
+            held.terms.mode = LockMode::Shared;
+            held.terms.lock_delay_ms = 0;
+            holding.phase = (next_ticket, held.grant.token);
         }
         self.schedule(resource);
     }
 
-    /// The latest end to which a lease can be extended now.
-    pub(super) fn latest_end_ms(&self, resource: &Resource, held: &HeldRecord) -> Option<u64> {
-        let keeps_out = self.connected.contains_key(resource);
-        let by_default = (MAX_HOLD_LEASES * held.lease_ms).max(MAX_HOLD_MS_MIN);
-        let is_shared = held.terms.mode != LockMode::Exclusive;
-        let by_default = (is_shared && keeps_out).then_some(by_default);
-        let max_ms = held.terms.max_hold_ms.or(by_default)?;
-        Some(held.granted_ms + max_ms)
+    /// The latest end to which a lease can be extended now, with the ticket of the waiting writer
+    /// if that is the reason.
+    pub(super) fn latest_end(
+        &self,
+        resource: &Resource,
+        held: &HeldRecord,
+    ) -> Option<(u64, Option<u64>)> {
+        let granted_ms = held.origin?.granted_ms;
+        if let Some(max_ms) = held.terms.max_hold_ms {
+            return Some((granted_ms + max_ms, None));
+        }
+        let writer = self.waiter_at(resource, *self.connected.get(resource)?.first()?)?;
+        if held.terms.mode != LockMode::Shared || writer.terms.mode != LockMode::Exclusive {
+            return None;
+        }
+        let readers = self.holding(resource)?.held.values();
+        let mut ends = readers.map(|reader| reader.grant.expires_ms);
+        let outlasts_leases = ends.all(|ms| ms == u64::MAX || ms < writer.ends_ms());
+        let has_waited = self.now_ms - writer.joined_ms >= MAX_HOLD_MS_MIN;
+        let max_ms = (MAX_HOLD_LEASES * held.lease_ms).max(MAX_HOLD_MS_MIN);
+        (outlasts_leases || has_waited).then_some((granted_ms + max_ms, Some(writer.ticket)))
     }
 
-    /// The record of a resource that is held or waited for.
+    /// The record of a resource that is held or waited for. A multi-key claim is only in the record
+    /// of its first key.
     pub(super) fn lock_record(&self, resource: &Resource) -> TableRecord {
-        let nobody = Holding::default();
-        let holding = self.holding(resource).unwrap_or(&nobody);
-        let tickets = self.queues.get(resource).into_iter();
-        let tickets = tickets.flat_map(BTreeMap::keys);
-        let others = self.places.get(resource).into_iter();
-        let all: BTreeSet<_> = tickets.chain(others.flat_map(BTreeMap::keys)).collect();
-        let waiters = all
-            .into_iter()
-            .filter_map(|ticket| self.waiter_at(resource, *ticket));
-        let mut queue: Vec<_> = waiters.cloned().collect();
-        let mut terms = Vec::new();
-        for waiter in &mut queue {
-            let own = std::mem::take(&mut waiter.terms);
-            if own != OptionsRecord::default() {
-                terms.push((waiter.ticket, own));
+        let no_options = OptionsRecord::default();
+        let holding = self.holdings.get(resource).cloned().unwrap_or_default();
+        let holders: Vec<_> = holding.held.into_values().collect();
+        let grants = match (holding.closed, holders.as_slice()) {
+            (Some((until_ms, token)), _) => GrantsRecord::Delayed(until_ms, token),
+            (None, []) => GrantsRecord::None,
+            (None, [only]) if only.terms == no_options => {
+                GrantsRecord::One(only.grant.clone(), only.origin)
             }
-        }
-        let is_plain = |held: &&HeldRecord| held.terms == OptionsRecord::default();
-        let plain = LockRecord {
-            grant: (holding.held.values().find(is_plain)).map(|held| held.grant.clone()),
-            queue,
-        };
-        let with_options: Vec<_> = holding
-            .held
-            .values()
-            .filter(|held| !is_plain(held))
-            .cloned()
-            .collect();
-        if with_options.is_empty() && terms.is_empty() && holding.closed.is_none() {
-            return TableRecord::Lock(plain);
-        }
-        let (phase_below, fence_from) = if with_options.is_empty() {
-            (0, 0)
-        } else {
-            holding.phase
-        };
-        TableRecord::LockWithOptions(LockWithOptionsRecord {
-            plain,
-            holders: HoldersRecord {
-                grants: with_options,
-                phase_below,
-                fence_from,
+            (None, _) => GrantsRecord::Many {
+                holders,
+                phase_below: holding.phase.0,
+                fence_from: holding.phase.1,
             },
-            delayed: holding.closed,
-            waiters: terms,
-        })
+        };
+        let waiters = self
+            .queues
+            .get(resource)
+            .into_iter()
+            .flat_map(BTreeMap::values);
+        let with_options = |mut waiter: WaiterRecord| {
+            let terms = std::mem::take(&mut waiter.terms);
+            (waiter, (terms != no_options).then_some(terms))
+        };
+        let queue: Vec<_> = waiters.cloned().map(with_options).collect();
+        let is_plain = queue.iter().all(|(_, options)| options.is_none());
+        let grant = match grants {
+            GrantsRecord::None if is_plain => None,
+            GrantsRecord::One(grant, None) if is_plain && !grant.holder.is_released() => {
+                Some(grant)
+            }
+            grants => return TableRecord::FullLock(FullLockRecord { grants, queue }),
+        };
+        let queue = queue.into_iter().map(|(waiter, _)| waiter).collect();
+        TableRecord::Lock(LockRecord { grant, queue })
     }
 }

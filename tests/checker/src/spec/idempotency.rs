@@ -1,8 +1,10 @@
 //! Requests that may be sent again: a retry reports the outcome of the first request.
 
-use evermind_lock::command::{ClientId, Idempotency, KeyId, RequestName as Name};
-use evermind_lock::key_terms::Permission;
-use evermind_lock::names::{IdempotencyKey, IdentityId, Key, Resource};
+mod clients;
+pub(super) mod nodes;
+
+use evermind_lock::command::{ClientId, Idempotency, RequestName as Name};
+use evermind_lock::names::{IdempotencyKey, IdentityId, Resource};
 use evermind_lock::outcome::{Limit, Refusal};
 use evermind_lock::record::{
     ClientKey, DigestId, IdempotencyId, KeyDigest, OperationKind, RecordKey,
@@ -72,7 +74,7 @@ fn listed(resource: &Resource, name: &RequestName) -> Listed {
 }
 
 /// Returns the stored state, or a refusal if the retry's fingerprint differs.
-pub(super) fn known(request: &KeptRequest, fingerprint: [u8; 16]) -> Result<KeptState, Refusal> {
+fn known(request: &KeptRequest, fingerprint: [u8; 16]) -> Result<KeptState, Refusal> {
     if request.fingerprint != fingerprint {
         return Err(Refusal::IdempotencyMismatch);
     }
@@ -80,61 +82,50 @@ pub(super) fn known(request: &KeptRequest, fingerprint: [u8; 16]) -> Result<Kept
 }
 
 impl Model {
-    /// The digest of an `Idempotency-Key`; `None` at cluster version 1, or if a record has its
-    /// text.
+    /// The digest of an `Idempotency-Key`, which covers the prefix of the caller's API key. Without
+    /// a prefix, `None` at cluster version 1 or if a record has the key's text.
     fn digest_of(
         &self,
-        identity: &IdentityId,
+        caller: &Caller,
         operation: OperationKind,
         key: &IdempotencyKey,
     ) -> Option<[u8; 16]> {
-        if self.level < 2
-            || self
-                .idempotency
-                .contains_key(&by_text(identity, operation, key))
-        {
-            return None;
-        }
-        Sha256::digest(key.as_str()).first_chunk().copied()
+        let as_text = by_text(&caller.identity, operation, key);
+        let scoped = match &caller.prefix {
+            Some(prefix) => format!("{}\n{}", prefix.as_str(), key.as_str()),
+            None if self.level < 2 || self.idempotency.contains_key(&as_text) => return None,
+            None => key.as_str().to_owned(),
+        };
+        Sha256::digest(scoped).first_chunk().copied()
     }
 
     /// The name under which a waiter lists an acquire.
-    pub(super) fn name_of(&self, resource: &Resource, idempotency: &Idempotency) -> RequestName {
+    pub(super) fn name_of(&self, caller: &Caller, idempotency: &Idempotency) -> RequestName {
         match &idempotency.name {
             Name::Key(key) => {
-                let digest = self.digest_of(&resource.identity, OperationKind::Acquire, key);
+                let digest = self.digest_of(caller, OperationKind::Acquire, key);
                 digest.map_or_else(|| RequestName::Key(key.clone()), RequestName::Digest)
             }
             Name::Client(operation) => RequestName::Client(operation.client, operation.sequence),
         }
     }
 
-    /// Authenticates a request, and looks up its deduplication state.
+    /// Looks up the deduplication state of a request.
     pub(super) fn look_up(
         &mut self,
-        (key, lock): (KeyId, &Key),
+        caller: &Caller,
         operation: OperationKind,
         idempotency: Option<&Idempotency>,
-    ) -> Result<(Caller, Lookup), Refusal> {
-        let caller = self.caller(key, Some((Permission::Acquire, Some(lock.as_str()))))?;
-        self.record_use(key);
-        self.look_up_request(caller, operation, idempotency)
-    }
-
-    pub(super) fn look_up_request(
-        &mut self,
-        caller: Caller,
-        operation: OperationKind,
-        idempotency: Option<&Idempotency>,
-    ) -> Result<(Caller, Lookup), Refusal> {
+    ) -> Result<Lookup, Refusal> {
+        self.repeated = false;
         let Some(Idempotency { name, fingerprint }) = idempotency else {
-            return Ok((caller, Lookup::None));
+            return Ok(Lookup::None);
         };
         let fingerprint = *fingerprint;
         let identity = caller.identity.clone();
         let (place, known) = match name {
             Name::Key(key) => {
-                let id = match self.digest_of(&identity, operation, key) {
+                let id = match self.digest_of(caller, operation, key) {
                     Some(digest) => by_digest(&identity, operation, digest),
                     None => by_text(&identity, operation, key),
                 };
@@ -156,7 +147,7 @@ impl Model {
             Some(KeptState::Paid { attempts }) => attempts,
             Some(state) => {
                 self.repeated = true;
-                return Ok((caller, Lookup::Known(state)));
+                return Ok(Lookup::Known(state));
             }
         };
         let new = NewRequest {
@@ -164,7 +155,7 @@ impl Model {
             fingerprint,
             credit,
         };
-        Ok((caller, Lookup::New(new)))
+        Ok(Lookup::New(new))
     }
 
     fn look_up_key(

@@ -1,18 +1,19 @@
 //! Licences and API keys: permissions and quotas. See `docs/spec.md` section 4 and
 //! `docs/metering.md`.
 
+mod api_keys;
+mod calendar;
+
 use evermind_lock::command::{CreateLicence, KeyHash, KeyId, LicenceId, UpdateLicence};
+use evermind_lock::key_set::{KeySet, LockKeys};
 use evermind_lock::key_terms::{KeyTerms, Permission};
 use evermind_lock::licence::Period;
-use evermind_lock::names::{IdentityId, LicenceName};
+use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::{Limit, Missing, Outcome, Refusal, RevokeReason};
 
-use super::limits::{
-    ALLOWANCE_MAX, API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, DELETED_KEYS_REMEMBERED,
-    LAST_USE_EVERY_MS, LICENCES_MAX, PAST_PERIODS_MAX,
-};
-use super::{Model, calendar, no};
-use crate::records::{ApiKeyRecord, LicenceRecord, UsageRecord};
+use super::limits::{ALLOWANCE_MAX, LAST_USE_EVERY_MS, LICENCES_MAX, PAST_PERIODS_MAX};
+use super::{Model, no};
+use crate::records::{LicenceRecord, UsageRecord};
 
 impl LicenceRecord {
     fn is_active(&self, wall_ms: u64) -> bool {
@@ -78,6 +79,27 @@ pub(super) struct Caller {
     pub(super) key: KeyId,
     pub(super) licence: LicenceId,
     pub(super) identity: IdentityId,
+    pub(super) prefix: Option<Key>,
+}
+
+impl Caller {
+    /// The lock with this key in the caller's identity.
+    pub(super) fn lock(&self, key: &Key) -> Resource {
+        Resource {
+            identity: self.identity.clone(),
+            key: key.clone(),
+        }
+    }
+
+    /// Checks that every key of a multi-key request, grant or wait has the caller's prefix.
+    pub(super) fn check_prefix(&self, keys: Option<&KeySet>) -> Result<(), Refusal> {
+        let prefix = self.prefix.as_ref().map_or("", Key::as_str);
+        let mut all = keys.into_iter().flat_map(KeySet::iter);
+        if all.any(|key| !key.as_str().starts_with(prefix)) {
+            return Err(Refusal::Forbidden(Missing::Prefix));
+        }
+        Ok(())
+    }
 }
 
 impl Model {
@@ -113,7 +135,17 @@ impl Model {
             key,
             licence: known.licence,
             identity: licence.identity.clone(),
+            prefix: self.terms.get(&key).and_then(|terms| terms.prefix.clone()),
         })
+    }
+
+    /// Authenticates an acquire, an extend or a release of these keys.
+    pub(super) fn authorize(&mut self, key: KeyId, keys: &LockKeys) -> Result<Caller, Refusal> {
+        let access = (Permission::Acquire, Some(keys.first().as_str()));
+        let caller = self.caller(key, Some(access))?;
+        self.record_use(key);
+        caller.check_prefix(keys.set())?;
+        Ok(caller)
     }
 
     /// The last use of a key is recorded once a minute.
@@ -198,44 +230,6 @@ impl Model {
         }
     }
 
-    /// Adds an API key that the operator configures. If there are too many, the oldest is dropped.
-    pub(super) fn add_configured_key(&mut self, hash: KeyHash, identity: IdentityId) -> Outcome {
-        if self.hashes.contains_key(&hash) {
-            return Outcome::Done;
-        }
-        if self.deleted.contains(&hash) {
-            return no(Refusal::ApiKeyNotFound);
-        }
-        let is_built_in =
-            |licence: &LicenceRecord| licence.key.is_none() && licence.identity == identity;
-        let mut licences = self.licences.iter();
-        let built_in = licences.find(|(_, licence)| is_built_in(licence));
-        let licence = if let Some((id, _)) = built_in {
-            *id
-        } else {
-            self.issue(LicenceRecord {
-                name: LicenceName::new("built-in").expect("an allowed name"),
-                identity,
-                key: None,
-                limit: None,
-                period: Period::Month,
-                expires_ms: None,
-                created_ms: self.wall_ms,
-                revoked_ms: None,
-                usage: UsageRecord::new(Period::Month, self.wall_ms),
-                deleted: Vec::new(),
-            })
-        };
-        let own = self.keys_of(licence);
-        if own.len() >= API_KEYS_PER_LICENCE_MAX && self.is_active(licence) {
-            self.drop_key(own[0]);
-        }
-        match self.add_key(licence, hash, None) {
-            Ok(_) => Outcome::Done,
-            Err(refusal) => no(refusal),
-        }
-    }
-
     fn is_active(&self, licence: LicenceId) -> bool {
         self.licences[&licence].is_active(self.wall_ms)
     }
@@ -296,22 +290,25 @@ impl Model {
             new.limit = limit.map(|limit| limit.min(ALLOWANCE_MAX));
         }
         let changes = (old.is_active(self.wall_ms), new.is_active(self.wall_ms));
-        if let Some(date) = old.expires_ms {
+        let old_date = old.expires_ms;
+        if changes == (false, true) {
+            // First refuse the waits that the old expiry ended, so that the keys can wait again.
+            for key in self.keys_of(id) {
+                self.clean_revoked_key(key);
+            }
+            if let Err(refusal) = self.check_cleanup() {
+                return no(refusal);
+            }
+        }
+        if let Some(date) = old_date {
             self.dates.remove(&(date, id));
         }
         if let (Some(date), (_, true)) = (new.expires_ms, changes) {
             self.dates.insert((date, id));
         }
         self.licences.insert(id, new);
-        match changes {
-            (true, false) => self.end_waits_of_licence(id),
-            // First refuse the waits that the old expiry ended, so that the keys can wait again.
-            (false, true) => {
-                for key in self.keys_of(id) {
-                    self.process_revoked_key(key);
-                }
-            }
-            _ => {}
+        if changes == (true, false) {
+            self.end_waits_of_licence(id);
         }
         Outcome::Done
     }
@@ -335,125 +332,5 @@ impl Model {
         let id = self.with_licence_key(key).ok_or(Refusal::LicenceUnknown)?;
         let active = self.is_active(id);
         active.then_some(id).ok_or(Refusal::LicenceInactive)
-    }
-
-    pub(super) fn create_key(
-        &mut self,
-        licence: &KeyHash,
-        hash: KeyHash,
-        terms: Option<KeyTerms>,
-    ) -> Outcome {
-        let licence = match self.active_with(licence) {
-            Ok(licence) => licence,
-            Err(refusal) => return no(refusal),
-        };
-        let date = terms.as_ref().and_then(|terms| terms.expires_ms);
-        if date.is_some_and(|date| date <= self.wall_ms) {
-            return no(Refusal::KeyExpired);
-        }
-        match self.add_key(licence, hash, terms) {
-            Ok(id) => Outcome::ApiKeyCreated(id),
-            Err(refusal) => no(refusal),
-        }
-    }
-
-    fn add_key(
-        &mut self,
-        licence: LicenceId,
-        hash: KeyHash,
-        terms: Option<KeyTerms>,
-    ) -> Result<KeyId, Refusal> {
-        if !self.is_active(licence) {
-            return Err(Refusal::LicenceInactive);
-        }
-        if let Some(id) = self.hashes.get(&hash) {
-            let same = self.keys[id].1.licence == licence;
-            return same.then_some(*id).ok_or(Refusal::ApiKeyNotFound);
-        }
-        if self.deleted.contains(&hash) {
-            return Err(Refusal::ApiKeyNotFound);
-        }
-        let is_built_in = self.licences[&licence].key.is_none();
-        if self.keys.len() >= API_KEYS_MAX && !is_built_in {
-            return Err(Refusal::LimitReached(Limit::ApiKeys));
-        }
-        if self.keys_of(licence).len() >= API_KEYS_PER_LICENCE_MAX {
-            return Err(Refusal::LimitReached(Limit::ApiKeysPerLicence));
-        }
-        self.keys_made += 1;
-        let id = KeyId(self.keys_made);
-        let key = ApiKeyRecord {
-            id,
-            licence,
-            created_ms: self.wall_ms,
-            used_ms: None,
-        };
-        self.keys.insert(id, (hash, key));
-        self.hashes.insert(hash, id);
-        if let Some(terms) = terms {
-            self.terms.insert(id, terms);
-        }
-        Ok(id)
-    }
-
-    pub(super) fn delete_key(&mut self, licence: &KeyHash, hash: KeyHash) -> Outcome {
-        let licence = match self.active_with(licence) {
-            Ok(licence) => licence,
-            Err(refusal) => return no(refusal),
-        };
-        let key = self.hashes.get(&hash).copied();
-        match key.filter(|key| self.keys[key].1.licence == licence) {
-            Some(key) => self.delete(licence, key),
-            None => self.deleted_before(licence, |(_, deleted)| *deleted == hash),
-        }
-    }
-
-    pub(super) fn delete_key_by_id(&mut self, licence: LicenceId, key: KeyId) -> Outcome {
-        if !self.licences.contains_key(&licence) {
-            return no(Refusal::LicenceNotFound);
-        }
-        match self.keys.get(&key) {
-            Some((_, known)) if known.licence == licence => self.delete(licence, key),
-            _ => self.deleted_before(licence, |(deleted, _)| *deleted == key),
-        }
-    }
-
-    /// Deleting a key twice succeeds twice.
-    fn deleted_before(
-        &self,
-        licence: LicenceId,
-        is_it: impl Fn(&(KeyId, KeyHash)) -> bool,
-    ) -> Outcome {
-        if self.licences[&licence].deleted.iter().any(is_it) {
-            Outcome::Done
-        } else {
-            no(Refusal::ApiKeyNotFound)
-        }
-    }
-
-    fn delete(&mut self, licence: LicenceId, key: KeyId) -> Outcome {
-        let hash = self.keys[&key].0;
-        if let Some(licence) = self.licences.get_mut(&licence) {
-            let remembered = match licence.key {
-                None => API_KEYS_PER_LICENCE_MAX,
-                Some(_) => DELETED_KEYS_REMEMBERED,
-            };
-            if licence.deleted.len() >= remembered {
-                let (_, oldest) = licence.deleted.remove(0);
-                self.deleted.remove(&oldest);
-            }
-            licence.deleted.push((key, hash));
-            self.deleted.insert(hash);
-        }
-        self.drop_key(key);
-        Outcome::Done
-    }
-
-    fn drop_key(&mut self, key: KeyId) {
-        self.end_waits_of_key(key, RevokeReason::KeyDeleted);
-        if let Some((hash, _)) = self.keys.remove(&key) {
-            self.hashes.remove(&hash);
-            self.terms.remove(&key);
-        }
     }
 }

@@ -38,7 +38,7 @@ pub(super) const PINNED_LIMIT_MS: u64 = 24 * 60 * 60 * 1_000;
 pub(super) const PINNED_LIMITS_MAX: usize = 131_072;
 pub(super) const PINNED_LIMITS_PER_IDENTITY_MAX: usize = 16_384;
 pub(super) const LOCK_DELAY_MS_MAX: u64 = 60_000;
-/// Default maximum hold time of shared holders that block a waiter, in leases.
+/// Default maximum hold time of readers that block a writer, in leases.
 pub(super) const MAX_HOLD_LEASES: u64 = 10;
 /// Lower bound of that default.
 pub(super) const MAX_HOLD_MS_MIN: u64 = 60_000;
@@ -62,6 +62,14 @@ pub(super) const NODE_STEP_MAX: u64 = 1 << 32;
 pub(super) const WORK_OF_EXPIRE: u32 = 1_000;
 /// Expiries and grants before a command, and again after it.
 pub(super) const WORK_OF_COMMAND: u32 = 16;
+/// Expired grants and waits that a command removes to decide its own outcome.
+pub(super) const CLEANUP_MAX: u32 = 64;
+/// The first expiry of a lock's holder in a batch costs one more unit for this many holders.
+pub(super) const HOLDERS_PER_UNIT: usize = 64;
+/// Identities with one kind of due work that take part in one round.
+pub(super) const TURNS_MAX: usize = 64;
+/// Holders among which a refusal looks for one whose lease has not expired.
+pub(super) const HOLDERS_SEARCHED_MAX: usize = 16;
 /// Budget cost of notifying one request.
 pub(super) const ANSWER_COST: u32 = 11;
 /// Retention of a forced-release notice for the former holder.

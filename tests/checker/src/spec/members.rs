@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use evermind_lock::command::{AddMember, ChangeMember, MemberReport, NodeId, OpId};
+use evermind_lock::command::{AddMember, ChangeMember, MemberReport, NodeId};
 use evermind_lock::member::{Member, Role};
 use evermind_lock::outcome::{Limit, MemberRefusal, Outcome, Refusal};
 
@@ -126,16 +126,11 @@ impl Model {
         Outcome::Done
     }
 
-    /// A node can only be removed once all its requests have ended.
+    /// A node can only be removed once its requests have ended or, from version 2, are detached.
     pub(super) fn remove_member(&mut self, node: NodeId) -> Outcome {
         let refuse = |why| no(Refusal::Member(why));
-        let first = OpId {
-            node,
-            incarnation: 0,
-            sequence: 0,
-        };
-        let mut waiting = self.requests.range(first..);
-        if waiting.next().is_some_and(|(id, _)| id.node == node) {
+        let has_detached = self.requests.keys().any(|id| id.node == node);
+        if self.attached_of(node).next().is_some() || self.level < 2 && has_detached {
             return refuse(MemberRefusal::HasWaits);
         }
         let leaves = self.members.get(&node).map(|member| member.role);

@@ -2,7 +2,7 @@
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::SetLimit;
-use evermind_lock::lock_event::WaitEnd;
+use evermind_lock::lock_event::{LockChange, WaitEnd};
 use evermind_lock::names::Resource;
 use evermind_lock::outcome::{Limit, Outcome, Refusal};
 
@@ -65,10 +65,14 @@ impl Model {
 
     pub(super) fn set_limit(&mut self, set: &SetLimit) -> Outcome {
         let resource = match self.allowed(set.caller, &set.resource) {
-            Ok(resource) => resource,
+            Ok((resource, _)) => resource,
             Err(refusal) => return no(refusal),
         };
         self.process_grant(&resource);
+        self.clean_holders(&resource);
+        if let Err(refusal) = self.check_cleanup() {
+            return no(refusal);
+        }
         let present = self.present_share(&resource).map(LockMode::limit);
         if present == Some(None) {
             return no(Refusal::KindMismatch);
@@ -80,36 +84,40 @@ impl Model {
         }
         let limit = set.limit.clamp(1, PERMITS_MAX);
         if let Some(Some(present)) = present {
-            self.change_limit(&resource, present, limit);
+            self.clean_waits_above(&resource, limit.min(present));
+            if let Err(refusal) = self.check_cleanup() {
+                return no(refusal);
+            }
+            self.change_limit(&resource, limit);
         }
         let until_ms = self.now_ms + PINNED_LIMIT_MS;
         self.pinned.insert(resource.clone(), (limit, until_ms));
+        self.tell_of(resource.clone(), LockChange::LimitChanged(limit), None);
         let held = self.holding(&resource).into_iter();
         let held = held.flat_map(|holding| holding.held.values());
         let permits = held.map(|held| u64::from(held.terms.mode.permits())).sum();
         Outcome::LimitSet { permits }
     }
 
-    fn change_limit(&mut self, resource: &Resource, present: u32, limit: u32) {
-        // 1. Waits that were already due end for their original reason.
-        let too_much = |waiter: &WaiterRecord| waiter.terms.mode.permits() > limit.min(present);
+    /// Ends the due waits for more than `limit` permits, so that they keep their original reason.
+    fn clean_waits_above(&mut self, resource: &Resource, limit: u32) {
         let queue = self.queues.get(resource).into_iter().flatten();
-        let above: Vec<_> = queue
-            .filter(|(_, waiter)| too_much(waiter))
-            .map(|(ticket, _)| *ticket)
-            .collect();
-        for ticket in above {
-            if !self.can_be_granted(resource, ticket) {
+        let above = queue.filter(|(_, waiter)| waiter.terms.mode.permits() > limit);
+        for ticket in above.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
+            if self.is_overdue(resource, ticket) && self.may_clean(1) {
                 self.process_waiter(resource, ticket);
             }
         }
-        // 2. Holders keep their permits.
+    }
+
+    fn change_limit(&mut self, resource: &Resource, limit: u32) {
+        // Holders keep their permits.
         if let Some(holding) = self.holdings.get_mut(resource) {
             for held in holding.held.values_mut() {
                 held.terms.mode = with_limit(held.terms.mode, limit);
             }
         }
-        // 3. Waits for more permits than the new limit end as of the previous ms.
+        // Waits for more permits than the new limit end as of the previous ms.
         let last_ms = self.now_ms.saturating_sub(1);
         for (ticket, waiter) in self.queues.get_mut(resource).into_iter().flatten() {
             waiter.terms.mode = with_limit(waiter.terms.mode, limit);

@@ -1,25 +1,31 @@
 //! Sessions: a session's locks and waits end when it expires or is closed.
 
-use std::collections::BTreeSet;
-
-use evermind_lock::command::{KeyId, SessionId};
+use evermind_lock::command::{Description, KeyId, SessionId};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::{LockChange, WaitEnd};
 use evermind_lock::names::{IdentityId, Resource};
-use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
+use evermind_lock::outcome::{Event, Limit, Missing, Outcome, Refusal};
 use evermind_lock::record::OperationKind;
-use evermind_lock::session::{SessionCommand, SessionStep};
+use evermind_lock::session::{CloseSession, SessionCommand, SessionStep};
 
 use super::acquire::{Attempt, Terms};
 use super::idempotency::Lookup;
+use super::licences::Caller;
 use super::limits::{
     CLAIMS_PER_SESSION_MAX, LEASE_MS_MAX, SESSION_MS_MIN, SESSIONS_MAX, SESSIONS_PER_IDENTITY_MAX,
 };
 use super::{Model, no};
 use crate::records::{HeldRecord, KeptAnswer, KeptState, SessionRecord};
 
-/// A grant or wait of a session. Grants sort first (by lock and token), then waits (by ticket).
-type Claim<'a> = (bool, &'a Resource, u64);
+const NOT_FOUND: Refusal = Refusal::SessionNotFound { attempts: 0 };
+
+impl SessionRecord {
+    /// The first ms in which the session is expired or closed.
+    pub(super) fn over_since_ms(&self) -> u64 {
+        self.closed
+            .map_or(self.ends_ms + 1, |(closed_ms, _)| closed_ms)
+    }
+}
 
 impl Model {
     pub(super) fn keep_sessions(&mut self, all: &[(KeyId, SessionId)]) -> Outcome {
@@ -36,103 +42,122 @@ impl Model {
     }
 
     pub(super) fn session(&mut self, command: &SessionCommand) -> Outcome {
-        let may_acquire = Some((Permission::Acquire, None));
-        let caller = match self.caller(command.caller, may_acquire) {
-            Ok(caller) => caller,
-            Err(refusal) => return no(refusal),
-        };
-        self.record_use(command.caller);
-        let (id, now_ms) = (command.id, self.now_ms);
-        if let SessionStep::Open {
-            ttl_ms,
-            description,
-            idempotency: Some(idempotency),
-        } = &command.step
-        {
-            let step = SessionStep::Open {
-                ttl_ms: *ttl_ms,
-                description: description.clone(),
-                idempotency: None,
-            };
-            return match self.look_up_request(caller, OperationKind::OpenSession, Some(idempotency))
-            {
-                Ok((caller, lookup)) => self.open_once(
-                    &SessionCommand { step, ..*command },
-                    &caller.identity,
-                    lookup,
-                ),
-                Err(refusal) => no(refusal),
-            };
-        }
-        let is_known = self.is_open(id, &caller.identity);
-        let opens = matches!(command.step, SessionStep::Open { .. });
-        if !is_known && (!opens || self.sessions.contains_key(&id)) {
-            return no(Refusal::SessionNotFound { attempts: 0 });
-        }
-        if let SessionStep::Open {
-            ttl_ms,
-            description,
-            ..
-        } = &command.step
-            && !is_known
-        {
-            let own = self
-                .sessions
-                .values()
-                .filter(|s| s.identity == caller.identity);
-            if own.count() >= SESSIONS_PER_IDENTITY_MAX || self.sessions.len() >= SESSIONS_MAX {
-                return no(Refusal::LimitReached(Limit::Sessions));
-            }
-            let ttl_ms = (*ttl_ms).clamp(SESSION_MS_MIN, LEASE_MS_MAX);
-            let session = SessionRecord {
-                identity: caller.identity,
-                ttl_ms,
-                ends_ms: now_ms + ttl_ms,
-                closed_ms: None,
-                description: description.clone(),
-                runs_out: false,
-            };
-            self.sessions.insert(id, session);
-        }
-        let Some(session) = self.sessions.get_mut(&id) else {
-            return Outcome::Stale;
-        };
-        match command.step {
-            SessionStep::Open { .. } => {}
-            SessionStep::KeepAlive => session.ends_ms = now_ms + session.ttl_ms,
-            SessionStep::Close => {
-                session.closed_ms = Some(now_ms.max(1));
-                return Outcome::Done;
-            }
-        }
-        let expires_in_ms = session.ends_ms - now_ms;
-        self.note_lease(expires_in_ms);
-        Outcome::SessionOpen { expires_in_ms }
+        self.try_session(command).unwrap_or_else(no)
     }
 
-    fn open_once(
-        &mut self,
-        open: &SessionCommand,
-        identity: &IdentityId,
-        lookup: Lookup,
-    ) -> Outcome {
-        match lookup {
-            Lookup::New(new) => {
-                let outcome = self.session(open);
-                if matches!(outcome, Outcome::SessionOpen { .. }) {
-                    self.keep_answer(&new, KeptAnswer::SessionOpened(open.id));
+    fn try_session(&mut self, command: &SessionCommand) -> Result<Outcome, Refusal> {
+        let caller = self.caller(command.caller, Some((Permission::Acquire, None)))?;
+        self.record_use(command.caller);
+        let (id, now_ms) = (command.id, self.now_ms);
+        match &command.step {
+            SessionStep::Open {
+                ttl_ms,
+                description,
+                idempotency,
+            } => match self.look_up(&caller, OperationKind::OpenSession, idempotency.as_ref())? {
+                Lookup::None => self.open(&caller, id, *ttl_ms, description)?,
+                Lookup::New(new) => {
+                    self.open(&caller, id, *ttl_ms, description)?;
+                    self.keep_answer(&new, KeptAnswer::SessionOpened(id));
                 }
-                outcome
-            }
-            Lookup::Known(KeptState::Done(KeptAnswer::SessionOpened(id))) => {
-                if !self.is_open(id, identity) {
-                    return no(Refusal::SessionNotFound { attempts: 0 });
+                Lookup::Known(KeptState::Done(KeptAnswer::SessionOpened(id))) => {
+                    let expires_in_ms = self.open_mut(id, &caller.identity)?.ends_ms - now_ms;
+                    return Ok(Outcome::SessionOpenedBefore { id, expires_in_ms });
                 }
-                let expires_in_ms = self.sessions[&id].ends_ms - self.now_ms;
-                Outcome::SessionOpenedBefore { id, expires_in_ms }
+                Lookup::Known(_) => return Ok(Outcome::Stale),
+            },
+            SessionStep::KeepAlive => {
+                let session = self.open_mut(id, &caller.identity)?;
+                session.ends_ms = now_ms + session.ttl_ms;
             }
-            _ => Outcome::Stale,
+            SessionStep::Close => return self.close(id, &caller.identity, false),
         }
+        let expires_in_ms = self.sessions[&id].ends_ms - now_ms;
+        self.note_lease(expires_in_ms);
+        Ok(Outcome::SessionOpen { expires_in_ms })
+    }
+
+    fn open(
+        &mut self,
+        caller: &Caller,
+        id: SessionId,
+        ttl_ms: u64,
+        description: &Description,
+    ) -> Result<(), Refusal> {
+        if self.sessions.contains_key(&id) {
+            return self.open_mut(id, &caller.identity).map(drop);
+        }
+        let own = self
+            .sessions
+            .values()
+            .filter(|s| s.identity == caller.identity);
+        let left = SESSIONS_PER_IDENTITY_MAX - own.clone().count();
+        if left == 0 || self.sessions.len() >= SESSIONS_MAX {
+            return Err(Refusal::LimitReached(Limit::Sessions));
+        }
+        if caller.prefix.is_some() && own.filter(|s| s.api_key == caller.key).count() >= left {
+            return Err(Refusal::LimitReached(Limit::SessionsPerApiKey));
+        }
+        let ttl_ms = ttl_ms.clamp(SESSION_MS_MIN, LEASE_MS_MAX);
+        self.tickets += 1;
+        let session = SessionRecord {
+            identity: caller.identity.clone(),
+            number: self.tickets,
+            api_key: caller.key,
+            opened_ms: self.now_ms,
+            ttl_ms,
+            ends_ms: self.now_ms + ttl_ms,
+            closed: None,
+            description: description.clone(),
+            runs_out: false,
+            forced_count: 0,
+        };
+        self.sessions.insert(id, session);
+        Ok(())
+    }
+
+    fn close(
+        &mut self,
+        id: SessionId,
+        identity: &IdentityId,
+        is_forced: bool,
+    ) -> Result<Outcome, Refusal> {
+        let closed = Some((self.now_ms.max(1), is_forced));
+        self.open_mut(id, identity)?.closed = closed;
+        Ok(Outcome::Done)
+    }
+
+    /// Closes the session with a public number. An API key with a prefix may not.
+    pub(super) fn force_close(&mut self, close: CloseSession) -> Outcome {
+        let mut identity = close.identity;
+        if let Some(key) = close.caller {
+            let caller = match self.caller(key, Some((Permission::Force, None))) {
+                Ok(caller) => caller,
+                Err(refusal) => return no(refusal),
+            };
+            self.record_use(key);
+            if caller.prefix.is_some() {
+                return no(Refusal::Forbidden(Missing::Prefix));
+            }
+            identity = caller.identity;
+        }
+        let named = self.sessions.iter().find(|(_, s)| s.number == close.number);
+        let id = named.map(|(id, _)| *id).ok_or(NOT_FOUND);
+        id.and_then(|id| self.close(id, &identity, true))
+            .unwrap_or_else(no)
+    }
+
+    /// A session of this identity that has neither expired nor been closed.
+    fn open_mut(
+        &mut self,
+        id: SessionId,
+        identity: &IdentityId,
+    ) -> Result<&mut SessionRecord, Refusal> {
+        let is_open = self.is_open(id, identity);
+        self.sessions
+            .get_mut(&id)
+            .filter(|_| is_open)
+            .ok_or(NOT_FOUND)
     }
 
     fn is_open(&self, id: SessionId, identity: &IdentityId) -> bool {
@@ -143,10 +168,9 @@ impl Model {
 
     /// The first ms in which a session is expired or closed.
     pub(super) fn over_since_ms(&self, id: SessionId) -> u64 {
-        let session = self.sessions.get(&id);
-        session.map_or(0, |session| {
-            session.closed_ms.unwrap_or(session.ends_ms + 1)
-        })
+        self.sessions
+            .get(&id)
+            .map_or(0, SessionRecord::over_since_ms)
     }
 
     /// The last ms of a grant.
@@ -168,8 +192,16 @@ impl Model {
         };
         let session = self.sessions.get(&id);
         let session = session.filter(|_| self.is_open(id, &resource.identity));
-        let session = session.ok_or(Refusal::SessionNotFound { attempts: 0 })?;
-        if self.claims(id).len() >= CLAIMS_PER_SESSION_MAX {
+        let session = session.ok_or(NOT_FOUND)?;
+        let held = self
+            .holdings
+            .values()
+            .flat_map(|holding| holding.held.values());
+        let waiting = self.queues.values().flat_map(|queue| queue.values());
+        let claims = held
+            .map(|held| &held.terms)
+            .chain(waiting.map(|waiter| &waiter.terms));
+        if claims.filter(|terms| terms.session == Some(id)).count() >= CLAIMS_PER_SESSION_MAX {
             return Err(Refusal::LimitReached(Limit::ClaimsPerSession));
         }
         terms.lease_ms = session.ttl_ms;
@@ -183,92 +215,25 @@ impl Model {
         Ok(())
     }
 
-    fn claims(&self, id: SessionId) -> Vec<Claim<'_>> {
-        let held = self.holdings.iter().flat_map(|(resource, holding)| {
-            let own = holding.held.values();
-            let own = own.filter(move |held| held.terms.session == Some(id));
-            own.map(move |held| (false, resource, held.grant.token))
-        });
-        let waiting = self.queues.iter().flat_map(|(resource, queue)| {
-            let own = queue.values();
-            let own = own.filter(move |waiter| waiter.terms.session == Some(id));
-            own.map(move |waiter| (true, resource, waiter.ticket))
-        });
-        held.chain(waiting).collect()
-    }
-
-    /// The session that expired or was closed first.
-    pub(super) fn first_over(&self) -> Option<SessionId> {
-        let over = self
-            .sessions
-            .keys()
-            .map(|id| (self.over_since_ms(*id), *id));
-        let first = over.min()?;
-        (first.0 <= self.now_ms).then_some(first.1)
-    }
-
-    /// The contended lock of that session with the lowest token.
-    pub(super) fn contended_of_session(&self) -> Option<(u64, Resource)> {
-        let session = self.first_over()?;
-        let oldest = self.holdings.iter().filter_map(|(resource, holding)| {
-            let held = holding.held.values().next()?;
-            let is_wanted = self.connected.contains_key(resource) || held.terms.keys.is_some();
-            (is_wanted && held.terms.session == Some(session))
-                .then_some((held.grant.token, resource))
-        });
-        let (token, resource) = oldest.min()?;
-        Some((token, resource.clone()))
-    }
-
-    /// A grant whose session has expired or was closed.
-    pub(super) fn over_with_session(&self, resource: &Resource) -> Option<u64> {
-        let held = &self.holding(resource)?.held;
-        let all = self
-            .sessions
-            .keys()
-            .map(|id| (self.over_since_ms(*id), *id));
-        let over: BTreeSet<_> = all.filter(|(ms, _)| *ms <= self.now_ms).collect();
-        let mut by_age = held
-            .values()
-            .filter(|held| self.last_ms(held) < self.now_ms);
-        if over.len() > held.len() {
-            return Some(by_age.next()?.grant.token);
-        }
-        over.iter().find_map(|(_, id)| {
-            let own = held.values().find(|held| held.terms.session == Some(*id))?;
-            Some(own.grant.token)
-        })
-    }
-
-    /// Ends one grant or wait of a finished session, or drops the session if none is left.
-    pub(super) fn end_one_of(&mut self, id: SessionId) {
-        let first = self.claims(id).into_iter().min();
-        match first.map(|(waits, resource, number)| (waits, resource.clone(), number)) {
-            Some((false, resource, token)) => self.end_over(&resource, token),
-            Some((true, resource, ticket)) => self.process_waiter(&resource, ticket),
-            None => {
-                if let Some(session) = self.sessions.remove(&id) {
-                    self.tell_end(session);
-                }
-                self.spend();
-            }
-        }
-    }
-
-    /// Ends an expired grant. A grant whose session was closed counts as released.
+    /// Ends a grant whose lease or session is over, with the event for whichever came first.
     pub(super) fn end_over(&mut self, resource: &Resource, token: u64) {
         let resource = &self.kept_under(resource);
         let holding = self.holdings.get_mut(resource);
         let held = holding.and_then(|holding| holding.held.get_mut(&token));
         let mut how: fn(u64) -> LockChange = LockChange::Expired;
-        if let Some(held) = held
-            && let Some(session) = held.terms.session.and_then(|id| self.sessions.get(&id))
-            && session.closed_ms.unwrap_or(session.ends_ms + 1) <= held.grant.expires_ms
+        if held
+            .as_ref()
+            .is_some_and(|held| held.grant.holder.is_released())
         {
-            if session.closed_ms.is_some() {
-                how = LockChange::Released;
-            } else {
-                held.grant.expires_ms = session.ends_ms;
+            how = LockChange::Released;
+        } else if let Some(held) = held
+            && let Some(session) = held.terms.session.and_then(|id| self.sessions.get(&id))
+            && session.over_since_ms() <= held.grant.expires_ms
+        {
+            match session.closed {
+                Some((_, true)) => how = LockChange::ForceReleased,
+                Some((_, false)) => how = LockChange::Released,
+                None => held.grant.expires_ms = session.ends_ms,
             }
         }
         self.end_grant(resource, token, how);

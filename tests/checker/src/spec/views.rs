@@ -54,7 +54,14 @@ impl Model {
 
     /// The oldest unexpired grant of a lock, if any.
     pub fn holder(&self, resource: &Resource) -> Option<HeldLock<'_>> {
-        self.live_holder(resource).map(|held| HeldLock {
+        self.grant_of(resource, &self.live_holder(resource)?.grant.holder)
+    }
+
+    /// The unexpired grant of one uuid, if any.
+    pub fn grant_of(&self, resource: &Resource, holder: &Holder) -> Option<HeldLock<'_>> {
+        let held = self.held_by(resource, holder);
+        let live = held.filter(|held| self.last_ms(held) >= self.now_ms);
+        live.map(|held| HeldLock {
             holder: &held.grant.holder,
             token: held.grant.token,
             expires_ms: self.last_ms(held),
@@ -204,7 +211,7 @@ impl Model {
         });
         records.extend(audit.chain(reserved).chain(sessions));
         records.extend(members.chain(clients));
-        records.extend(self.oversight_records());
+        records.extend(self.claim_records());
         records.extend(self.pinned.iter().map(|(resource, (limit, until_ms))| {
             let record = TableRecord::PinnedLimit(*limit, *until_ms);
             (RecordKey::PinnedLimit(resource.clone()), record)

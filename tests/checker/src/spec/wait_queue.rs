@@ -8,7 +8,7 @@ use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal, RevokeReason};
 
 use super::acquire::{Attempt, Terms};
 use super::limits::DETACHED_MS;
-use super::several::locks_of;
+use super::multi_key::locks_of;
 use super::{Ends, Model, Subject, no};
 use crate::records::{KeptAnswer, OptionsRecord, WaiterRecord, WaitingRequest};
 
@@ -162,7 +162,7 @@ impl Model {
         Some(waiter)
     }
 
-    fn drop_request(&mut self, request: &WaitingRequest) {
+    pub(super) fn drop_request(&mut self, request: &WaitingRequest) {
         self.requests.remove(&request.operation);
         self.detach_processed(request);
     }

@@ -1,46 +1,63 @@
 //! Generates the events for watchers.
 
 use evermind_lock::claim::LockMode;
-use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, WaitEnd};
+use evermind_lock::command::Description;
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, SessionEnd, WaitEnd};
 use evermind_lock::names::{Holder, Resource};
 
 use super::Model;
-use super::several::locks_of;
+use super::multi_key::locks_of;
 use crate::records::{SessionRecord, WaiterRecord};
 
 impl Model {
-    /// Emits an event for each of these locks.
+    /// Emits an event about a holder or a waiter, for each lock of its claim.
     pub(super) fn tell(
         &mut self,
         locks: &[Resource],
         holder: &Holder,
         mode: LockMode,
         change: LockChange,
-    ) {
+    ) -> &mut [LockEvent] {
+        let says = self.descriptions.get(&(locks[0].clone(), holder.clone()));
+        let has_details = says.is_some() || mode != LockMode::Exclusive;
+        let details = has_details.then(|| Box::new((says.cloned().unwrap_or_default(), mode)));
+        let first = self.lock_events.len();
         for lock in locks {
-            let says = self.descriptions.get(&(lock.clone(), holder.clone()));
-            let has_details = says.is_some() || mode != LockMode::Exclusive;
-            let details = (says.cloned().unwrap_or_default(), mode);
-            self.lock_events.push(LockEvent {
-                resource: lock.clone(),
-                change,
-                at_ms: self.now_ms,
-                details: has_details.then(|| Box::new(details)),
-                // For statistics only.
-                asked: AcquireParams::default(),
-            });
+            self.tell_of(lock.clone(), change, details.clone());
         }
+        &mut self.lock_events[first..]
+    }
+
+    /// Emits one event.
+    pub(super) fn tell_of(
+        &mut self,
+        resource: Resource,
+        change: LockChange,
+        details: Option<Box<(Description, LockMode)>>,
+    ) {
+        self.lock_events.push(LockEvent {
+            resource,
+            change,
+            at_ms: self.now_ms,
+            held_ms: None,
+            details,
+            // For statistics only.
+            asked: AcquireParams::default(),
+        });
     }
 
     pub(super) fn tell_end(&mut self, session: SessionRecord) {
-        let is_closed = session.closed_ms.is_some();
-        self.lock_events.push(LockEvent {
-            resource: Resource::of_identity(session.identity),
-            change: LockChange::SessionEnded { is_closed },
-            at_ms: self.now_ms,
-            details: Some(Box::new((session.description, LockMode::Exclusive))),
-            asked: AcquireParams::default(),
+        let change = LockChange::SessionEnded(match session.closed {
+            None => SessionEnd::Expired,
+            Some((_, false)) => SessionEnd::Closed,
+            Some((_, true)) => SessionEnd::ForceClosed,
         });
+        let details = Box::new((session.description, LockMode::Exclusive));
+        self.tell_of(
+            Resource::of_identity(session.identity),
+            change,
+            Some(details),
+        );
     }
 
     /// Removes a waiter that does not get the lock.
@@ -54,6 +71,8 @@ impl Model {
         let locks = locks_of(resource, &waiter.terms);
         let change = LockChange::WaitEnded(ticket, why);
         self.tell(&locks, &waiter.holder, waiter.terms.mode, change);
+        self.descriptions
+            .remove(&(resource.clone(), waiter.holder.clone()));
         Some(waiter)
     }
 }

@@ -1,7 +1,7 @@
 //! Events as `docs/spec.md` describes them.
 
 use evermind_lock::claim::LockMode;
-use evermind_lock::lock_event::{LockChange, LockEvent, WaitEnd};
+use evermind_lock::lock_event::{LockChange, LockEvent, SessionEnd, WaitEnd};
 use evermind_lock::outcome::HeldReason;
 use serde_json::{Value, json};
 
@@ -26,7 +26,10 @@ pub(super) fn kind(event: &LockEvent) -> &'static str {
         LockChange::Queued(_) => "queued",
         LockChange::WaitEnded(..) => "wait_ended",
         LockChange::Extended(_) => "extended",
-        LockChange::SessionEnded { .. } => "session_ended",
+        LockChange::SessionEnded(_) => "session_ended",
+        LockChange::DelayEnded(_) => "delay_ended",
+        LockChange::Downgraded(_) => "downgraded",
+        LockChange::LimitChanged(_) => "limit_changed",
         LockChange::Used(_) => "for statistics only",
     }
 }
@@ -42,10 +45,17 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
         "cursor": format!("{cluster}-{}-{}", at.0, at.1),
         "clusterMs": event.at_ms,
     });
-    if let LockChange::SessionEnded { is_closed } = event.change {
-        value["reason"] = json!(if is_closed { "closed" } else { "expired" });
+    if let LockChange::SessionEnded(why) = event.change {
+        value["reason"] = json!(match why {
+            SessionEnd::Expired => "expired",
+            SessionEnd::Closed => "closed",
+            SessionEnd::ForceClosed => "force_closed",
+        });
     } else {
         value["key"] = json!(event.resource.key.as_str());
+    }
+    if let Some(held_ms) = event.held_ms {
+        value["heldMs"] = json!(held_ms);
     }
     if is_for_operator {
         value["identity"] = json!(event.resource.identity.as_str());
@@ -60,13 +70,16 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
         LockChange::Released(token)
         | LockChange::Expired(token)
         | LockChange::Extended(token)
+        | LockChange::DelayEnded(token)
+        | LockChange::Downgraded(token)
         | LockChange::ForceReleased(token) => value["fencingToken"] = json!(token),
+        LockChange::LimitChanged(limit) => value["limit"] = json!(limit),
         LockChange::Queued(ticket) => value["ticket"] = json!(ticket),
         LockChange::WaitEnded(ticket, why) => {
             value["ticket"] = json!(ticket);
             value["reason"] = json!(reason(why));
         }
-        LockChange::Used(_) | LockChange::SessionEnded { .. } => {}
+        LockChange::Used(_) | LockChange::SessionEnded(_) => {}
     }
     let Some((says, share)) = event.details.as_deref() else {
         return value;

@@ -94,12 +94,15 @@ impl Model {
         holder: &Holder,
         keys: Option<&KeySet>,
     ) -> bool {
-        let held = self.held_by(lock, holder).map(|held| &held.terms);
-        let waits = || {
-            let ticket = self.ticket_of(lock, holder)?;
-            Some(&self.waiter_at(lock, ticket)?.terms)
-        };
-        let own = held.or_else(waits);
+        let own = self.terms_of(lock, holder);
         own.is_some_and(|own| own.keys.as_ref() != keys)
+    }
+
+    /// The options with which a uuid holds or waits for a lock.
+    pub(super) fn terms_of(&self, lock: &Resource, holder: &Holder) -> Option<&OptionsRecord> {
+        match self.held_by(lock, holder) {
+            Some(held) => Some(&held.terms),
+            None => Some(&self.waiter_at(lock, self.ticket_of(lock, holder)?)?.terms),
+        }
     }
 }

@@ -1,17 +1,17 @@
 //! Clients that number their operations.
 
 use evermind_lock::command::{ClientId, ClientOperation};
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::{IdentityId, Resource};
 use evermind_lock::outcome::{Limit, Refusal};
 use evermind_lock::record::ClientKey;
 
-use super::idempotency::known;
-use super::limits::{
+use super::known;
+use crate::records::{ClientRecord, KeptAnswer, KeptRequest, KeptState, RequestName};
+use crate::spec::limits::{
     CLIENT_OPENING_MS, CLIENT_OPERATIONS_MAX, CLIENT_SILENCE_MS, CLIENT_WAITS_MAX,
     SETTLED_RANGES_MAX,
 };
-use super::{Ends, Model, Subject};
-use crate::records::{ClientRecord, KeptAnswer, KeptRequest, KeptState};
+use crate::spec::{Ends, Model, Subject};
 
 /// Numbers below the first are settled, and those in the ranges.
 type Settled = (u64, Vec<(u64, u64)>);
@@ -67,6 +67,16 @@ impl ClientRecord {
         self.operations = operations;
     }
 
+    /// The settled operation whose wait ends next: the first below the mark or in a range, or else
+    /// the last, which closing has settled. Settled operations that do not wait are not stored.
+    fn settled_wait(&self) -> Option<&KeptRequest> {
+        let starts = std::iter::once(0).chain(self.settled.1.iter().map(|(first, _)| *first));
+        let all = &self.operations;
+        let firsts = starts.filter_map(|start| all.iter().find(|(number, _)| *number >= start));
+        let mut candidates = firsts.chain(all.last());
+        Some(&candidates.find(|(number, _)| self.is_settled(*number))?.1)
+    }
+
     fn position(&self, sequence: u64) -> Option<usize> {
         let mut operations = self.operations.iter();
         operations.position(|(other, _)| *other == sequence)
@@ -74,12 +84,33 @@ impl ClientRecord {
 }
 
 impl Model {
+    /// Returns `true` if a waiting acquire must end because its client has settled it.
+    pub(in crate::spec) fn is_settled(&self, resource: &Resource, name: &RequestName) -> bool {
+        let RequestName::Client(client, sequence) = *name else {
+            return false;
+        };
+        let identity = resource.identity.clone();
+        let record = self.clients.get(&ClientKey { identity, client });
+        self.level >= 2 && record.is_some_and(|record| record.is_settled(sequence))
+    }
+
+    /// The lock and the ticket of the next wait with such an acquire.
+    pub(in crate::spec) fn first_settled_wait(&self) -> Option<(Resource, u64)> {
+        let settled = self.clients.values().find_map(ClientRecord::settled_wait);
+        match &settled.filter(|_| self.level >= 2)?.state {
+            KeptState::Open { resource, holder } => {
+                Some((resource.clone(), self.ticket_of(resource, holder)?))
+            }
+            KeptState::Done(_) | KeptState::Paid { .. } => None,
+        }
+    }
+
     fn is_silent(&self, record: &ClientRecord) -> bool {
         record.waiting() == 0 && self.now_ms > record.last_ms + CLIENT_SILENCE_MS
     }
 
     /// Registers the client, and looks up the state of its operation.
-    pub(super) fn look_up_client(
+    pub(in crate::spec) fn look_up_client(
         &mut self,
         client: &ClientKey,
         operation: &ClientOperation,
@@ -153,7 +184,7 @@ impl Model {
     }
 
     /// Expires a client that has been inactive for too long. Each of its operations counts as work.
-    pub(super) fn check_client(&mut self, client: &ClientKey) {
+    pub(in crate::spec) fn check_client(&mut self, client: &ClientKey) {
         let Some(record) = self.clients.get(client) else {
             return;
         };
@@ -172,7 +203,7 @@ impl Model {
         }
     }
 
-    pub(super) fn keep_operation(
+    pub(in crate::spec) fn keep_operation(
         &mut self,
         client: &ClientKey,
         sequence: u64,
@@ -196,7 +227,7 @@ impl Model {
     }
 
     /// The wait of an acquire has ended. Its client may have settled it.
-    pub(super) fn resolve_operation(
+    pub(in crate::spec) fn resolve_operation(
         &mut self,
         identity: &IdentityId,
         client: ClientId,
@@ -220,7 +251,7 @@ impl Model {
         self.clients.get_mut(&ClientKey { identity, client })
     }
 
-    pub(super) fn operation_mut(
+    pub(in crate::spec) fn operation_mut(
         &mut self,
         identity: &IdentityId,
         client: ClientId,
@@ -231,7 +262,7 @@ impl Model {
         Some(&mut record.operations[at].1)
     }
 
-    pub(super) fn drop_operation(
+    pub(in crate::spec) fn drop_operation(
         &mut self,
         identity: &IdentityId,
         client: ClientId,

@@ -7,11 +7,12 @@ use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{HeldReason, Outcome, Refusal};
 use evermind_lock::record::{ClaimId, RecordKey};
 
+use super::licences::Caller;
 use super::limits::{
     FORCED_RELEASE_MS, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
     FORCED_RELEASES_PER_LOCK_MAX,
 };
-use super::several::locks_of;
+use super::multi_key::locks_of;
 use super::{Ends, Model, Subject, no};
 use crate::records::{ForcedReleaseRecord, HeldRecord, TableRecord};
 
@@ -21,26 +22,21 @@ impl Model {
     /// Stores the description of a new holder or waiter, until its grant or wait ends.
     pub(super) fn claim(&mut self, locks: &[Resource], holder: &Holder, says: &Description) {
         for lock in locks {
-            let claim = (lock.clone(), holder.clone());
-            self.forget_forced(&claim);
-            if says.is_empty() {
-                self.descriptions.remove(&claim);
-            } else {
-                self.descriptions.insert(claim, says.clone());
-            }
+            self.forget_forced(&(lock.clone(), holder.clone()));
+        }
+        if !says.is_empty() {
+            self.descriptions
+                .insert((locks[0].clone(), holder.clone()), says.clone());
         }
     }
 
-    /// Only the descriptions of current holders and waiters are part of the table.
-    pub(super) fn oversight_records(&self) -> impl Iterator<Item = (RecordKey, TableRecord)> {
+    /// The records of descriptions and of forced releases.
+    pub(super) fn claim_records(&self) -> impl Iterator<Item = (RecordKey, TableRecord)> {
         let id = |(resource, holder): &Claim| ClaimId {
             resource: resource.clone(),
             holder: holder.clone(),
         };
-        let present = self.descriptions.iter().filter(|((resource, holder), _)| {
-            self.held_by(resource, holder).is_some() || self.ticket_of(resource, holder).is_some()
-        });
-        let present = present.map(move |(claim, says)| {
+        let present = self.descriptions.iter().map(move |(claim, says)| {
             let record = TableRecord::Description(says.clone());
             (RecordKey::Description(id(claim)), record)
         });
@@ -72,26 +68,25 @@ impl Model {
         is_known.then(|| Refusal::ForceReleased(forced.reason.clone()))
     }
 
+    /// Authenticates a request that needs the `force` permission. Returns its lock, and its caller
+    /// unless that is the operator.
     pub(super) fn allowed(
         &mut self,
         key: Option<KeyId>,
         resource: &Resource,
-    ) -> Result<Resource, Refusal> {
+    ) -> Result<(Resource, Option<Caller>), Refusal> {
         let Some(key) = key else {
-            return Ok(resource.clone());
+            return Ok((resource.clone(), None));
         };
         let lock = resource.key.as_str();
         let caller = self.caller(key, Some((Permission::Force, Some(lock))))?;
         self.record_use(key);
-        Ok(Resource {
-            identity: caller.identity,
-            key: resource.key.clone(),
-        })
+        Ok((caller.lock(&resource.key), Some(caller)))
     }
 
     pub(super) fn force_release(&mut self, force: &ForceRelease) -> Outcome {
-        let resource = match self.allowed(force.caller, &force.resource) {
-            Ok(resource) => resource,
+        let (resource, caller) = match self.allowed(force.caller, &force.resource) {
+            Ok(allowed) => allowed,
             Err(refusal) => return no(refusal),
         };
         self.process_grant(&resource);
@@ -104,7 +99,7 @@ impl Model {
             let mut known = self.forced.iter().filter(|((of, _), _)| *of == resource);
             let same = known.find(|(_, known)| known.token == token);
             let same = same.filter(|(_, known)| known.until_ms >= self.now_ms);
-            return match (same, self.seen_by_others(&resource)) {
+            return match (same, self.named_in_refusals(&resource)) {
                 (Some((_, known)), _) => Outcome::ForceReleased(known.owner.clone()),
                 // The lock is in the lock delay that followed this lease.
                 (None, Some((other, _))) if other == token => {
@@ -115,16 +110,27 @@ impl Model {
                 (None, None) => no(Refusal::LockNotFound),
             };
         };
-        let claim = (resource.clone(), grant.holder);
+        if let Some(Err(refusal)) = caller.map(|caller| caller.check_prefix(terms.keys.as_ref())) {
+            return no(refusal);
+        }
+        // A session is not told about a lock that it has released.
+        let session = terms.session.filter(|_| !grant.holder.is_released());
+        let mut kept_ms = FORCED_RELEASE_MS;
+        if let Some(session) = session.and_then(|id| self.sessions.get_mut(&id)) {
+            session.forced_count += 1;
+            kept_ms = kept_ms.max(session.ttl_ms);
+        }
+        let claim = (self.kept_under(&resource), grant.holder);
         let owner = self
             .descriptions
             .get(&claim)
             .and_then(|says| says.owner.clone());
-        let forced = ForcedReleaseRecord {
+        let mut forced = ForcedReleaseRecord {
             token,
             owner: owner.clone(),
             reason: force.reason.clone(),
-            until_ms: grant.expires_ms.min(self.now_ms + FORCED_RELEASE_MS),
+            until_ms: grant.expires_ms.min(self.now_ms + kept_ms),
+            session,
         };
         for lock in locks_of(&self.kept_under(&resource), &terms) {
             let claim = (lock, claim.1.clone());
@@ -136,6 +142,7 @@ impl Model {
             let subject = Subject::Forced(claim.clone());
             self.deadlines.entry(deadline).or_insert(subject);
             self.forced.insert(claim, forced.clone());
+            forced.session = None;
         }
         self.end_grant(&resource, token, LockChange::ForceReleased);
         Outcome::ForceReleased(owner)
@@ -162,15 +169,19 @@ impl Model {
     }
 
     pub(super) fn evict(&mut self, evict: &EvictWaiter) -> Outcome {
-        let resource = match self.allowed(evict.caller, &evict.resource) {
-            Ok(resource) => resource,
+        let (resource, caller) = match self.allowed(evict.caller, &evict.resource) {
+            Ok(allowed) => allowed,
             Err(refusal) => return no(refusal),
         };
         if self.is_behind() && self.waiter_at(&resource, evict.ticket).is_some() {
             self.process_waiter(&resource, evict.ticket);
         }
-        if self.waiter_at(&resource, evict.ticket).is_none() {
+        let Some(waiter) = self.waiter_at(&resource, evict.ticket) else {
             return no(Refusal::WaiterNotFound);
+        };
+        let keys = waiter.terms.keys.as_ref();
+        if let Some(Err(refusal)) = caller.map(|caller| caller.check_prefix(keys)) {
+            return no(refusal);
         }
         self.end_wait(&resource, evict.ticket, HeldReason::Evicted);
         Outcome::Done

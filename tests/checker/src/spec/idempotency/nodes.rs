@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use evermind_lock::command::{OpId, Operation};
 use evermind_lock::outcome::{Decision, Limit, Outcome, Refusal};
 
-use super::limits::{MEMBERS_MAX, NODE_STEP_MAX, OPEN_OPERATIONS_MAX};
-use super::{Model, no};
+use crate::spec::limits::{MEMBERS_MAX, NODE_STEP_MAX, OPEN_OPERATIONS_MAX};
+use crate::spec::{Model, no};
 
 /// The state of a node's latest incarnation.
 #[derive(Debug)]
-pub(super) struct NodeState {
-    pub(super) incarnation: u64,
-    pub(super) answered_below: u64,
-    pub(super) outcomes: BTreeMap<u64, Decision>,
+pub(in crate::spec) struct NodeState {
+    pub(in crate::spec) incarnation: u64,
+    pub(in crate::spec) answered_below: u64,
+    pub(in crate::spec) outcomes: BTreeMap<u64, Decision>,
     /// Number of times that all the node's waiting requests were detached, and the last such time.
-    pub(super) detachments: u64,
-    pub(super) detached_ms: u64,
+    pub(in crate::spec) detachments: u64,
+    pub(in crate::spec) detached_ms: u64,
     /// Requests that were detached with their node, and whose waiters do not show it yet: generation,
     /// incarnation and sequence.
-    pub(super) unprocessed: BTreeSet<(u64, u64, u64)>,
+    pub(in crate::spec) unprocessed: BTreeSet<(u64, u64, u64)>,
 }
 
 impl NodeState {
@@ -37,7 +37,7 @@ impl NodeState {
 
 impl Model {
     /// The decision for an operation that may not take effect (again); `None` if it may.
-    pub(super) fn admit(&mut self, operation: Operation) -> Option<Decision> {
+    pub(in crate::spec) fn admit(&mut self, operation: Operation) -> Option<Decision> {
         let log_index = self.log_index;
         let decided = |outcome| Some(Decision { log_index, outcome });
         let OpId {
@@ -94,14 +94,14 @@ impl Model {
         None
     }
 
-    pub(super) fn remember_operation(&mut self, id: OpId, decision: Decision) {
+    pub(in crate::spec) fn remember_operation(&mut self, id: OpId, decision: Decision) {
         if let Some(known) = self.nodes.get_mut(&id.node) {
             known.outcomes.insert(id.sequence, decision);
         }
     }
 
     /// An acquire whose client has disconnected takes no effect if it arrives late.
-    pub(super) fn tombstone_operation(&mut self, id: OpId) {
+    pub(in crate::spec) fn tombstone_operation(&mut self, id: OpId) {
         let log_index = self.log_index;
         let known = self.nodes.get_mut(&id.node);
         if let Some(known) = known.filter(|known| known.incarnation == id.incarnation)

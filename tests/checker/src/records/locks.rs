@@ -1,0 +1,166 @@
+//! The records of locks, with their grants and waiters.
+
+use evermind_lock::claim::{Claim, LockMode};
+use evermind_lock::command::{KeyId, LicenceId, OpId, SessionId};
+use evermind_lock::key_set::KeySet;
+use evermind_lock::names::Holder;
+use serde::{Deserialize, Serialize};
+
+use super::RequestName;
+
+/// A resource that is held or waited for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LockRecord {
+    /// The grant; `None` while the lock is free.
+    pub grant: Option<GrantRecord>,
+    /// The waiters, in queue order.
+    pub queue: Vec<WaiterRecord>,
+}
+
+/// A lock that the layout of cluster version 1 cannot hold.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FullLockRecord {
+    /// The grants, or the lock delay.
+    pub grants: GrantsRecord,
+    /// The waiters in queue order, each with its options if it has any.
+    pub queue: Vec<(WaiterRecord, Option<OptionsRecord>)>,
+}
+
+/// The grants of one resource.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GrantsRecord {
+    /// The lock is free, or its multi-key grant is stored under another key.
+    None,
+    /// An exclusive grant without options.
+    One(GrantRecord, Option<OriginRecord>),
+    /// Grants with options.
+    Many {
+        /// The grants, ordered by fencing token.
+        holders: Vec<HeldRecord>,
+        /// Shared requests with a ticket below this value may join the current holders.
+        phase_below: u64,
+        /// The first fencing token granted since the resource was last free.
+        fence_from: u64,
+    },
+    /// An active lock delay: its end in cluster time, and the token of the expired lease.
+    Delayed(u64, u64),
+}
+
+/// A grant, with the options that its holder requested.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldRecord {
+    /// The holder, fencing token and expiry.
+    pub grant: GrantRecord,
+    /// `None` for a grant from cluster version 1.
+    pub origin: Option<OriginRecord>,
+    /// The requested options.
+    pub terms: OptionsRecord,
+    /// The requested lease, in ms.
+    pub lease_ms: u64,
+}
+
+/// The API key that acquired a lock, and the time of the grant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OriginRecord {
+    /// The API key of the newest connected request.
+    pub api_key: KeyId,
+    /// Cluster time of the grant, in ms.
+    pub granted_ms: u64,
+}
+
+/// A grant: a holder, its fencing token and its lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GrantRecord {
+    /// The uuid that holds the lock.
+    pub holder: Holder,
+    /// The grant's fencing token.
+    pub token: u64,
+    /// The last ms of the lease, in cluster time.
+    pub expires_ms: u64,
+    /// Set if only one request received the grant: the lock is released if its client disconnects.
+    /// Holds that request's operation id, and the names of all requests of its wait, its own first.
+    pub release_on_disconnect: Option<(OpId, Vec<RequestName>)>,
+    /// True if the holder requested FIFO order.
+    pub fifo: bool,
+    /// Number of attempts charged for the acquire.
+    pub attempts: u32,
+    /// The remaining lease in ms when it was granted or last extended.
+    pub length_ms: u64,
+}
+
+/// A waiter in a lock's queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaiterRecord {
+    /// The waiter's uuid.
+    pub holder: Holder,
+    /// The licence that is charged.
+    pub licence: LicenceId,
+    /// The queue ticket. Lower tickets are granted first.
+    pub ticket: u64,
+    /// Cluster time at which the waiter joined the queue, in ms.
+    pub joined_ms: u64,
+    /// The total waiting window, in ms.
+    pub window_ms: u64,
+    /// Number of retries that a polling client would make in the window.
+    pub retry_attempts: u32,
+    /// Retries accrued under the options of an earlier request.
+    pub polled: u32,
+    /// Retries that were already charged.
+    pub credit: u32,
+    /// The requested lease, in ms.
+    pub lease_ms: u64,
+    /// True if the waiter requested FIFO order.
+    pub fifo: bool,
+    /// The waiter's connected requests, oldest first.
+    pub attached: Vec<WaitingRequest>,
+    /// Requests of nodes that the leader cannot reach.
+    pub detached: Vec<WaitingRequest>,
+    /// Cluster time at which the waiter loses its position; `None` while a request is connected.
+    pub position_ends_ms: Option<u64>,
+    /// The requests that get their outcome from this wait.
+    pub names: Vec<RequestName>,
+    /// The requested options. Stored in [`FullLockRecord`], not in this record.
+    #[serde(skip)]
+    pub terms: OptionsRecord,
+}
+
+/// One HTTP request of a waiter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitingRequest {
+    /// The request's operation id.
+    pub operation: OpId,
+    /// The request's API key.
+    pub caller: KeyId,
+    /// Cluster time at which the request was first applied, in ms.
+    pub since_ms: u64,
+    /// Number of times that the request's node had been detached before.
+    pub generation: u64,
+    /// The name that identifies retries of the request.
+    pub name: Option<RequestName>,
+}
+
+/// The stored options of a holder or a waiter.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OptionsRecord {
+    pub(crate) mode: LockMode,
+    pub(crate) max_hold_ms: Option<u64>,
+    pub(crate) lock_delay_ms: u64,
+    pub(crate) session: Option<SessionId>,
+    pub(crate) keys: Option<KeySet>,
+}
+
+impl OptionsRecord {
+    pub(crate) fn of(claim: &Claim) -> Self {
+        Self {
+            mode: claim.mode,
+            max_hold_ms: claim.max_hold_ms,
+            lock_delay_ms: claim.lock_delay_ms,
+            session: claim.lifetime.session(),
+            keys: claim.keys.set().cloned(),
+        }
+    }
+
+    pub(crate) fn key_count(&self) -> u32 {
+        self.keys.as_ref().map_or(1, KeySet::count)
+    }
+}
