@@ -25,6 +25,8 @@ impl LockTable {
         let state = &self.state;
         let records = state.locks.records().len()
             + state.locks.waiters()
+            + state.sessions.records().len()
+            + state.pinned_limits.records().len()
             + state.requests.keys.records().len()
             + state.requests.clients.records().len()
             + state.accounts.api_keys().len()

@@ -236,8 +236,9 @@ fn holders_descriptions_and_the_pages_that_show_them_are_bounded() {
     }
     let holders = log.fill(|n| format!("acquire all u{n} shared"));
     assert_eq!(holders, (limits::HOLDERS_PER_RESOURCE_MAX, Outcome::Queued));
-    let described = log.fill(|n| format!("acquire k{} u{n} shared metadata={metadata}", n / 100));
-    let each = metadata.len() + limits::DESCRIPTION_OVERHEAD_BYTES;
+    let described =
+        log.fill(|n| format!("acquire k{:03} u{n} shared metadata={metadata}", n / 100));
+    let each = "k000".len() + metadata.len() + limits::DESCRIPTION_OVERHEAD_BYTES;
     assert_eq!(
         described,
         (

@@ -13,4 +13,5 @@ mod masses;
 mod resumed;
 mod script;
 mod scripts;
+mod tenants;
 mod text;

@@ -2,7 +2,7 @@
 //! sees them.
 
 use evermind_lock::limits::{ANSWER_COST, COMMAND_BUDGET, EXPIRE_BUDGET};
-use evermind_lock::outcome::{Event, Outcome, Refusal};
+use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
 use evermind_lock::view::PageSize;
 
 use crate::log::{Log, identity, resource};
@@ -105,7 +105,7 @@ fn the_waits_of_a_deleted_key_end_at_once_and_are_answered_in_pieces() {
 }
 
 #[test]
-fn a_renewed_licence_can_wait_at_once_however_many_waits_its_expiry_ended() {
+fn a_licence_is_renewed_once_the_waits_that_its_expiry_ended_are_answered() {
     let mut log = Log::begins();
     log.own("create-licence dated acme 50 expires=1000");
     log.own("create-key 50 3");
@@ -119,9 +119,22 @@ fn a_renewed_licence_can_wait_at_once_however_many_waits_its_expiry_ended() {
     let before = log.own("expire").1.len();
     assert!(before < MANY, "{before}");
 
-    // The renewal answers the rest: they must not be taken for the waits that begin after it.
-    let (_, events) = log.own("update 2 expires=none");
-    assert_eq!(before + events.len(), MANY);
+    // The rest must not be taken for waits that begin after the renewal, so it is refused until they
+    // are answered.
+    let mut answered = before;
+    loop {
+        let (outcome, events) = log.own("update 2 expires=none");
+        assert!(events.len() < 100, "{}", events.len());
+        answered += events.len();
+        if outcome == Outcome::Done {
+            break;
+        }
+        assert_eq!(
+            outcome,
+            Outcome::Refused(Refusal::LimitReached(Limit::Cleanup))
+        );
+    }
+    assert_eq!(answered, MANY);
     assert_eq!(log.acquire("k", "new", 3, 60_000), Outcome::Queued);
     let (_, events) = log.run_on(1, "release k ann");
     let outcomes: Vec<_> = events.into_iter().map(outcome_of).collect();
