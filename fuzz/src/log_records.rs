@@ -213,7 +213,9 @@ async fn forge(payloads: &[Payload<'_>]) {
             assert_eq!(Model::read(&mut log).await.expect("no faults"), found);
             log.shutdown().await;
         }
-        Err(LogOpenError::Damaged { .. }) => assert!(disk.contents(&file) == bytes),
+        Err(LogOpenError::Damaged { .. } | LogOpenError::Unsupported { .. }) => {
+            assert!(disk.contents(&file) == bytes);
+        }
         Err(error) => panic!("no faults: {error}"),
     }
 }

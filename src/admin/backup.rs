@@ -144,13 +144,17 @@ fn open(path: &Path) -> Result<BackupFile, Failure> {
     } else {
         File::open(path).map_err(Into::into).and_then(from_stream)
     };
-    opened.map_err(|error| damaged(path, &error))
+    opened.map_err(|error| match error {
+        SnapshotError::Unsupported(reason) => unusable(path, &reason).hint(reason.hint()),
+        error => damaged(path, &error),
+    })
+}
+
+fn unusable(path: &Path, error: &dyn std::error::Error) -> Failure {
+    Failure::caused_by(&format!("cannot use backup {}", path.display()), error)
 }
 
 fn damaged(path: &Path, error: &dyn std::error::Error) -> Failure {
-    let what = format!("cannot use backup {}", path.display());
-    Failure::caused_by(&what, error).hint(
-        "use another backup: a damaged or incomplete backup cannot be partially restored. If a \
-         newer version of evermind wrote it, use that version",
-    )
+    unusable(path, error)
+        .hint("use another backup: a damaged or incomplete backup cannot be partially restored")
 }

@@ -1,8 +1,15 @@
 //! The encoding of all stored and replicated values: a version byte, then size-limited bincode.
 //!
-//! The byte is the lowest cluster version in which the value may exist: see
+//! The byte names the lowest cluster version in which the value may exist: see
 //! [`evermind_lock::level`]. So an older binary reports a value as too new instead of as damaged.
+//!
+//! | byte | meaning |
+//! | --- | --- |
+//! | 1 | cluster version 1 |
+//! | 2 | a development build before 0.2.0, whose version 2 had other layouts and rules; refused |
+//! | n + 1 | cluster version n, from 2 on |
 
+use bincode::error::DecodeError;
 use evermind_lock::level::{LEVEL_MAX, LEVEL_MIN};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -13,20 +20,70 @@ use serde::de::DeserializeOwned;
 /// The largest value is a lock with a full queue: see the test `a_full_queue_can_be_stored`.
 pub const VALUE_BYTES_MAX: usize = 128 << 20;
 
+/// The version byte with which development builds before 0.2.0 wrote cluster version 2.
+const DEVELOPMENT_BYTE: u8 = 2;
+
+/// The reason why this binary cannot read intact data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Unsupported {
+    /// The data needs this cluster version, which only a newer binary supports.
+    #[error(
+        "written by cluster version {0}, but this binary supports only versions up to {LEVEL_MAX}"
+    )]
+    TooNew(u8),
+    /// A development build before 0.2.0 wrote the data at cluster version 2.
+    #[error(
+        "written by a development build before 0.2.0, whose cluster version 2 had other layouts \
+         and rules"
+    )]
+    Development,
+}
+
+impl Unsupported {
+    /// Returns a suggested fix for the operator.
+    pub fn hint(self) -> &'static str {
+        match self {
+            Self::TooNew(_) => {
+                "nothing is damaged and no data was changed: use a newer version of evermind"
+            }
+            Self::Development => {
+                "nothing is damaged and no data was changed: use the build that wrote the data, \
+                 or create a new cluster with empty data directories. The data cannot be converted"
+            }
+        }
+    }
+}
+
+/// Returns the byte that stands for cluster version `level` in stored and sent data.
+pub fn version_byte(level: u8) -> u8 {
+    level.saturating_add(u8::from(level >= DEVELOPMENT_BYTE))
+}
+
+/// Returns the cluster version that a stored or sent byte stands for. Fails if it is the byte of a
+/// development build, or if the version is above [`LEVEL_MAX`].
+pub fn supported_version(byte: u8) -> Result<u8, Unsupported> {
+    let level = byte - u8::from(byte > DEVELOPMENT_BYTE);
+    if byte == DEVELOPMENT_BYTE {
+        Err(Unsupported::Development)
+    } else if level > LEVEL_MAX {
+        Err(Unsupported::TooNew(level))
+    } else {
+        Ok(level)
+    }
+}
+
 /// An error from decoding a value.
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
     /// The input is empty.
     #[error("empty value")]
     Empty,
-    /// The value needs a newer cluster version than this binary supports.
-    #[error(
-        "written by cluster version {0}, but this binary supports only versions up to {LEVEL_MAX}"
-    )]
-    Level(u8),
+    /// The value is intact, but this binary cannot read it.
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
     /// The input is damaged or of another type.
     #[error("malformed value: {0}")]
-    Malformed(#[from] bincode::error::DecodeError),
+    Malformed(#[from] DecodeError),
     /// Bytes follow the value.
     #[error("{0} unexpected bytes after the value")]
     Trailing(usize),
@@ -50,7 +107,7 @@ pub fn encode_into<T: Serialize>(value: &T, out: &mut Vec<u8>) {
 
 /// Appends the encoding of `value` to `out`, tagged as requiring cluster version `level` or later.
 pub fn encode_at<T: Serialize>(level: u8, value: &T, out: &mut Vec<u8>) {
-    out.push(level);
+    out.push(version_byte(level));
     bincode::serde::encode_into_std_write(value, out, config::<VALUE_BYTES_MAX>())
         .expect("stored types always encode with bincode");
 }
@@ -62,21 +119,21 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     out
 }
 
-/// Decodes one value. Fails if `bytes` is malformed, needs a newer binary, or has trailing bytes.
+/// Decodes one value. Fails if `bytes` is malformed, is [`Unsupported`], or has trailing bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     // The decoder's limit also counts the in-memory size of list elements.
     decode_within::<T, { 2 * VALUE_BYTES_MAX }>(bytes)
 }
 
 /// Decodes one value, using at most `BYTES_MAX` bytes of memory. Use a low limit for untrusted
-/// input. Fails if `bytes` is malformed, exceeds the limit, needs a newer binary, or has trailing
+/// input. Fails if `bytes` is malformed, exceeds the limit, is [`Unsupported`], or has trailing
 /// bytes.
 pub fn decode_within<T: DeserializeOwned, const BYTES_MAX: usize>(
     bytes: &[u8],
 ) -> Result<T, CodecError> {
-    let (level, body) = bytes.split_first().ok_or(CodecError::Empty)?;
-    if !(LEVEL_MIN..=LEVEL_MAX).contains(level) {
-        return Err(CodecError::Level(*level));
+    let (byte, body) = bytes.split_first().ok_or(CodecError::Empty)?;
+    if supported_version(*byte)? < LEVEL_MIN {
+        return Err(DecodeError::Other("invalid version byte").into());
     }
     let (value, used) = bincode::serde::decode_from_slice(body, config::<BYTES_MAX>())?;
     if used != body.len() {
@@ -87,9 +144,17 @@ pub fn decode_within<T: DeserializeOwned, const BYTES_MAX: usize>(
 
 #[cfg(test)]
 mod tests {
-    use bincode::error::DecodeError;
-
     use super::*;
+
+    #[test]
+    fn the_version_bytes_never_change() {
+        assert_eq!([1, 2, 3].map(version_byte), [1, 3, 4]);
+        assert_eq!([1, 3].map(supported_version), [Ok(1), Ok(2)]);
+        assert_eq!(supported_version(2), Err(Unsupported::Development));
+        assert_eq!(supported_version(100), Err(Unsupported::TooNew(99)));
+        let damaged = decode::<u8>(&[0, 0]);
+        assert!(matches!(damaged, Err(CodecError::Malformed(_))));
+    }
 
     #[test]
     fn a_length_prefix_above_the_limit_is_refused_before_it_is_allocated() {

@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use evermind_lock::command::Action;
 use evermind_lock::level::LEVEL_MIN;
 use openraft::{EmptyNode, EntryPayload, Membership};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::codec::{self, CodecError};
+use crate::codec::{self, CodecError, Unsupported};
 use crate::types::{Entry, LogId, Proposal, StoredMembership, Vote};
 
 /// Deserializes a log index. Rejects `u64::MAX`, because the next index would overflow.
@@ -201,7 +202,11 @@ pub fn encode(entry: &Entry, out: &mut Vec<u8>) {
     let payload = match &entry.payload {
         EntryPayload::Blank => PayloadRef::Blank,
         EntryPayload::Normal(proposal) => {
-            level = proposal.command.action.level();
+            level = match &proposal.command.action {
+                // Later entries follow the rules of that version, even in the layouts of version 1.
+                Action::RaiseLevel(raised) => LEVEL_MIN.max(*raised),
+                action => action.level(),
+            };
             PayloadRef::Normal(proposal)
         }
         EntryPayload::Membership(membership) => PayloadRef::Membership(membership.into()),
@@ -217,16 +222,24 @@ pub fn encode(entry: &Entry, out: &mut Vec<u8>) {
     );
 }
 
-/// Decodes a log entry. Fails if `bytes` is malformed, needs a newer binary, or has trailing bytes.
+/// Decodes a log entry. Fails if `bytes` is malformed, is [`Unsupported`], or has trailing bytes.
 pub fn decode(bytes: &[u8]) -> Result<Entry, CodecError> {
-    Ok(codec::decode::<EntryRecord>(bytes)?.into())
+    let entry = codec::decode::<EntryRecord>(bytes)?;
+    if let PayloadRecord::Normal(proposal) = &entry.payload
+        && let Action::RaiseLevel(raised) = proposal.command.action
+        && raised > codec::supported_version(bytes[0])?
+    {
+        // Only development builds raised the cluster version in an entry of an older version.
+        return Err(Unsupported::Development.into());
+    }
+    Ok(entry.into())
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use evermind_lock::command::{Action, Command, Stamp};
+    use evermind_lock::command::{Command, Stamp};
 
     use super::*;
 

@@ -8,6 +8,7 @@ use evermind_process::file_owner::{FileOwner, foreign_link};
 use evermind_process::runtime::single_threaded;
 use evermind_storage::data_dir::{DataDir, DirLock, IN_PLACE_DIR, NO_DATA};
 use evermind_storage::disk::DryRunDisk;
+use evermind_storage::log::LogOpenError;
 use evermind_storage::restore::{self, OldState, RestoreError};
 
 use super::report::Report;
@@ -159,6 +160,7 @@ pub(super) fn failed(error: &RestoreError) -> Failure {
     let hint = match error {
         RestoreError::DataDir(error) => error.hint(),
         RestoreError::State(error) => error.hint(),
+        RestoreError::Log(error @ LogOpenError::Unsupported { .. }) => error.hint(),
         RestoreError::NoData { .. } => {
             Some("--data-dir must be the directory that `evermind serve` used".to_owned())
         }

@@ -4,7 +4,8 @@ use std::io;
 use std::path::PathBuf;
 
 use evermind_lock::command::NodeId;
-use evermind_lock::level::LEVEL_MAX;
+
+use crate::codec::Unsupported;
 
 /// The advice shown to the operator when a data directory has lost data.
 pub const REPLACE_OR_RESTORE: &str = "replace the node: create a token with `evermind cluster token`, then start the node with an \
@@ -38,15 +39,13 @@ pub enum DataDirError {
         /// The kind of damage.
         why: String,
     },
-    /// A newer binary wrote the directory.
-    #[error(
-        "{path} was written by cluster version {level}, but this binary supports only versions up to {LEVEL_MAX}"
-    )]
-    TooNew {
+    /// A file is intact, but this binary cannot read it.
+    #[error("{path} was {reason}")]
+    Unsupported {
         /// The file.
         path: PathBuf,
-        /// The cluster version that the file requires.
-        level: u8,
+        /// The kind of binary that wrote the file.
+        reason: Unsupported,
     },
     /// The directory has data, but lacks the `node` file that stores its node id and cluster id.
     #[error("{path} contains data but no node file")]
@@ -116,10 +115,7 @@ impl DataDirError {
                      {REPLACE_OR_RESTORE}"
                 ));
             }
-            Self::TooNew { .. } => {
-                "nothing is damaged and nothing was changed: start the node with the version that \
-                 wrote the directory, or a later one"
-            }
+            Self::Unsupported { reason, .. } => reason.hint(),
             Self::Orphaned { .. } | Self::Incomplete { .. } => {
                 return Some(format!(
                     "part of this node's data is missing, possibly including its Raft votes: \

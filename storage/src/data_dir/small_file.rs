@@ -53,9 +53,9 @@ impl SmallFile {
             return Err(damaged("checksum mismatch".into()));
         }
         let decoded = codec::decode(body).map_err(|error| match error {
-            CodecError::Level(level) => DataDirError::TooNew {
+            CodecError::Unsupported(reason) => DataDirError::Unsupported {
                 path: path.clone(),
-                level,
+                reason,
             },
             error => damaged(error.to_string()),
         })?;

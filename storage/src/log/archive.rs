@@ -59,8 +59,9 @@ pub fn segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, LogOpenErro
 /// several copies of a segment, reads the copy with the most intact data.
 ///
 /// # Errors
-/// On an I/O error, or if a segment is missing, does not continue the previous segment, or is
-/// damaged. A damaged tail of the last segment is reported in [`LogRange::stopped`] instead.
+/// On an I/O error, or if a segment is missing, does not continue the previous segment, has an
+/// entry that this binary does not support, or is damaged. A damaged tail of the last segment is
+/// reported in [`LogRange::stopped`] instead.
 pub fn read(
     disk: &dyn Disk,
     paths: &[PathBuf],
@@ -173,8 +174,7 @@ fn read_one(
             Err(bad) => return Ok(Some((offset, bad.what))),
         };
         for record in record::records(&payload) {
-            let (record, _) =
-                record.map_err(|e| LogOpenError::damaged(path, offset, e.to_string()))?;
+            let (record, _) = record.map_err(|e| LogOpenError::unreadable(path, offset, &e))?;
             match record {
                 Record::Head(head) if is_first && offset == 0 => {
                     range.purged_before = head.state.purged;

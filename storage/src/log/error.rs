@@ -4,10 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use evermind_lock::level::LEVEL_MAX;
-
 use super::record::RecordError;
-use crate::codec::CodecError;
+use crate::codec::{CodecError, Unsupported};
 use crate::data_dir::REPLACE_OR_RESTORE;
 
 /// A failed disk operation.
@@ -50,13 +48,13 @@ pub enum LogOpenError {
         /// The kind of damage.
         what: String,
     },
-    /// A newer binary wrote an entry.
-    #[error("{} was written by cluster version {level}, but this binary supports only versions up to {LEVEL_MAX}", path.display())]
-    TooNew {
-        /// The segment file that contains the unsupported entry.
+    /// An entry is intact, but this binary cannot read it.
+    #[error("{} was {reason}", path.display())]
+    Unsupported {
+        /// The segment file that contains the entry.
         path: PathBuf,
-        /// The cluster version that the entry requires.
-        level: u8,
+        /// The kind of binary that wrote the entry.
+        reason: Unsupported,
     },
 }
 
@@ -69,19 +67,16 @@ impl LogOpenError {
                 "a crash cannot cause this damage, so acknowledged entries may be lost; nothing was changed. \
                  Keep a copy of the directory. If the disk is healthy, {REPLACE_OR_RESTORE}"
             )),
-            Self::TooNew { .. } => Some(
-                "nothing is damaged and nothing was changed: start the node with a newer version"
-                    .to_owned(),
-            ),
+            Self::Unsupported { reason, .. } => Some(reason.hint().to_owned()),
         }
     }
 
     /// Returns the error for an undecodable record in an intact frame.
     pub(super) fn unreadable(path: &Path, offset: usize, error: &RecordError) -> Self {
         match error {
-            RecordError::Body(CodecError::Level(level)) => Self::TooNew {
+            RecordError::Body(CodecError::Unsupported(reason)) => Self::Unsupported {
                 path: path.to_owned(),
-                level: *level,
+                reason: *reason,
             },
             error => Self::damaged(path, offset, error.to_string()),
         }

@@ -212,8 +212,10 @@ impl Scan {
             Err(bad) => return damaged(bad.what),
         };
         let mut records = record::records(&payload);
-        let (Some(Ok((Record::Head(head), _))), None) = (records.next(), records.next()) else {
-            return damaged("the segment header cannot be read");
+        let head = match (records.next(), records.next()) {
+            (Some(Ok((Record::Head(head), _))), None) => head,
+            (Some(Err(error)), _) => return Err(LogOpenError::unreadable(path, 0, &error)),
+            _ => return damaged("the segment header cannot be read"),
         };
         if head.segment != number {
             return damaged("the segment header belongs to another segment");

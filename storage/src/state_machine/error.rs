@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use super::table::TableError;
+use crate::codec::Unsupported;
 use crate::data_dir::REPLACE_OR_RESTORE;
 use crate::types::LogId;
 
@@ -44,6 +45,14 @@ pub enum StateOpenError {
         /// The error of the decoder.
         source: io::Error,
     },
+    /// A snapshot or the checkpoint is intact, but this binary cannot read it.
+    #[error("{path} was {reason}")]
+    Unsupported {
+        /// The snapshot, or the directory of the checkpoint.
+        path: PathBuf,
+        /// The kind of binary that wrote it.
+        reason: Unsupported,
+    },
     /// The checkpoint is in use, or an empty checkpoint cannot be created.
     #[error("{path} cannot be opened")]
     Table {
@@ -73,6 +82,7 @@ impl StateOpenError {
             Self::Snapshot { .. } => {
                 Some("if a newer version wrote the snapshot, start that version".to_owned())
             }
+            Self::Unsupported { reason, .. } => Some(reason.hint().to_owned()),
             Self::Table { .. } | Self::Io { .. } => None,
         }
     }

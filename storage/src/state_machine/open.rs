@@ -16,11 +16,11 @@ use crate::types::{LogId, StoredMembership};
 
 impl StateMachine {
     /// Loads the lock table from the checkpoint or the snapshot, whichever is newer. openraft then
-    /// applies the rest of the log. An unreadable checkpoint is discarded with a warning. Blocks.
+    /// applies the rest of the log. A damaged checkpoint is discarded with a warning. Blocks.
     ///
     /// # Errors
-    /// On an I/O error, if the checkpoint is in use, if the snapshot is invalid, or if log entries
-    /// are missing.
+    /// On an I/O error, if the checkpoint is in use, if the snapshot is invalid, if this binary
+    /// does not support the snapshot or the checkpoint, or if log entries are missing.
     pub fn open(
         options: StateMachineOptions,
     ) -> Result<(StateMachine, Checkpointer), StateOpenError> {
@@ -35,7 +35,7 @@ impl StateMachine {
         };
 
         // 1. Find the newest intact snapshot. A locally built one must not be ahead of the log.
-        let found = snapshots.find().map_err(io)?;
+        let found = snapshots.find()?;
         check_built_snapshots(&found, &options)?;
         // 2. Load the checkpoint. It may only cover more than the log if an installed snapshot
         //    does.

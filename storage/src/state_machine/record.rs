@@ -1,11 +1,16 @@
 //! Encoded records of the lock table. Checkpoints and snapshots use the same encoding, so their
 //! digests are comparable.
 
+use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::record::{Record, RecordKey};
 use serde::Serialize;
 use twox_hash::XxHash3_128;
 
-use crate::codec::{self, CodecError};
+use crate::codec::{self, CodecError, Unsupported};
+
+/// The encoding of [`RecordKey::Meta`]. That record is stored with the table's cluster version, so
+/// it shows whether this binary can read the whole table.
+pub(super) const META_RECORD_KEY: &[u8] = &[LEVEL_MIN, 0];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RawRecord {
@@ -27,7 +32,33 @@ pub(super) fn encode_key(key: &RecordKey) -> Vec<u8> {
 }
 
 pub(super) fn encode_record(record: &Record) -> Vec<u8> {
-    encode_at(record.level(), record)
+    let mut bytes = encode_at(record.level(), record);
+    if matches!(record, Record::Meta(_)) {
+        let level = cluster_version(&bytes).expect("a meta record contains the cluster version");
+        bytes[0] = codec::version_byte(level.max(LEVEL_MIN));
+    }
+    bytes
+}
+
+/// Checks that this binary can read the table whose encoded meta record is `meta`. Leaves the
+/// detection of damage to [`decode`].
+pub(super) fn check_supported(meta: &[u8]) -> Result<(), Unsupported> {
+    let Some(byte) = meta.first() else {
+        return Ok(());
+    };
+    // Development builds stored the record as version 1 at every cluster version.
+    if codec::supported_version(*byte)? == LEVEL_MIN && cluster_version(meta) > Some(LEVEL_MIN) {
+        return Err(Unsupported::Development);
+    }
+    Ok(())
+}
+
+/// Reads the cluster version from an encoded meta record, without decoding a table. In the frozen
+/// layout it follows the version byte, the tag and ten integers.
+fn cluster_version(meta: &[u8]) -> Option<u8> {
+    type Start = (u8, u32, [u64; 10], u8);
+    let decoded = bincode::decode_from_slice::<Start, _>(meta, bincode::config::standard());
+    decoded.ok().map(|((.., level), _)| level)
 }
 
 fn encode_at(level: u8, value: &impl Serialize) -> Vec<u8> {

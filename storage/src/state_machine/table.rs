@@ -3,6 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::codec::Unsupported;
+
 mod sled;
 
 pub use sled::SledTables;
@@ -13,6 +15,9 @@ pub enum TableError {
     /// Another process has the checkpoint open. The checkpoint itself is intact.
     #[error("the lock table's checkpoint is in use")]
     InUse,
+    /// The checkpoint is intact, but this binary cannot read it.
+    #[error("the lock table's checkpoint was {0}")]
+    Unsupported(Unsupported),
     /// The checkpoint cannot be read or written.
     #[error("the lock table's checkpoint: {0}")]
     Failed(Box<dyn std::error::Error + Send + Sync>),

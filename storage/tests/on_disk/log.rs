@@ -9,3 +9,4 @@ mod model;
 mod mutants;
 mod store;
 mod support;
+mod versions;

@@ -7,3 +7,4 @@ mod open;
 mod power;
 mod snapshot;
 mod support;
+mod versions;

@@ -33,7 +33,7 @@ pub(in crate::state_machine) struct CheckpointOnDisk {
     pub(in crate::state_machine) covered: Option<LogId>,
 }
 
-/// Opens and reads the checkpoint. An unreadable checkpoint is moved aside and replaced by an empty
+/// Opens and reads the checkpoint. A damaged checkpoint is moved aside and replaced by an empty
 /// one. This is safe, because the lock table can be rebuilt from the snapshot and the log.
 pub(in crate::state_machine) fn load(
     options: &StateMachineOptions,
@@ -61,6 +61,11 @@ pub(in crate::state_machine) fn load(
                 source,
             });
         }
+        Err(TableError::Unsupported(reason)) => {
+            marker.remove().map_err(io)?;
+            let path = dir.clone();
+            return Err(StateOpenError::Unsupported { path, reason });
+        }
         // 3. Start again with an empty checkpoint.
         Err(error) => {
             set_aside(options, &error).map_err(io)?;
@@ -86,6 +91,9 @@ fn set_aside(options: &StateMachineOptions, reason: &dyn std::fmt::Display) -> i
 
 fn read(tables: &dyn TableEngine, dir: &Path) -> Result<CheckpointOnDisk, TableError> {
     let store = tables.open(dir)?;
+    if let Some(meta) = store.get(record::META_RECORD_KEY)? {
+        record::check_supported(&meta).map_err(TableError::Unsupported)?;
+    }
     let table = match store.get(META_KEY)? {
         Some(meta) => Some(read_records(&*store, &meta)?),
         None => None,

@@ -7,7 +7,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::record::{Record, RecordKey};
 use evermind_lock::table::LockTable;
 use serde::{Deserialize, Serialize};
@@ -15,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::file;
 use super::format::{BACKUP, SnapshotError, SnapshotReader, SnapshotWriter};
 use crate::blocking::{BlockingExecutor, ThreadExecutor, offload};
+use crate::codec;
 use crate::data_dir::ClusterId;
 use crate::disk::{DiskFile, MemoryFile, RealDisk};
 use crate::state_machine::meta::StateMeta;
@@ -78,7 +78,7 @@ impl StateMachineHandle {
         let FrozenState { meta, records } = self.0.freeze();
         let header = BackupHeader {
             cluster: origin.cluster,
-            level: records.level(),
+            level: codec::version_byte(records.level()),
             state: meta,
             wall_ms: origin.wall_ms,
             members: u32::try_from(records.members()).expect("the member count fits u32"),
@@ -140,7 +140,7 @@ impl BackupFile {
     /// Opens a file and reads its header. Blocks.
     ///
     /// # Errors
-    /// If the file is not a backup, its header is damaged, or it needs a newer binary.
+    /// If the file is not a backup, its header is damaged, or this binary does not support it.
     pub fn open(path: &Path) -> Result<Self, SnapshotError> {
         Self::of(RealDisk::open_for_reading(path)?)
     }
@@ -148,17 +148,14 @@ impl BackupFile {
     /// Reads the header of a backup in memory, such as one from a pipe.
     ///
     /// # Errors
-    /// If the bytes are not a backup, the header is damaged, or it needs a newer binary.
+    /// If the bytes are not a backup, the header is damaged, or this binary does not support it.
     pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, SnapshotError> {
         Self::of(Arc::new(MemoryFile::new(bytes)))
     }
 
     fn of(file: Arc<dyn DiskFile>) -> Result<Self, SnapshotError> {
-        let (header, _) = read(&*file)?;
-        if header.level > LEVEL_MAX {
-            let level = header.level;
-            return Err(SnapshotError::TooNew { level });
-        }
+        let (mut header, _) = read(&*file)?;
+        header.level = codec::supported_version(header.level)?;
         Ok(Self { file, header })
     }
 

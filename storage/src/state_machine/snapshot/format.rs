@@ -14,14 +14,13 @@
 use std::io;
 use std::sync::Arc;
 
-use evermind_lock::level::LEVEL_MAX;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{self, CodecError};
+use crate::codec::{self, CodecError, Unsupported};
 use crate::disk::{DiskFile, read_exact_at, write_all_at};
 use crate::state_machine::meta::StateMeta;
-use crate::state_machine::record::{Digest, RawRecord};
+use crate::state_machine::record::{Digest, META_RECORD_KEY, RawRecord, check_supported};
 
 pub(super) const SNAPSHOT: Magic = *b"EVMSNAP\x01";
 pub(super) const BACKUP: Magic = *b"EVMBACK\x01";
@@ -58,14 +57,9 @@ pub enum SnapshotError {
         /// The kind of damage.
         why: &'static str,
     },
-    /// A newer binary wrote the file.
-    #[error(
-        "written by cluster version {level}, but this binary supports only versions up to {LEVEL_MAX}"
-    )]
-    TooNew {
-        /// The cluster version that the file requires.
-        level: u8,
-    },
+    /// The file is intact as far as it was read, but this binary cannot use it.
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
     /// A file system operation failed.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -224,7 +218,7 @@ impl<'a> SnapshotReader<'a> {
             return Err(reader.damaged("missing header"));
         }
         let header = codec::decode(&reader.payload).map_err(|error| match error {
-            CodecError::Level(level) => SnapshotError::TooNew { level },
+            CodecError::Unsupported(reason) => reason.into(),
             _ => reader.damaged("malformed header"),
         })?;
         reader.used = reader.payload.len();
@@ -246,6 +240,9 @@ impl<'a> SnapshotReader<'a> {
         let key = self.part()?;
         let value = self.part()?;
         let (key, value) = (&self.payload[key], &self.payload[value]);
+        if key == META_RECORD_KEY {
+            check_supported(value)?;
+        }
         self.count += 1;
         self.digest.add(key, value);
         Ok(Some((key, value)))

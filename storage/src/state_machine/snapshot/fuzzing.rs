@@ -81,7 +81,7 @@ pub async fn receive(
             assert!(*offset <= length);
             assert!(disk.files().is_empty(), "a refused snapshot leaves no file");
         }
-        Err(SnapshotError::TooNew { .. }) => assert!(disk.files().is_empty()),
+        Err(SnapshotError::Unsupported(_)) => assert!(disk.files().is_empty()),
         Err(SnapshotError::Io(error)) => panic!("unexpected I/O error: {error}"),
     }
     finished

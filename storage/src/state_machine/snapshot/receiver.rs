@@ -83,7 +83,7 @@ impl SnapshotReceiver {
     }
 
     /// Syncs and verifies the received file, and returns it as a snapshot that can be installed.
-    /// Fails on an I/O error, or if the file is damaged or needs a newer binary.
+    /// Fails on an I/O error, or if the file is damaged or unsupported by this binary.
     pub async fn finish(self) -> Result<SnapshotFile, SnapshotError> {
         let file = Arc::clone(&self.temp.file);
         let meta = offload(&*self.executor, "snapshot-receive", move || {

@@ -15,6 +15,7 @@ use super::receiver::SnapshotReceiver;
 use crate::blocking::BlockingExecutor;
 use crate::disk::Disk;
 use crate::entry::LogIdRecord;
+use crate::state_machine::error::StateOpenError;
 use crate::state_machine::meta::StateMeta;
 use crate::state_machine::record::RawRecord;
 use crate::state_machine::shared_table::FrozenState;
@@ -80,7 +81,8 @@ const THROTTLE_EVERY_RECORDS: usize = 256;
 pub(in crate::state_machine) struct SnapshotsOnDisk {
     pub(in crate::state_machine) newest: Option<(SnapshotName, SnapshotFile)>,
     pub(in crate::state_machine) damaged: Vec<(SnapshotName, PathBuf, SnapshotError)>,
-    older: Vec<PathBuf>,
+    /// Older snapshots and temporary files.
+    obsolete: Vec<PathBuf>,
 }
 
 impl SnapshotsOnDisk {
@@ -120,12 +122,17 @@ impl SnapshotStore {
         }
     }
 
-    /// Finds the newest intact snapshot in the directory, and deletes temporary files. Blocks.
-    pub(in crate::state_machine) fn find(&self) -> io::Result<SnapshotsOnDisk> {
-        let mut names = Vec::new();
-        for name in self.disk.list(&self.dir)? {
+    /// Finds the newest intact snapshot in the directory. Changes nothing. Blocks. Fails on an I/O
+    /// error, or if this binary does not support the snapshot.
+    pub(in crate::state_machine) fn find(&self) -> Result<SnapshotsOnDisk, StateOpenError> {
+        let io = |source| StateOpenError::Io {
+            path: self.dir.clone(),
+            source,
+        };
+        let (mut names, mut obsolete) = (Vec::new(), Vec::new());
+        for name in self.disk.list(&self.dir).map_err(io)? {
             if has_extension(&name, "tmp") {
-                self.disk.remove(&self.dir.join(&name))?;
+                obsolete.push(self.dir.join(&name));
             } else if let Some(name) = SnapshotName::parse(&name) {
                 names.push(name);
             }
@@ -136,25 +143,28 @@ impl SnapshotStore {
         let mut found = SnapshotsOnDisk {
             newest: None,
             damaged: Vec::new(),
-            older: Vec::new(),
+            obsolete,
         };
         for name in names {
             let path = self.dir.join(name.to_string());
             if found.newest.is_some() {
-                found.older.push(path);
+                found.obsolete.push(path);
                 continue;
             }
             match SnapshotFile::open(&*self.disk, &self.executor, &path) {
                 Ok(file) => found.newest = Some((name, file)),
-                Err(SnapshotError::Io(error)) => return Err(error),
+                Err(SnapshotError::Io(error)) => return Err(io(error)),
+                Err(SnapshotError::Unsupported(reason)) => {
+                    return Err(StateOpenError::Unsupported { path, reason });
+                }
                 Err(error) => found.damaged.push((name, path, error)),
             }
         }
         Ok(found)
     }
 
-    /// Makes the newest snapshot from [`SnapshotStore::find`] current, and deletes older snapshots.
-    /// Keeps one damaged snapshot for inspection. Blocks.
+    /// Makes the newest snapshot from [`SnapshotStore::find`] current, and deletes older snapshots
+    /// and temporary files. Keeps one damaged snapshot for inspection. Blocks.
     pub(in crate::state_machine) fn adopt(&self, found: SnapshotsOnDisk) -> io::Result<()> {
         for (_, path, error) in &found.damaged {
             let aside = self.dir.join("damaged");
@@ -164,7 +174,7 @@ impl SnapshotStore {
             );
             self.disk.rename(path, &aside)?;
         }
-        for path in &found.older {
+        for path in &found.obsolete {
             self.disk.remove(path)?;
         }
         // Sync even if nothing changed. The process that committed the newest snapshot may have

@@ -1,0 +1,98 @@
+//! Intact snapshots, checkpoints and backups that this binary must not load.
+
+use std::fs;
+
+use evermind_lock::record::{Record, RecordKey};
+use evermind_lock::table::LockTable;
+use evermind_storage::codec::{self, Unsupported};
+use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord};
+use evermind_storage::state_machine::{
+    BackupFile, SnapshotError, StateMeta, StateOpenError, fuzzing,
+};
+
+use super::snapshot::receive;
+use super::support::Place;
+
+const META_KEY: &[u8] = &[1, 0];
+/// The meta record at cluster version 2, as the last development build before the change of that
+/// version wrote it.
+const META: &[u8] = b"\x01\0\xfb\x5e\x14\xfd\x74\x45\x76\xb1\xa2\x01\0\0\x01\x01\x01\x01\xfb\xfc\0\
+    \xfb\x5e\x14\x02\x02\x02\x02\x01\x08Evermind\0\0\0\0\0";
+/// The magic number and the header of a backup from the same build.
+const BACKUP: &[u8] = b"EVMBACK\x01\x30\0\0\0\x05\x14\x7c\xd9\x01\x01\x33\x6d\x3e\x3b\x54\x13\xc9\x2f\
+    \x68\x67\xd9\x53\x48\x09\x08\x84\x02\x01\x01\x06\x01\0\0\x01\x01\x01\x01\x01\xfb\x5e\x14\xfd\x87\
+    \x45\x76\xb1\xa2\x01\0\0\x01\x050.1.0";
+
+fn unsupported() -> [(Vec<u8>, Unsupported); 2] {
+    [
+        (META.to_vec(), Unsupported::Development),
+        ([&[100], &META[1..]].concat(), Unsupported::TooNew(99)),
+    ]
+}
+
+fn assert_refused(place: &Place, expected: Unsupported) {
+    let error = place.start(0, 0).err();
+    assert!(
+        matches!(error, Some(StateOpenError::Unsupported { reason, .. }) if reason == expected),
+        "{error:?}"
+    );
+}
+
+#[tokio::test]
+async fn an_unsupported_snapshot_is_refused_and_not_moved_aside() {
+    let position = StateMeta {
+        last_applied: Some(LogIdRecord { term: 1, index: 6 }),
+        membership: StoredMembershipRecord::default(),
+        cluster_ms: 5_214,
+    };
+    for (meta, expected) in unsupported() {
+        let bytes = fuzzing::encode(&position, [(META_KEY, &meta[..])]);
+        let place = Place::without_sled();
+        let received = receive(&place.start(0, 0).unwrap(), &bytes).await;
+        assert!(matches!(received, Err(SnapshotError::Unsupported(reason)) if reason == expected));
+
+        let path = place
+            .snapshot()
+            .join(format!("{:020}-{:020}.installed", 6, 1));
+        fs::write(&path, &bytes).unwrap();
+        assert_refused(&place, expected);
+        assert_eq!(place.the_snapshot(), path);
+    }
+}
+
+#[test]
+fn an_unsupported_checkpoint_is_refused_and_not_moved_aside() {
+    for (meta, expected) in unsupported() {
+        let place = Place::real();
+        let mut store = place.tables.open(&place.table()).unwrap();
+        store.set(META_KEY.into(), Some(meta)).unwrap();
+        store.flush().unwrap();
+        drop(store);
+        // The second start would succeed if the first had given up the checkpoint.
+        assert_refused(&place, expected);
+        assert_refused(&place, expected);
+    }
+}
+
+#[test]
+fn a_backup_of_a_development_build_is_refused() {
+    assert!(matches!(
+        BackupFile::from_bytes(BACKUP.to_vec()).err(),
+        Some(SnapshotError::Unsupported(Unsupported::Development))
+    ));
+}
+
+#[test]
+fn the_meta_record_is_stored_with_the_cluster_version_of_its_table() {
+    let template = fuzzing::records(&LockTable::new()).remove(0).1;
+    // In an empty table each of the ten integers before the version takes one byte.
+    for (level, byte) in [(1, 1), (2, 3)] {
+        let mut meta = template.clone();
+        meta[12] = level;
+        let record: Record = codec::decode(&meta).unwrap();
+        let table = LockTable::restore([(RecordKey::Meta, record)]).unwrap();
+        assert_eq!(table.level(), level);
+        meta[0] = byte;
+        assert_eq!(fuzzing::records(&table), [(META_KEY.to_vec(), meta)]);
+    }
+}
