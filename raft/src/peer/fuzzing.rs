@@ -85,10 +85,11 @@ pub fn word(body: &[u8]) -> bool {
         };
         let is_member = theirs.cluster.is_some()
             && theirs.node != theirs.to
-            && theirs.info.level >= theirs.level;
+            && version_byte(theirs.info.level) >= theirs.level;
+        let is_development = supported_version(theirs.level) == Err(Unsupported::Development);
         assert_eq!(
             ours.check(&theirs).is_ok(),
-            is_member || theirs.purpose == Purpose::Enrol
+            !is_development && (is_member || theirs.purpose == Purpose::Enrol)
         );
         let contact = theirs.clone().into_contact();
         assert_eq!(
@@ -252,6 +253,7 @@ fn piece(kind: Kind, body: Bytes) -> Result<(), MessageError> {
 
 /// Returns sample bodies of valid frames, as a seed corpus for the fuzzers.
 pub fn samples() -> Vec<Vec<u8>> {
+    use evermind_storage::codec::{Unsupported, supported_version, version_byte};
     use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
 
     let vote = VoteRecord {
@@ -388,6 +390,7 @@ fn sample_commands() -> Vec<evermind_lock::command::Command> {
         caller: KeyId(1),
         keys: key.into(),
         holder,
+        after_ms: 0,
         idempotency: None,
     });
     let actions = [acquire, release, Action::Expire];

@@ -254,7 +254,11 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
     }
 
     async fn refuse<T>(&mut self, reason: PeerRejection) -> Result<T, HandshakeError> {
-        self.send(&HandshakeMessage::Refused(reason)).await?;
+        let sent = match reason {
+            PeerRejection::DevelopmentBuild => PeerRejection::TooOld,
+            reason => reason,
+        };
+        self.send(&HandshakeMessage::Refused(sent)).await?;
         Err(HandshakeError::Refused(reason))
     }
 

@@ -129,7 +129,8 @@ impl Admission for PeerAdmission {
                 if self.state.log_throttle.allow(node, "too old") {
                     tracing::warn!(
                         node,
-                        "a node's binary does not support the cluster version; hint: `evermind cluster` shows the versions"
+                        "a node's binary does not support the cluster version; hint: `evermind cluster` shows the versions. \
+                         A development build before 0.2.0 does not support version 2, although it reports so"
                     );
                 }
             }

@@ -51,6 +51,13 @@ pub enum PeerRejection {
     /// The peer's certificate was issued for another node.
     #[error("its certificate does not match its node id")]
     WrongCertificate,
+    /// The node runs a development build before 0.2.0 at cluster version 2. Such a build cannot
+    /// decode this variant, and is sent [`PeerRejection::TooOld`] instead.
+    #[error(
+        "it runs a development build before 0.2.0, whose cluster version 2 had other layouts and \
+         rules; hint: run that build on all nodes, or create a new cluster"
+    )]
+    DevelopmentBuild,
 }
 
 impl PeerRejection {

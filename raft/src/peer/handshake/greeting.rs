@@ -2,7 +2,7 @@
 
 use evermind_lock::command::NodeId;
 use evermind_lock::member::NodeInfo;
-use evermind_storage::codec;
+use evermind_storage::codec::{self, Unsupported};
 use evermind_storage::data_dir::{ClusterId, DiskHistory};
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +28,7 @@ pub(crate) struct Hello {
     pub(crate) to: NodeId,
     pub(crate) history: DiskHistory,
     pub(crate) info: NodeInfo,
-    /// The sender's cluster version.
+    /// The sender's cluster version, as a [`codec::version_byte`].
     pub(crate) level: u8,
     pub(crate) purpose: Purpose,
     /// True if the sender has a cluster secret.
@@ -45,7 +45,7 @@ impl Hello {
             to,
             history: identity.history,
             info: identity.info.clone(),
-            level: endpoint.admission.level(),
+            level: codec::version_byte(endpoint.admission.level()),
             purpose,
             secret: identity.secret.is_some(),
             nonce: endpoint.nonce(),
@@ -55,8 +55,14 @@ impl Hello {
     /// Checks that both sides belong to the same cluster and have the expected node ids. `self` is
     /// this node's hello message, and `theirs` is the peer's.
     pub(crate) fn check(&self, theirs: &Hello) -> Result<(), PeerRejection> {
-        let is_too_old = theirs.info.level < self.level || self.info.level < theirs.level;
-        if self.purpose == Purpose::Enrol && theirs.purpose == Purpose::Enrol {
+        let supports = |binary: &Hello, cluster: &Hello| {
+            codec::version_byte(binary.info.level) >= cluster.level
+        };
+        let is_too_old = !supports(theirs, self) || !supports(self, theirs);
+        if codec::supported_version(theirs.level) == Err(Unsupported::Development) {
+            // Also for a join, which would add a member that can never connect.
+            Err(PeerRejection::DevelopmentBuild)
+        } else if self.purpose == Purpose::Enrol && theirs.purpose == Purpose::Enrol {
             // One of the two may have neither a cluster nor an id.
             if theirs.secret == self.secret {
                 Ok(())

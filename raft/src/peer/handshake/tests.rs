@@ -101,6 +101,30 @@ fn hello(node: NodeId, to: NodeId) -> Hello {
 }
 
 #[tokio::test]
+async fn a_development_build_at_cluster_version_2_is_refused() {
+    for purpose in [Purpose::Control, Purpose::Enrol] {
+        let (mut old, accepting) = real(2, None);
+        let mut theirs = hello(1, 2);
+        (theirs.level, theirs.info.level, theirs.purpose) = (2, 2, purpose);
+        old.send(&HandshakeMessage::Hello(Box::new(theirs))).await;
+        let (error, reply) = tokio::join!(accepting, old.receive());
+        assert_eq!(reply, HandshakeMessage::Refused(PeerRejection::TooOld));
+        assert!(error.to_string().contains("development build"), "{error}");
+    }
+}
+
+#[test]
+fn only_cluster_version_1_admits_release_0_1_0() {
+    let mut old = hello(2, 1);
+    old.info.level = 1;
+    let mut ours = hello(1, 2);
+    assert_eq!((ours.level, ours.check(&old)), (1, Ok(())));
+    ours.level = evermind_storage::codec::version_byte(2);
+    assert_eq!(ours.check(&old), Err(PeerRejection::TooOld));
+    assert_eq!(ours.check(&hello(2, 1)), Ok(()));
+}
+
+#[tokio::test]
 async fn a_reflected_proof_is_refused() {
     // The attacker claims to be node 1 on two connections with node 2, one in each direction, and
     // copies the messages of node 2 from one to the other.
