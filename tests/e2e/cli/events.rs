@@ -1,6 +1,6 @@
 //! `evermind lock watch`, while nodes fail.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use evermind_client::{AcquireRequest, Client};
 use nix::sys::signal::Signal;
@@ -143,22 +143,27 @@ fn another_candidate_leads_when_the_leader_is_killed() {
     };
     let observer = elect(&cluster, &["primary", "--observe"]);
     assert_eq!(observer.line(SOON).as_deref(), Some("no leader"));
-    let ann = candidate("ann");
+    let mut ann = candidate("ann");
     assert_eq!(ann.line(SOON).as_deref(), Some("ann works"));
     let bob = candidate("bob");
     let line = observer.line(SOON).expect("ann leads");
     assert!(line.starts_with("ann is the leader, with token "), "{line}");
     assert_eq!(bob.line(Duration::from_secs(3)), None);
 
+    // A reference lease of 2 s begins after the kill, with 250 ms for an extension in flight. A
+    // stall of the cluster delays it as much as ann's lease, so bob must lead before it has ended.
     ann.signal(Signal::SIGKILL);
-    let killed = Instant::now();
-    assert_eq!(bob.line(SOON).as_deref(), Some("bob works"));
-    // The lease expires long before the waiting window. Allow a few seconds for a busy machine.
-    assert!(
-        killed.elapsed() < Duration::from_secs(15),
-        "{:?}",
-        killed.elapsed()
-    );
+    ann.exit(SOON).expect("ann was killed");
+    let client = cluster.client(1);
+    client.take("reference", "first", 2_250);
+    let reference = client.acquire(&json!({
+        "key": "reference", "uuid": "second", "retryAttempts": 30, "retryDelay": 1_000,
+    }));
+    let leader = client.get("/v1/locks/primary");
+    assert_eq!(leader.text("owner"), "bob");
+    assert!(leader.number("fencingToken") < reference.token());
+    let started = bob.line(Duration::from_secs(2));
+    assert_eq!(started.as_deref(), Some("bob works"));
     assert_eq!(
         observer.line(SOON).as_deref(),
         Some("ann is no longer the leader (expired)")
