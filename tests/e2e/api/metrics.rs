@@ -43,6 +43,8 @@ fn sum(cluster: &TestCluster, name: &str) -> u64 {
 #[test]
 fn every_documented_metric_is_there_and_plausible() {
     let cluster = TestCluster::start();
+    let term = || cluster.status(cluster.leader()).expect("a status")["term"].clone();
+    let first_term = term();
     for round in 0..30 {
         for id in NODES {
             let (key, uuid) = (format!("k{id}"), format!("u{round}"));
@@ -50,24 +52,23 @@ fn every_documented_metric_is_there_and_plausible() {
             cluster.client(id).release(&key, &uuid);
         }
     }
-    // Only the leader counts lock events, so nothing is counted three times. A new leader may miss
-    // the most recent ones.
-    let released = "evermind_leases_ended_total{how=\"released\"}";
-    for name in ["evermind_grants_total", released] {
-        let counted = sum(&cluster, name);
-        assert!((80..=90).contains(&counted), "{name} {counted}");
-    }
-    let mut round = 0;
-    until(
-        "an expired lease is counted",
-        Duration::from_secs(10),
-        || {
-            round += 1;
-            cluster.client(1).take(&format!("left-{round}"), "u", 50);
-            let expired = "evermind_leases_ended_total{how=\"expired\"}";
-            (sum(&cluster, expired) > 0).then_some(())
-        },
-    );
+    // Only the leader counts lock events, so nothing is counted three times. The counts are exact
+    // unless there is an election, which can lose the most recent events.
+    let is_counted = |name: &str, expected: u64| {
+        until(name, Duration::from_secs(10), || {
+            let counted = sum(&cluster, name);
+            assert!(counted <= expected, "{name} {counted}");
+            let has_lost_some = term() != first_term && counted + 10 >= expected;
+            (counted == expected || has_lost_some).then_some(())
+        });
+    };
+    cluster.client(1).take("left", "u", 50);
+    until("the lease has expired", Duration::from_secs(10), || {
+        (cluster.client(1).get("/v1/locks/left").status == 404).then_some(())
+    });
+    is_counted("evermind_grants_total", 91);
+    is_counted("evermind_leases_ended_total{how=\"released\"}", 90);
+    is_counted("evermind_leases_ended_total{how=\"expired\"}", 1);
     cluster.client(2).take("held", "u", 60_000);
     let held = json!({ "key": "held", "uuid": "v", "retryAttempts": 0 });
     assert_eq!(cluster.client(3).post("/lock/acquire", &held).status, 423);
@@ -76,7 +77,7 @@ fn every_documented_metric_is_there_and_plausible() {
     assert_eq!(sum(&cluster, "evermind_has_leader"), 3);
     let leader = scrape(&cluster, cluster.leader());
     assert_eq!(leader["evermind_failure_tolerance"], "1");
-    assert_ne!(leader["evermind_leases"], "0");
+    assert_eq!(leader["evermind_leases"], "1");
     let refused = "evermind_http_requests_total{operation=\"acquire\",outcome=\"lock_held\"}";
     assert_eq!(sum(&cluster, refused), 1);
 
