@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
-use evermind_client::{AcquireRequest, Client, Error, Grant, Mode, Response, WAIT_MAX, Wait};
+use evermind_client::{AcquireRequest, Client, Error, Grant, Mode, Response, Wait};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
@@ -67,6 +67,10 @@ enum Command {
         /// Holder uuid, as printed by `lock acquire`
         #[arg(long)]
         uuid: String,
+        /// Keep the lock closed to all clients for this long, up to 24h, but not beyond its lease;
+        /// the command returns immediately
+        #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+        after: Option<Duration>,
         #[command(flatten)]
         common: ClientArgs,
     },
@@ -129,7 +133,7 @@ struct AcquireArgs {
     /// Time after which the lock expires unless it is extended, up to 24h
     #[arg(long, value_parser = parse_duration, value_name = "TIME", default_value = "10s")]
     lease: Duration,
-    /// Maximum time to wait if the lock is held, up to 30m; 0 fails immediately [default: 5s]
+    /// Maximum time to wait if the lock is held, or `forever`; 0 fails immediately [default: 5s]
     #[arg(long, value_parser = parse_wait, value_name = "TIME")]
     #[arg(conflicts_with_all = ["retry_attempts", "retry_delay", "retry_jitter"])]
     wait: Option<Duration>,
@@ -173,15 +177,10 @@ fn parse_object(text: &str) -> Result<Object, String> {
 }
 
 fn parse_wait(text: &str) -> Result<Duration, String> {
-    let wait = parse_duration(text).map_err(|error| error.to_string())?;
-    if wait <= WAIT_MAX {
-        Ok(wait)
-    } else {
-        let most = WAIT_MAX.as_secs() / 60;
-        Err(format!(
-            "the maximum is {most}m; repeat the command to wait longer"
-        ))
+    if text == "forever" {
+        return Ok(Duration::MAX);
     }
+    parse_duration(text).map_err(|error| format!("expected a time or `forever`: {error}"))
 }
 
 impl AcquireArgs {
@@ -269,10 +268,16 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             );
             (response.body, text)
         }
-        Command::Release { key, uuid, .. } => {
-            let release = client.release(key, uuid);
+        Command::Release {
+            key, uuid, after, ..
+        } => {
+            let release = client.release_after(key, uuid, after.unwrap_or_default());
             let response = progress::wait_for(client, NO_RESPONSE_YET, release).await?;
-            (response.body, format!("released {key}\n"))
+            let closed = after.map_or_else(String::new, |after| {
+                let after = duration::show(duration::as_ms(after));
+                format!("closed for {after}, or until its lease expires\n")
+            });
+            (response.body, format!("released {key}\n{closed}"))
         }
         Command::Show { key, stale, .. } => {
             let lock = client.show(key, *stale);

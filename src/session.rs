@@ -1,11 +1,13 @@
 //! `evermind session`: keeps many locks alive with one request.
 
+mod admin;
+
 use std::os::unix::process::parent_id;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
-use evermind_client::{Client, Error, Response, Session};
+use evermind_client::{Client, Error, Session};
 use evermind_lock::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
@@ -51,9 +53,10 @@ enum Command {
         #[command(flatten)]
         common: ClientArgs,
     },
-    /// Send keep-alives until this command or its parent process exits
+    /// Send keep-alives until this command or its parent process exits; warn of force-released locks
     Keep {
         /// Session id, as printed by `session open`
+        #[arg(value_parser = parse_id)]
         id: String,
         /// Send one keep-alive and exit
         #[arg(long)]
@@ -64,10 +67,22 @@ enum Command {
     /// Close a session and release its locks
     Close {
         /// Session id, as printed by `session open`
+        #[arg(value_parser = parse_id)]
         id: String,
         #[command(flatten)]
         common: ClientArgs,
     },
+    /// List open sessions
+    List(admin::List),
+    /// Force-close the sessions of other clients, and force-release their locks
+    Break(admin::Break),
+}
+
+fn parse_id(text: &str) -> Result<String, &'static str> {
+    if text.starts_with(admin::NAME_PREFIX) {
+        return Err("expected a session id, not a name; `session break` closes a session by name");
+    }
+    Ok(text.to_owned())
 }
 
 fn parse_ttl(text: &str) -> Result<Duration, String> {
@@ -80,10 +95,13 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
-    let (Command::Open { common, .. }
-    | Command::Keep { common, .. }
-    | Command::Close { common, .. }) = &args.command;
-    let client = common.connection.client()?;
+    let (client, json) = match &args.command {
+        Command::Open { common, .. }
+        | Command::Keep { common, .. }
+        | Command::Close { common, .. } => (common.connection.client()?, common.json),
+        Command::List(args) => (args.client()?, args.scope.json),
+        Command::Break(args) => return admin::break_sessions(args),
+    };
     let runtime = single_threaded()?;
     if let Command::Keep {
         id, once: false, ..
@@ -95,24 +113,24 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         };
     }
     let outcome = runtime.block_on(execute(&client.fail_fast(), &args.command));
-    output::print(common.json, outcome, to_failure)
+    output::print(json, outcome, to_failure)
 }
 
 async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
-    // `open` prints only the id, for scripts.
-    let (response, text): (Response<Session>, fn(&Session) -> String) = match command {
+    let (json, text) = match command {
         Command::Open { ttl, owner, .. } => {
             let owner = owner.clone().or_else(|| owner::of(parent_id()));
             let opening = client.open_session(*ttl, owner.as_deref());
             let response = progress::wait_for(client, NO_RESPONSE_YET, opening).await?;
-            (response, |session| format!("{}\n", session.id))
+            // Only the id, for scripts.
+            (response.body, format!("{}\n", response.value.id))
         }
         Command::Keep { id, .. } => {
             let keeping = client.keep_session(id);
             let response = progress::wait_for(client, NO_RESPONSE_YET, keeping).await?;
-            (response, |session| {
-                format!("{} left\n", duration::show(session.expires_in_ms))
-            })
+            warn_of_forced_releases(None, &response.value);
+            let left = duration::show(response.value.expires_in_ms);
+            (response.body, format!("{left} left\n"))
         }
         Command::Close { id, .. } => {
             let closing = client.close_session(id);
@@ -124,31 +142,45 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
                 );
             }
             let text = if was_open { "closed\n" } else { "" };
-            return Ok(Output {
-                json: json!({ "closed": was_open }).to_string(),
-                text: text.to_owned(),
-            });
+            (json!({ "closed": was_open }).to_string(), text.to_owned())
         }
+        Command::List(args) => return admin::list(client, args).await,
+        Command::Break(_) => unreachable!("`session::run` dispatches this subcommand earlier"),
     };
-    Ok(Output {
-        text: text(&response.value),
-        json: response.body,
-    })
+    Ok(Output { json, text })
+}
+
+/// Prints the forced releases that `session` reports, except those in the `previous` keep-alive.
+fn warn_of_forced_releases(previous: Option<&Session>, session: &Session) {
+    let is_new = |lock: &&_| previous.is_none_or(|old| !old.force_released.contains(lock));
+    let counted = previous.map_or(0, |old| old.force_release_count);
+    let mut unlisted = session.force_release_count.saturating_sub(counted);
+    for lock in session.force_released.iter().filter(is_new) {
+        unlisted = unlisted.saturating_sub(1);
+        let (key, token, reason) = (&lock.key, lock.fencing_token, &lock.reason);
+        say!("warning: the lock {key:?} with fencing token {token} was force-released: {reason}");
+    }
+    if unlisted > 0 {
+        say!("warning: other locks of this session that were force-released: {unlisted}");
+    }
 }
 
 /// Sends keep-alives until one fails, and returns the error. Returns `None` if the parent process
 /// has exited, so that its locks are not held forever.
 async fn keep(client: &Client, id: &str) -> Option<Error> {
     let parent = parent_id();
+    let mut previous = None;
     loop {
         if parent_id() != parent {
             return None;
         }
         let keeping = client.keep_session(id);
         match progress::wait_for(client, NO_RESPONSE_YET, keeping).await {
-            // Leaves time for two more attempts.
             Ok(session) => {
+                warn_of_forced_releases(previous.as_ref(), &session.value);
                 let left = Duration::from_millis(session.value.expires_in_ms);
+                previous = Some(session.value);
+                // Leaves time for two more attempts.
                 tokio::time::sleep(left / 3).await;
             }
             Err(error) => return Some(error),

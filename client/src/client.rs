@@ -36,6 +36,7 @@ use crate::transport::{Call, Reply};
 pub use backup::Backup;
 pub use events::{LockEvents, ReceivedEvent, Watch};
 pub use lock_admin::LockOf;
+pub use sessions::SessionsOf;
 
 /// A client of one cluster. Its connections stay open between calls.
 ///
@@ -169,6 +170,9 @@ impl Client {
     /// uuid if the request has none. The lock is guaranteed to be held until the grant's
     /// [deadline](Response::deadline).
     ///
+    /// A wait without jitter can have any length, and keeps its position in the queue. With
+    /// `Wait::lasting(Duration::MAX)` it has no time limit.
+    ///
     /// # Errors
     ///
     /// [`Code::LockHeld`](crate::Code::LockHeld) if the lock is still held after the wait.
@@ -184,7 +188,9 @@ impl Client {
     /// # Errors
     ///
     /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free,
-    /// [`Code::NotOwner`](crate::Code::NotOwner) if another uuid holds it.
+    /// [`Code::NotOwner`](crate::Code::NotOwner) if another uuid holds it, and
+    /// [`Code::MaxHold`](crate::Code::MaxHold) if the lease cannot be extended that far. That
+    /// refusal is temporary if it names a [writer](Problem::writer).
     pub async fn extend(
         &self,
         key: &str,
@@ -207,9 +213,26 @@ impl Client {
     /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free,
     /// [`Code::NotOwner`](crate::Code::NotOwner) if another uuid holds it.
     pub async fn release(&self, key: &str, uuid: &str) -> Result<Response<Released>, Error> {
+        self.release_after(key, uuid, Duration::ZERO).await
+    }
+
+    /// Releases a lock, but keeps it closed to all clients for `after` (up to 24 h), or until its
+    /// lease expires if that is earlier. Returns immediately; `uuid` no longer holds the lock.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Client::release`].
+    pub async fn release_after(
+        &self,
+        key: &str,
+        uuid: &str,
+        after: Duration,
+    ) -> Result<Response<Released>, Error> {
+        let after_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
         let request = ReleaseRequest {
             key: Some(key.to_owned()),
             uuid: uuid.to_owned(),
+            after_ms: (after_ms > 0).then_some(after_ms),
             ..ReleaseRequest::default()
         };
         self.operation(RELEASE, &request).await

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_protocol::{Code, LockHolder, ProblemBody};
+use evermind_protocol::{BlockingWaiter, Code, LockHolder, ProblemBody};
 use serde::de::IgnoredAny;
 
 use crate::connect_error::ConnectError;
@@ -200,6 +200,12 @@ pub struct Problem {
     /// Set for [`Code::LockHeld`] if the lease has expired but the lock delay still blocks new
     /// grants: the remaining delay in ms.
     pub delay_ms: Option<u64>,
+    /// Set for [`Code::MaxHold`] if a waiting writer limits this reader. The limit is lifted if the
+    /// writer stops waiting, so retry the extend while the lease lasts.
+    pub writer: Option<BlockingWaiter>,
+    /// Set for [`Code::LockHeld`] and [`Code::LockNotFound`] if the lock has no holder, but is
+    /// reserved for this multi-key request.
+    pub reserved: Option<BlockingWaiter>,
     /// The body as the server sent it.
     pub body: String,
     /// True if the request went to an admin route, which requires the admin token.
@@ -236,6 +242,8 @@ impl Problem {
             holder: None,
             max_hold_left_ms: None,
             delay_ms: None,
+            writer: None,
+            reserved: None,
             body: String::from_utf8_lossy(body).into_owned(),
             is_admin_route: false,
             connect_error: None,
@@ -258,6 +266,8 @@ impl Problem {
             holder: parsed.holder,
             max_hold_left_ms: parsed.max_hold_left,
             delay_ms: parsed.delay,
+            writer: parsed.writer,
+            reserved: parsed.reserved,
             ..problem
         }
     }

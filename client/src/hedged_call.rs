@@ -132,6 +132,10 @@ impl<'a> HedgedCall<'a> {
                     if matches!(reply.status, 404 | 409 | 423) && problem.is_from_node() {
                         request.answered(&reply);
                     }
+                    if problem.code == Code::LockHeld && self.is_superseded(&request) {
+                        // The renewal arrived too late for this request, and has its own outcome.
+                        continue;
+                    }
                     match self.next_part_of_wait(&problem) {
                         Some(call) => {
                             self.begin(call)?;
@@ -148,12 +152,21 @@ impl<'a> HedgedCall<'a> {
 
     fn begin(&mut self, mut call: Call) -> Result<(), Error> {
         if call.is_operation {
-            let operation = self.nodes.counters.begin(Moment::now())?;
+            // The previous operation stays unfinished while it has a request in flight. If it is a
+            // wait, that request holds the queue position until the new operation has arrived.
+            let successor = (self.call.operation.as_deref()).and_then(Operation::successor);
+            let operation =
+                successor.map_or_else(|| self.nodes.counters.begin(Moment::now()), Ok)?;
             call.operation = Some(Arc::new(operation));
         }
         self.tries = 0;
         self.call = call;
         Ok(())
+    }
+
+    /// Returns `true` if the request's operation has been replaced by one with a newer number.
+    fn is_superseded(&self, request: &InFlight) -> bool {
+        request.operation.as_ref().map(Arc::as_ptr) != self.call.operation.as_ref().map(Arc::as_ptr)
     }
 
     /// Handles a reply saying that the operation's deduplication record is gone. Retries with a new
@@ -163,9 +176,7 @@ impl<'a> HedgedCall<'a> {
         if let Some(operation) = request.operation.as_ref().filter(|_| is_expired) {
             operation.expired();
         }
-        let current = self.call.operation.as_ref().map(Arc::as_ptr);
-        if request.operation.as_ref().map(Arc::as_ptr) != current {
-            // The reply is for an old sequence number, which has already been replaced.
+        if self.is_superseded(request) {
             return Ok(());
         }
         let may_be_applied = !is_expired || self.tries > 1;

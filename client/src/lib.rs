@@ -47,14 +47,13 @@ mod route;
 mod tls;
 mod transport;
 
-pub use client::{Backup, Client, LockEvents, LockOf, ReceivedEvent, Watch};
+pub use client::{Backup, Client, LockEvents, LockOf, ReceivedEvent, SessionsOf, Watch};
 pub use clock::{DRIFT_DIVISOR, Moment, deadline};
 pub use connect_error::ConnectError;
 pub use endpoint::Endpoint;
 pub use error::{Error, Problem};
 pub use evermind_protocol::*;
 pub use holder::new_uuid;
-pub use queued_acquire::WAIT_MAX;
 pub use resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
 pub use response::Response;
 pub use tls::{Trust, tls_config};

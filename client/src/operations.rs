@@ -14,9 +14,10 @@ use parking_lot::Mutex;
 use crate::clock::Moment;
 use crate::error::Error;
 
-/// The maximum number of operations in flight per client id. Each can add one range of finished
-/// sequence numbers to the `Evermind-Operation` header, which allows at most 16 ranges.
-const IN_FLIGHT_MAX: usize = 16;
+/// The maximum number of ranges of finished sequence numbers in the `Evermind-Operation` header.
+const RANGES_MAX: usize = 16;
+/// A client id with this many operations in flight takes no new call: each can add one range.
+const IN_FLIGHT_MAX: usize = RANGES_MAX;
 /// A client id that is idle for this long is not reused, because the cluster may have expired it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
@@ -64,12 +65,7 @@ impl Counters {
             counters.push(Arc::clone(&counter));
             counter
         };
-        let mut state = counter.state.lock();
-        let sequence = state.next;
-        state.next += 1;
-        state.in_flight.insert(sequence);
-        drop(state);
-        Ok(Operation { counter, sequence })
+        Ok(Operation::new(counter))
     }
 }
 
@@ -98,6 +94,24 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
+    fn new(counter: Arc<Counter>) -> Self {
+        let mut state = counter.state.lock();
+        let sequence = state.next;
+        state.next += 1;
+        state.in_flight.insert(sequence);
+        drop(state);
+        Self { counter, sequence }
+    }
+
+    /// Begins the operation that replaces this one, or returns `None` if the client id has expired.
+    ///
+    /// Both have the same client id, so that the successor's requests report when this operation is
+    /// finished. A wait can have only four operations that are not reported as finished.
+    pub(crate) fn successor(&self) -> Option<Self> {
+        let has_expired = self.counter.state.lock().has_expired;
+        (!has_expired).then(|| Self::new(Arc::clone(&self.counter)))
+    }
+
     pub(crate) fn client(&self) -> &str {
         &self.counter.id
     }
@@ -111,13 +125,14 @@ impl Operation {
         let mut header = format!("{}/{mark}", self.sequence);
         // Every number between two operations in flight, or after the last, is finished.
         let mut before = mark;
-        let mut separator = ';';
-        for next in open.copied().chain([state.next]) {
-            if before + 1 < next {
-                let _ = write!(header, "{separator}{}-{}", before + 1, next - 1);
-                separator = ',';
-            }
-            before = next;
+        let gaps = open.copied().chain([state.next]).filter_map(|next| {
+            let first = std::mem::replace(&mut before, next) + 1;
+            (first < next).then(|| (first, next - 1))
+        });
+        // Successors can exceed `IN_FLIGHT_MAX` briefly. A later request reports the newest ranges.
+        for (index, (first, last)) in gaps.take(RANGES_MAX).enumerate() {
+            let separator = if index == 0 { ';' } else { ',' };
+            let _ = write!(header, "{separator}{first}-{last}");
         }
         if !state.is_known {
             header.push_str(";open");
@@ -183,6 +198,37 @@ mod tests {
         assert!(every_second.iter().all(|operation| ranges(operation) <= 16));
     }
 
+    /// Returns `true` if the header reports this sequence number as finished.
+    fn settles(header: &str, sequence: u64) -> bool {
+        let number = |text: &str| text.parse::<u64>().unwrap();
+        let mut parts = header.split(['/', ';', ',']).skip(1);
+        let mark = number(parts.next().unwrap());
+        let mut ranges = parts.filter_map(|part| part.split_once('-'));
+        sequence < mark || ranges.any(|(a, b)| (number(a)..=number(b)).contains(&sequence))
+    }
+
+    #[test]
+    fn renewed_waits_settle_their_earlier_operations_on_a_full_counter() {
+        let counters = Counters::default();
+        let begin = |_| vec![counters.begin(Moment::now()).unwrap()];
+        let mut waits: Vec<_> = (0..IN_FLIGHT_MAX).map(begin).collect();
+        for _ in 0..100 {
+            for wait in &mut waits {
+                let previous = wait.pop().unwrap();
+                let finished = wait.pop().map(|operation| operation.sequence);
+                // Leaves a gap in the numbers.
+                drop(previous.successor());
+                let renewal = previous.successor().unwrap();
+                let header = renewal.header();
+                assert_eq!(renewal.client(), previous.client());
+                assert!(header.matches('-').count() <= RANGES_MAX, "{header}");
+                assert!(!settles(&header, previous.sequence), "{header}");
+                assert!(finished.is_none_or(|old| settles(&header, old)), "{header}");
+                wait.extend([previous, renewal]);
+            }
+        }
+    }
+
     #[test]
     fn a_forgotten_counter_is_not_used_again() {
         let now = Moment::now();
@@ -199,6 +245,7 @@ mod tests {
         let next = counters.begin(late).unwrap();
         assert_ne!(id(&next), before);
         next.expired();
+        assert!(next.successor().is_none());
         assert_ne!(id(&counters.begin(late).unwrap()), id(&next));
     }
 }

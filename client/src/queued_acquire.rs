@@ -9,12 +9,13 @@ use crate::transport::Call;
 
 /// The longest time that a server lets one acquire request wait for a lock.
 const SERVER_WAIT_MAX: Duration = Duration::from_mins(10);
-/// The maximum wait of an acquire that the client supports: 30 min.
-// A server accepts 10 min, and the client renews the wait 40 s before it ends. The server remembers
-// four operations of one wait, which allows three renewals.
-pub const WAIT_MAX: Duration = Duration::from_mins(30);
+/// The same limit for an acquire of several keys.
+const SERVER_MULTI_KEY_WAIT_MAX: Duration = Duration::from_mins(1);
 /// A waiting acquire is sent again this long before it would time out on the server.
 const RENEW_BEFORE: Duration = Duration::from_secs(40);
+/// A wait that is refused earlier than this before its timeout on the server was cancelled. The
+/// margin covers clock drift, and is less than `RENEW_BEFORE - REQUEST_MAX`.
+const TIMEOUT_MARGIN: Duration = Duration::from_secs(10);
 /// The maximum duration of one request. Proxies often close idle connections after 30 or 60 s.
 const REQUEST_MAX: Duration = Duration::from_secs(25);
 /// The minimum request timeout. The timeout is lowered if a proxy closes idle connections early.
@@ -30,6 +31,9 @@ const OVERDUE: Duration = Duration::from_secs(3);
 /// Requests with the same uuid and sequence number share one queue position, and each gets the
 /// response. A request can therefore replace an earlier request, or wait in parallel on another
 /// node. The server revokes a grant that it could not deliver only if all of them disconnected.
+///
+/// A wait that exceeds the server's limit is renewed, as often as needed: a new operation with the
+/// same uuid sets a new timeout, and keeps the queue position.
 pub(crate) struct QueuedAcquire {
     acquire: AcquireRequest,
     /// The time at which the caller stops waiting for the lock.
@@ -49,8 +53,7 @@ impl QueuedAcquire {
             request_max: REQUEST_MAX,
         };
         // The server generates the jitter for each request, so a wait with jitter cannot be split.
-        let in_parts =
-            queued.acquire.retry_jitter_ms == 0 && (SERVER_WAIT_MAX < wait && wait <= WAIT_MAX);
+        let in_parts = queued.acquire.retry_jitter_ms == 0 && wait > queued.server_wait_max();
         let call = if in_parts {
             queued.next_call(now)
         } else {
@@ -58,6 +61,14 @@ impl QueuedAcquire {
             to_call(&queued.acquire)
         };
         (queued, call)
+    }
+
+    fn server_wait_max(&self) -> Duration {
+        if self.acquire.keys.is_some() {
+            SERVER_MULTI_KEY_WAIT_MAX
+        } else {
+            SERVER_WAIT_MAX
+        }
     }
 
     /// Returns `true` if the acquire waits for a held lock instead of failing immediately.
@@ -87,15 +98,15 @@ impl QueuedAcquire {
     /// wants to wait longer for the lock.
     pub(crate) fn continue_after_refusal(&mut self, now: Moment) -> Option<Call> {
         let is_early = self.until > self.server_until && now.plus(QUEUED_MIN) < self.until;
-        if !is_early || now.plus(RENEW_BEFORE) < self.server_until {
+        if !is_early || now.plus(TIMEOUT_MARGIN) < self.server_until {
             return None;
         }
         Some(self.next_call(now))
     }
 
-    /// Builds an acquire request for the rest of the caller's wait, at most [`SERVER_WAIT_MAX`].
+    /// Builds an acquire request for the rest of the caller's wait, up to the server's limit.
     pub(crate) fn next_call(&mut self, now: Moment) -> Call {
-        let wait = self.until.since(now).min(SERVER_WAIT_MAX);
+        let wait = self.until.since(now).min(self.server_wait_max());
         self.server_until = now.plus(wait);
         to_call(&self.acquire.clone().with_wait(Wait::lasting(wait)))
     }
@@ -179,6 +190,35 @@ mod tests {
         }
         let waits: Vec<u64> = calls.iter().map(wait_ms).collect();
         assert_eq!(waits, [600_000, 600_000, 600_000, 120_000]);
+    }
+
+    #[test]
+    fn a_wait_without_a_limit_is_always_renewed_in_time() {
+        let several = Some(vec!["a".to_owned(), "b".to_owned()]);
+        for (keys, window) in [(None, s(600)), (several, s(60))] {
+            for endpoints in [1, 3] {
+                let acquire = AcquireRequest {
+                    keys: keys.clone(),
+                    uuid: Some("u".into()),
+                    ..AcquireRequest::default().with_wait(Wait::lasting(Duration::MAX))
+                };
+                let mut now = Moment::now();
+                let (mut wait, _) = QueuedAcquire::new(acquire, now);
+                let (mut timeout_at, mut renewals) = (now.plus(window), 0);
+                while renewals < 1_000 {
+                    now = now.plus(wait.replace_after(endpoints));
+                    assert!(now.plus(TIMEOUT_MARGIN) < timeout_at && wait.may_be_silent(now));
+                    // A refusal now is a cancellation, which ends the wait.
+                    assert!(wait.continue_after_refusal(now).is_none());
+                    if let Some(call) = wait.renew(now) {
+                        assert_eq!(Duration::from_millis(wait_ms(&call)), window);
+                        (timeout_at, renewals) = (now.plus(window), renewals + 1);
+                    }
+                }
+                // The process was suspended, and missed a renewal.
+                assert!(wait.continue_after_refusal(timeout_at).is_some());
+            }
+        }
     }
 
     #[test]

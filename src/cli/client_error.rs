@@ -58,6 +58,10 @@ pub(crate) fn to_failure(error: Error) -> Failure {
                 "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to a token that the nodes were started with",
             )
         }
+        Error::Refused(problem) if problem.writer.is_some() => (NOT_HELD, WRITER_WAITS),
+        Error::Refused(problem) if problem.reserved.is_some() => {
+            (of_code(problem.code).0, RESERVED)
+        }
         Error::Refused(problem) => of_code(problem.code),
     };
     let id = match &error {
@@ -70,7 +74,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         && let Some(after) = problem.retry_after
     {
         let after = humantime::format_duration(after);
-        message = format!("{message}; the cluster starts granting new locks in {after}");
+        message = format!("{message}; the cluster starts granting locks in {after}");
     }
     if let Error::Refused(problem) = &error
         && let Some(holder) = &problem.holder
@@ -93,6 +97,11 @@ pub(crate) fn to_failure(error: Error) -> Failure {
 
 /// The hint shown when it is unknown whether an API key or a licence was created.
 const MAYBE_CREATED: &str = "the key or licence may exist, but its secret cannot be retrieved: check with `evermind licences list` and `evermind licences show`, then create another";
+
+const WRITER_WAITS: &str =
+    "finish and release the lock; or retry while the lease lasts, in case the writer stops waiting";
+
+const RESERVED: &str = "`evermind lock waiters` shows the locks that this request waits for; a later request is served after it";
 
 /// The hint shown when the cluster has no quorum. The request may still take effect, because a
 /// former leader may have appended it to the Raft log.
@@ -122,7 +131,11 @@ fn of_code(code: Code) -> (u8, &'static str) {
             NOT_ACQUIRED,
             "`evermind lock show` reports whether this name is in use as a lock or as a semaphore, and the number of permits",
         ),
-        Code::UuidInUse | Code::WouldDeadlock => (
+        Code::UuidInUse => (
+            NOT_ACQUIRED,
+            "repeat the keys and options of this uuid's first acquire, including --max-hold and --lock-delay; or use another --uuid",
+        ),
+        Code::WouldDeadlock => (
             NOT_ACQUIRED,
             "release the locks that this uuid holds, or omit --uuid",
         ),
@@ -189,7 +202,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         ),
         Code::Restoring => (
             UNAVAILABLE,
-            "the cluster was restored from a backup: retry after its hold-off period, during which it grants no new locks",
+            "the cluster was restored from a backup: retry after its hold-off period, during which holders can extend and release, but every acquire is refused",
         ),
         Code::OutcomeUnknown => (
             UNAVAILABLE,

@@ -93,18 +93,26 @@ pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Output, E
     if let Some(cursor) = &response.value.cursor {
         say!("hint: there are more waiters: repeat the command with --cursor {cursor}");
     }
+    let waiters = &response.value.waiters;
+    // Free locks are reserved for a multi-key waiter, so its other keys explain why it still waits.
+    let has_keys = waiters.iter().any(|waiter| waiter.keys.is_some());
     let row = |waiter: &WaiterInfo| {
-        vec![
+        let mut row = vec![
             waiter.ticket.to_string(),
             shown(waiter.owner.as_deref()),
             duration::show(waiter.waited_ms),
             if waiter.connected { "yes" } else { "no" }.to_owned(),
             if waiter.fifo { "yes" } else { "no" }.to_owned(),
-        ]
+        ];
+        let keys = waiter.keys.as_ref().map(|keys| keys.join(", "));
+        row.extend(has_keys.then(|| shown(keys.as_deref())));
+        row
     };
-    let rows: Vec<_> = response.value.waiters.iter().map(row).collect();
+    let rows: Vec<_> = waiters.iter().map(row).collect();
+    let mut header = vec!["TICKET", "OWNER", "WAITED", "CONNECTED", "FIFO"];
+    header.extend(has_keys.then_some("WAITS FOR"));
     Ok(Output {
-        text: table::render(&["TICKET", "OWNER", "WAITED", "CONNECTED", "FIFO"], &rows),
+        text: table::render(&header, &rows),
         json: response.body,
     })
 }

@@ -63,10 +63,9 @@ pub(crate) fn run(args: Args) -> Result<ExitCode, Failure> {
         share: ShareArgs::default(),
         keys: vec![args.name],
         lease: args.lease,
-        wait: None,
-        // Retry only once per minute: retries use quota, and a candidate may wait for months.
-        retry_attempts: 30,
-        retry_delay: Duration::from_mins(1),
+        wait: Some(Duration::MAX),
+        retry_attempts: 0,
+        retry_delay: Duration::ZERO,
         retry_jitter: Duration::ZERO,
         fifo: false,
         uuid: None,
@@ -122,6 +121,11 @@ impl Observer {
                 self.leads = Some(false);
                 Some(format!("{who} is no longer the leader ({})", event.kind))
             }
+            // A snapshot during a lock delay lists the expired holder, and `expired` is past.
+            EventType::DelayEnded if token == self.newest && self.leads == Some(true) => {
+                self.leads = Some(false);
+                Some("no leader".to_owned())
+            }
             EventType::Lagged => {
                 self.is_current = false;
                 None
@@ -161,5 +165,9 @@ mod tests {
         assert_eq!(says("released", 3), "");
         assert_eq!(says("granted", 5), "ann is the leader, with token 5");
         assert_eq!(says("expired", 5), "ann is no longer the leader (expired)");
+        assert_eq!(says("delay_ended", 5), "");
+        // The lease expired during a gap, and the snapshot was taken during the lock delay.
+        assert_eq!(says("held", 6), "ann is the leader, with token 6");
+        assert_eq!(says("delay_ended", 6), "no leader");
     }
 }

@@ -65,7 +65,8 @@ pub(super) struct Args {
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<std::ffi::OsString>,
     /// Use --uuid as given, to take over a lock already held under that uuid. By default a unique
-    /// suffix is added, so that two commands with the same --uuid never run at once
+    /// suffix is added, so that two commands with the same --uuid never run at once. Pass the same
+    /// --max-hold and --lock-delay as the holder did
     #[arg(long, requires = "uuid", verbatim_doc_comment)]
     adopt: bool,
     /// Store the command line in the lock's metadata, where other clients can see it
@@ -144,7 +145,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     let acquired = tokio::select! {
         outcome = acquire(args, &lock, &request) => outcome,
         signal = fatal_signal(&mut signals) => {
-            lock.release().await;
+            release_unconfirmed(args, &lock).await;
             return Ok(signals::die_of(signal));
         }
     };
@@ -153,7 +154,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         Err(error) => {
             // Unless the acquire was definitely refused, it may have been granted, so release it.
             if !matches!(error.code(), Some(Code::LockHeld | Code::Evicted)) {
-                lock.release().await;
+                release_unconfirmed(args, &lock).await;
             }
             return Err(to_failure(error));
         }
@@ -168,6 +169,14 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
             lock.release().await;
             Err(failure)
         }
+    }
+}
+
+/// Releases a lock that an unfinished acquire may have been granted. An adopted uuid is left alone:
+/// it may have held the lock before, and its holder may still be working.
+async fn release_unconfirmed(args: &Args, lock: &OwnLock) {
+    if !args.adopt {
+        lock.release().await;
     }
 }
 

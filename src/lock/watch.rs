@@ -25,7 +25,7 @@ pub(super) struct Args {
     /// Event types to show. By default, lists the current holders, then shows all events except
     /// `extended` and `session_ended`
     #[arg(long, value_delimiter = ',', value_name = "TYPE,...")]
-    #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "extended", "session_ended"])]
+    #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "delay_ended", "downgraded", "limit_changed", "extended", "session_ended"])]
     types: Vec<String>,
     /// Watch the locks of all identities; authenticates with the admin token instead of an API key
     #[arg(long)]
@@ -99,7 +99,7 @@ fn text(event: &LockEvent) -> String {
     let number = match (event.fencing_token, event.ticket) {
         (Some(token), _) => format!("token {token}"),
         (None, Some(ticket)) => format!("ticket {ticket}"),
-        (None, None) => String::new(),
+        (None, None) => (event.share.limit).map_or_else(String::new, |n| format!("limit {n}")),
     };
     let reason = reason
         .as_ref()

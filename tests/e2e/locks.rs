@@ -3,6 +3,7 @@
 #[cfg(target_os = "linux")]
 mod disconnected_clients;
 mod fifo_order;
+mod long_waits;
 mod oversight;
 mod reattachment;
 mod sessions;

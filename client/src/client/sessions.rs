@@ -2,12 +2,23 @@
 
 use std::time::Duration;
 
-use evermind_protocol::{Code, Session, SessionIdRequest, SessionRequest};
+use evermind_protocol::{Code, Session, SessionIdRequest, SessionRequest, SessionsPage};
 use http::Method;
 
-use super::{Call, Client, parse};
+use super::{Call, Client, encode, parse};
 use crate::error::Error;
 use crate::response::Response;
+
+/// Selects the sessions to list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SessionsOf<'a> {
+    /// The sessions of the API key's own identity.
+    OwnIdentity,
+    /// The sessions of this identity. Requires [`Client::admin`].
+    Identity(&'a str),
+    /// The sessions of all identities. Requires [`Client::admin`].
+    AllIdentities,
+}
 
 impl Client {
     /// Opens a session that expires `ttl` (1 s to 24 h) after the last keep-alive. `owner` is the
@@ -59,7 +70,8 @@ impl Client {
         }
     }
 
-    /// Sends a keep-alive, which resets the session's time to live.
+    /// Sends a keep-alive, which resets the session's time to live. The response lists the
+    /// session's locks that were recently force-released.
     ///
     /// # Errors
     ///
@@ -77,7 +89,48 @@ impl Client {
     /// Closes a session and releases its locks. Returns `false` if the session is expired, closed
     /// or unknown. Fails if the API key is rejected, or no node answers within 30 s.
     pub async fn close_session(&self, id: &str) -> Result<bool, Error> {
-        let call = session_call("/v1/sessions/close", id);
+        self.close(session_call("/v1/sessions/close", id)).await
+    }
+
+    /// Returns a page of up to 1000 open sessions. `cursor` comes from the previous page.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::Forbidden`] if the API key has a prefix, or lacks the permission `read`.
+    pub async fn sessions(
+        &self,
+        of: SessionsOf<'_>,
+        cursor: Option<&str>,
+    ) -> Result<Response<SessionsPage>, Error> {
+        let path = match of {
+            SessionsOf::OwnIdentity => "/v1/sessions?".to_owned(),
+            SessionsOf::Identity(id) => format!("/admin/sessions?identity={}&", encode(id)),
+            SessionsOf::AllIdentities => "/admin/sessions?".to_owned(),
+        };
+        let cursor = cursor.map_or_else(String::new, |at| format!("&cursor={}", encode(at)));
+        self.read(format!("{path}limit=1000{cursor}")).await
+    }
+
+    /// Closes a session by its public name, such as `ses_7`, and force-releases its locks. An
+    /// [admin client](Client::admin) must give the session's `identity`. Returns `false` if there
+    /// is no such session, including when an earlier attempt of this call closed it.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::Forbidden`] if the API key has a prefix, or lacks the permission `force`.
+    pub async fn force_close_session(
+        &self,
+        identity: Option<&str>,
+        name: &str,
+    ) -> Result<bool, Error> {
+        let path = match identity {
+            Some(identity) => format!("/admin/sessions/{}/{}", encode(identity), encode(name)),
+            None => format!("/v1/sessions/{}", encode(name)),
+        };
+        self.close(Call::new(Method::DELETE, path)).await
+    }
+
+    async fn close(&self, call: Call) -> Result<bool, Error> {
         match self.execute(call).await {
             Err(error) if error.code() == Some(&Code::SessionNotFound) => Ok(false),
             outcome => outcome.map(|()| true),

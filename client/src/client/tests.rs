@@ -39,6 +39,8 @@ enum Step {
     Cut(Duration),
     /// Returns 200 with this body after this time.
     Late(Duration, &'static str),
+    /// Returns this status and body after this time.
+    LateRefusal(Duration, u16, &'static str),
     /// Redirects to this address.
     Redirect(&'static str),
 }
@@ -152,6 +154,10 @@ async fn converse(
             Some(Step::Late(after, body)) => {
                 tokio::time::sleep(after).await;
                 (200, String::new(), body)
+            }
+            Some(Step::LateRefusal(after, status, body)) => {
+                tokio::time::sleep(after).await;
+                (status, String::new(), body)
             }
             Some(Step::Redirect(to)) => (307, format!("location: {to}\r\n"), ""),
             Some(Step::Close) | None => return,

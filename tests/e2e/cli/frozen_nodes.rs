@@ -12,7 +12,6 @@ use crate::harness::{TestCluster, until};
 /// A third of the default lease.
 const IN_TIME: Duration = Duration::from_millis(3_300);
 const UNAVAILABLE: i32 = 69;
-const USAGE: i32 = 2;
 
 /// A client that tries this node first.
 fn client_at(cluster: &TestCluster, first: u64) -> Client {
@@ -188,25 +187,6 @@ fn the_cluster_command_warns_before_the_majority_is_lost() {
     cluster.kill(lost[0]);
     cluster.kill(lost[1]);
     look().failed(UNAVAILABLE, "no majority: 1 of 3 voting nodes");
-}
-
-#[test]
-fn a_command_may_wait_for_thirty_minutes_at_most() {
-    let cluster = TestCluster::start();
-    let lock = |wait: &str| {
-        run(
-            cluster.command(&["lock", "acquire", "k", "--wait", wait]),
-            Duration::from_secs(30),
-        )
-    };
-    let ended = lock("31m");
-    assert_eq!(ended.status.code(), Some(USAGE), "{ended:?}");
-    assert!(
-        ended.stderr.contains("--wait") && ended.stderr.contains("30m"),
-        "{ended:?}"
-    );
-    let ended = lock("30m");
-    assert!(ended.status.success(), "{ended:?}");
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! `evermind lock run` against a scripted node.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use serde_json::json;
 
-use crate::cli::scripted_node::{Node, granted, obliging};
+use crate::cli::scripted_node::{Node, extended, granted, obliging};
 use crate::harness::command::{Ended, run};
 use crate::harness::process::evermind;
 
@@ -224,4 +225,42 @@ fn the_last_extension_uses_what_is_left_of_the_maximum_hold() {
         seen.iter().any(|(_, body)| body["extendBy"] == 7),
         "{seen:?}"
     );
+}
+
+/// The refusal of a reader's extend while a writer waits.
+fn writer_waits() -> (u16, serde_json::Value) {
+    let body = json!({ "code": "max_hold", "message": "a writer (bob) waits",
+        "maxHoldLeft": 0, "writer": { "ticket": 7, "owner": "bob" } });
+    (409, body)
+}
+
+#[test]
+fn a_reader_continues_if_the_writer_stops_waiting() {
+    static EXTENDS: AtomicU32 = AtomicU32::new(0);
+    let node = Node::new(|path, body| match path {
+        "/lock/extend" if EXTENDS.fetch_add(1, Ordering::Relaxed) < 2 => Some(writer_waits()),
+        "/lock/extend" => Some(extended(6_000)),
+        _ => obliging(path, body),
+    });
+    let ended = node.run(&["--shared", "--lease", "6s", "--", "sleep", "6"]);
+    assert!(ended.status.success(), "{ended:?}");
+}
+
+#[test]
+fn a_reader_that_is_terminated_names_the_writer() {
+    let node = Node::new(|path, body| match path {
+        "/lock/extend" => Some(writer_waits()),
+        _ => obliging(path, body),
+    });
+    let ended = node.run(&["--shared", "--lease", "2s", "--", "sleep", "600"]);
+    ended.failed(LOST, "the lock was lost: a writer (bob) waits");
+}
+
+/// The lock's holder may still be working.
+#[test]
+fn a_refused_adoption_does_not_release_the_lock() {
+    let node = Node::new(|_, _| Some((409, json!({ "code": "uuid_in_use", "message": "other" }))));
+    let ended = node.run(&["--uuid", "u", "--adopt", "--", "true"]);
+    ended.failed(NOT_ACQUIRED, "--max-hold");
+    assert_eq!(node.paths(), ["acquire"]);
 }

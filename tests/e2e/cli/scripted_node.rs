@@ -109,7 +109,7 @@ pub(crate) fn granted(body: &Value) -> (u16, Value) {
 }
 
 /// An extension that leaves `expires_in_ms` of the lease.
-fn extended(expires_in_ms: u64) -> (u16, Value) {
+pub(crate) fn extended(expires_in_ms: u64) -> (u16, Value) {
     let body = json!({ "extended": true, "message": null, "fencingToken": 42,
         "expiresIn": expires_in_ms });
     (200, body)

@@ -248,10 +248,9 @@ fn a_cluster_that_lost_all_disks_continues_from_a_backup() {
         let after: u64 = refused.header("retry-after").unwrap().parse().unwrap();
         assert!((1..=4).contains(&after), "{refused}");
     }
-    // A holder in the backup keeps its lock, and can extend it.
-    let again = client.take("kept", "keeper", 120_000);
-    assert_eq!(again.token(), kept.token());
-    assert_eq!(client.extend("kept", "keeper", 1_000).status, 200);
+    // A holder in the backup can extend its lock, but not acquire it: its uuid may be reused.
+    assert_eq!(try_once(&client, "kept", "keeper").status, 503);
+    assert_eq!(client.extend("kept", "keeper", 1_000).token(), kept.token());
 
     let mut granted = until("locks are granted again", Duration::from_secs(20), || {
         let answer = try_once(&client, "late", "other");
@@ -265,6 +264,21 @@ fn a_cluster_that_lost_all_disks_continues_from_a_backup() {
     assert!(granted.token() >= floor, "{granted}");
     // Across the restore, no two clients held a lock at once, and tokens only increased.
     history.assert_safe();
+}
+
+#[test]
+fn a_lock_is_neither_adopted_nor_released_in_the_hold_off() {
+    let cluster = TestCluster::start();
+    let kept = cluster.client(1).take("k", "keeper", 600_000);
+    let data_dir = cluster.dir().join("restored");
+    restore(&save(&cluster), &data_dir, "--hold-off 10m");
+    let new = node(&cluster, 4, &data_dir, 0);
+    let client = start(&cluster, &new);
+    let mut adopt = command("lock run k --uuid keeper --adopt -- true");
+    adopt.env("EVERMIND_BASE_URL", format!("http://{}", new.http));
+    adopt.env("EVERMIND_API_KEY", &cluster.api_key);
+    run(adopt, ENDS_WITHIN).failed(69, "starts granting locks in");
+    assert_eq!(client.extend("k", "keeper", 1).token(), kept.token());
 }
 
 #[test]

@@ -146,3 +146,46 @@ fn a_team_manages_its_own_locks_with_an_api_key() {
     );
     assert_eq!(client.waiting("job-1"), Some(0));
 }
+
+#[test]
+fn a_lock_shows_its_age_and_its_api_key_after_a_restart() {
+    let cluster = TestCluster::start();
+    cluster.client(1).take("k", "holder", 600_000);
+    let show = || json_of(&run(lock(&cluster, &["show", "k", "--json"]), SOON));
+    let before = until("the lock is held for a second", SOON, || {
+        Some(show()).filter(|shown| shown["heldFor"].as_u64() >= Some(1_000))
+    });
+    cluster.kill_all();
+    cluster.start_all();
+    let after = show();
+    assert!(after["heldFor"].as_u64() >= Some(1_000), "{after}");
+    assert_eq!(after["apiKey"], before["apiKey"]);
+    let listed = run(lock(&cluster, &["list"]), SOON).stdout;
+    let api_key = before["apiKey"].as_str().unwrap();
+    assert!(
+        listed.contains("HELD") && listed.contains(api_key),
+        "{listed}"
+    );
+}
+
+#[test]
+fn a_lock_that_is_released_with_after_stays_closed() {
+    let cluster = TestCluster::start();
+    let client = cluster.client(1);
+    let release = |key, after| {
+        client.take(key, "cron", 600_000);
+        let words = ["release", key, "--uuid", "cron", "--after", after];
+        let released = run(lock(&cluster, &words), SOON);
+        assert!(released.status.success(), "{released:?}");
+    };
+    release("long", "5m");
+    let shown = run(lock(&cluster, &["show", "long"]), SOON);
+    assert!(shown.stdout.contains("(released)"), "{shown:?}");
+    assert_eq!(client.extend("long", "cron", 1).text("code"), "not_owner");
+    let again = ["acquire", "long", "--uuid", "cron", "--wait", "0"];
+    run(lock(&cluster, &again), SOON).failed(NOT_ACQUIRED, "holds it for another");
+
+    release("short", "500ms");
+    let next = run(lock(&cluster, &["acquire", "short", "--wait", "15s"]), SOON);
+    assert!(next.status.success(), "{next:?}");
+}

@@ -77,6 +77,68 @@ fn a_shell_keeps_many_locks_with_one_command() {
 }
 
 #[test]
+fn an_operator_lists_sessions_and_closes_those_of_a_deleted_key() {
+    let cluster = TestCluster::start();
+    let session = |words: &[&str]| {
+        let mut command = cluster.command(&[&["session"], words].concat());
+        command.env("EVERMIND_ADMIN_TOKEN", &cluster.admin_token);
+        run(command, 2 * SOON)
+    };
+    let licence = cluster.licence("team", &json!({ "identity": "default" }));
+    let leaked = cluster.make_key(1, &licence);
+    for _ in 0..2 {
+        let client = cluster.client_with(1, &leaked);
+        client.post("/v1/sessions", &json!({ "ttl": 600_000 }));
+    }
+    cluster.delete_key(1, &licence, &leaked);
+    let own = session(&["open", "--ttl", "10m", "--owner", "ann"]).stdout;
+    let id = own.trim_end();
+    let acquire = json!({ "key": "a", "session": id });
+    assert_eq!(cluster.client(1).acquire(&acquire).status, 200);
+
+    let listed = session(&["list", "--all-identities", "--json"]);
+    assert!(!listed.stdout.contains("evs_"), "{listed:?}");
+    let sessions = listed.json()["sessions"].take();
+    let key_id = sessions[0]["apiKey"].as_str().unwrap();
+    let closed = session(&["break", "--api-key-id", key_id, "--identity", "default"]);
+    assert_eq!(closed.stdout, "closed 2 sessions\n", "{closed:?}");
+    let name = sessions[2]["name"].as_str().unwrap();
+    let left = session(&["list"]).stdout;
+    assert!(left.lines().count() == 2 && left.contains(name), "{left}");
+
+    session(&["break", name]).failed(77, "force");
+    let as_operator = ["break", name, "--identity", "default"];
+    assert!(session(&as_operator).status.success());
+    session(&as_operator).failed(3, "no open session");
+    session(&["keep", id]).failed(3, "session open");
+    cluster.client(1).take("a", "next", 1_000);
+}
+
+#[test]
+fn a_keep_alive_reports_a_forced_release() {
+    let cluster = TestCluster::start();
+    let client = cluster.client(1);
+    let id = client
+        .post("/v1/sessions", &json!({ "ttl": 60_000 }))
+        .text("id");
+    let token = client
+        .acquire(&json!({ "key": "a", "session": id }))
+        .token();
+    let path = format!("/admin/locks/default/a?fencingToken={token}&reason=stuck");
+    let broken = cluster.admin(1, "DELETE", &path, &serde_json::Value::Null);
+    assert_eq!(broken.status, 200, "{broken}");
+    let kept = run(
+        cluster.command(&["session", "keep", &id, "--once"]),
+        2 * SOON,
+    );
+    let warning = format!("\"a\" with fencing token {token} was force-released: stuck");
+    assert!(
+        kept.status.success() && kept.stderr.contains(&warning),
+        "{kept:?}"
+    );
+}
+
+#[test]
 fn keep_alives_share_entries_and_each_gets_its_own_answer() {
     const SESSIONS: u64 = 48;
     const TIMES: u64 = 10;

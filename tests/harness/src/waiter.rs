@@ -24,8 +24,9 @@ impl Waiter {
         Self::send_request(client, &client.request("/lock/acquire", body))
     }
 
+    /// As [`Waiter::send`], for a request with additional headers.
     #[track_caller]
-    fn send_request(client: &Client, request: &Request) -> Self {
+    pub fn send_request(client: &Client, request: &Request) -> Self {
         let mut connection = Connection::open(client.address).expect("the node listens");
         connection.send(&request.bytes()).expect("the node reads");
         Self {

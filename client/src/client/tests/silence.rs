@@ -180,6 +180,27 @@ async fn a_wait_has_requests_at_two_nodes() {
 }
 
 #[tokio::test]
+async fn a_late_refusal_does_not_end_a_renewed_wait() {
+    let ms = Duration::from_millis;
+    for (status, refusal) in [(409, STALE), (423, HELD)] {
+        let old = Node::new(vec![Step::LateRefusal(ms(1_300), status, refusal)]).await;
+        let new = Node::new(vec![Step::Late(ms(600), GRANTED)]).await;
+        let acquire = AcquireRequest {
+            keys: Some(vec!["a".to_owned(), "b".to_owned()]),
+            ..waiting(Duration::MAX)
+        };
+        let client = client(&[&old, &new]);
+        // The renewal is due 20 s after the start, which is before the hedged request.
+        let (queued, call) = QueuedAcquire::new(acquire, Moment::now().minus(ms(19_100)));
+        assert_eq!(client.send(call, Some(queued)).await.unwrap().status, 200);
+        let (first, renewal) = (old.seen().remove(0), new.seen().remove(0));
+        assert_eq!(first.operation().0, renewal.operation().0);
+        // The first operation still waits, so the renewal must not settle it.
+        assert_eq!(renewal.header("evermind-operation"), "2/1;open");
+    }
+}
+
+#[tokio::test]
 async fn a_refused_wait_is_not_repeated() {
     let node = Node::new(vec![Step::Answer(423, HELD)]).await;
     let error = client(&[&node])

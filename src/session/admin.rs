@@ -1,0 +1,186 @@
+//! `evermind session list` and `break`: session administration.
+
+use std::process::ExitCode;
+
+use evermind_client::{Client, Error, SessionInfo, SessionsOf};
+use evermind_process::exit::{Failure, NO_SUCH};
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
+use serde_json::json;
+
+use crate::cli::admin_connection::AdminToken;
+use crate::cli::client_error::to_failure;
+use crate::cli::connection::Connection;
+use crate::cli::output::{self, Output};
+use crate::cli::progress::{self, NO_RESPONSE_YET};
+use crate::cli::{duration, table};
+
+/// The prefix of a session's public name.
+pub(super) const NAME_PREFIX: &str = "ses_";
+
+/// The sessions to administer, and the credentials to use.
+#[derive(Debug, clap::Args)]
+pub(super) struct Scope {
+    /// Select the sessions that this API key opened, even if it was deleted; for example key_7
+    #[arg(long, value_name = "ID", value_parser = parse_key_id)]
+    #[allow(clippy::doc_markdown, reason = "the text is shown by --help")]
+    api_key_id: Option<String>,
+    /// Identity (namespace) of the sessions; authenticates with the admin token instead of an API
+    /// key
+    #[arg(long, value_name = "ID")]
+    identity: Option<String>,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    admin: AdminToken,
+    /// Print the result as JSON
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+fn parse_key_id(text: &str) -> Result<String, &'static str> {
+    let number = text.strip_prefix("key_").map(str::parse::<u64>);
+    match number {
+        Some(Ok(number)) => Ok(format!("key_{number}")),
+        _ => Err("expected an id such as key_7, as printed by `session list`"),
+    }
+}
+
+impl Scope {
+    fn client(&self) -> Result<Client, Failure> {
+        match self.identity {
+            Some(_) => self.admin.client(&self.connection.nodes),
+            None => self.connection.client(),
+        }
+    }
+
+    fn of(&self) -> SessionsOf<'_> {
+        let identity = self.identity.as_deref();
+        identity.map_or(SessionsOf::OwnIdentity, SessionsOf::Identity)
+    }
+
+    /// Reads all pages of the listing, and returns the sessions that `--api-key-id` selects.
+    async fn read(&self, client: &Client, of: SessionsOf<'_>) -> Result<Vec<SessionInfo>, Error> {
+        let key_id = self.api_key_id.as_ref();
+        let is_selected = |session: &SessionInfo| key_id.is_none_or(|id| *id == session.api_key);
+        let (mut sessions, mut cursor) = (Vec::new(), None);
+        loop {
+            let page = client.sessions(of, cursor.as_deref());
+            let page = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
+            sessions.extend(page.value.sessions.into_iter().filter(is_selected));
+            cursor = page.value.cursor;
+            if cursor.is_none() {
+                return Ok(sessions);
+            }
+        }
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct List {
+    /// List the sessions of all identities; authenticates with the admin token instead of an API
+    /// key
+    #[arg(long, conflicts_with = "identity")]
+    all_identities: bool,
+    #[command(flatten)]
+    pub(super) scope: Scope,
+}
+
+impl List {
+    pub(super) fn client(&self) -> Result<Client, Failure> {
+        if self.all_identities {
+            return self.scope.admin.client(&self.scope.connection.nodes);
+        }
+        self.scope.client()
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Break {
+    /// Name of the session, as printed by `session list`
+    #[arg(required_unless_present = "api_key_id", conflicts_with = "api_key_id")]
+    name: Option<String>,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+pub(super) async fn list(client: &Client, args: &List) -> Result<Output, Error> {
+    let of = if args.all_identities {
+        SessionsOf::AllIdentities
+    } else {
+        args.scope.of()
+    };
+    let sessions = args.scope.read(client, of).await?;
+    let shown = |text: &Option<String>| text.as_deref().unwrap_or("-").to_owned();
+    let row = |session: &SessionInfo| {
+        let mut row = vec![session.name.clone()];
+        row.extend(args.all_identities.then(|| shown(&session.identity)));
+        row.extend([
+            duration::show(session.ttl_ms),
+            duration::show(session.expires_in_ms),
+            duration::show(session.open_for_ms),
+            session.locks.to_string(),
+            session.api_key.clone(),
+            shown(&session.owner),
+        ]);
+        row
+    };
+    let rows: Vec<_> = sessions.iter().map(row).collect();
+    let mut header = vec!["NAME"];
+    header.extend(args.all_identities.then_some("IDENTITY"));
+    header.extend(["TTL", "LEFT", "OPEN", "LOCKS", "API KEY", "OWNER"]);
+    Ok(Output {
+        json: json!({ "sessions": sessions }).to_string(),
+        text: table::render(&header, &rows),
+    })
+}
+
+pub(super) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
+    // Not checked by clap, which would print the value: it may be a secret session id.
+    if (args.name.as_ref()).is_some_and(|name| !name.starts_with(NAME_PREFIX)) {
+        return Err(
+            Failure::usage("expected a session name such as ses_7").hint(
+                "`evermind session list` prints the names; `evermind session close` takes an id",
+            ),
+        );
+    }
+    let client = args.scope.client()?.fail_fast();
+    let closed = single_threaded()?.block_on(force_close(&client, args));
+    if let (Some(name), Ok([])) = (&args.name, closed.as_deref()) {
+        return Err(Failure::new(format!("no open session is named {name}"))
+            .hint("`evermind session list` shows the open sessions")
+            .code(NO_SUCH));
+    }
+    let output = closed.map(|names| {
+        let text = match names.as_slice() {
+            [name] => format!("closed {name}\n"),
+            _ => format!("closed {} sessions\n", names.len()),
+        };
+        if !names.is_empty() {
+            say!(
+                "hint: stop the former holders: they can still use the protected resources unless those check fencing tokens"
+            );
+        }
+        let json = json!({ "closed": names }).to_string();
+        Output { json, text }
+    });
+    output::print(args.scope.json, output, to_failure)
+}
+
+/// Force-closes the selected sessions. Returns the names of those that were still open.
+async fn force_close(client: &Client, Break { name, scope }: &Break) -> Result<Vec<String>, Error> {
+    let names = if let Some(name) = name {
+        vec![name.clone()]
+    } else {
+        let sessions = scope.read(client, scope.of()).await?;
+        sessions.into_iter().map(|session| session.name).collect()
+    };
+    let mut closed = Vec::new();
+    for name in names {
+        let closing = client.force_close_session(scope.identity.as_deref(), &name);
+        if progress::wait_for(client, NO_RESPONSE_YET, closing).await? {
+            closed.push(name);
+        }
+    }
+    Ok(closed)
+}
