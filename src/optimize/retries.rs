@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn little_evidence_and_little_saving_are_no_advice() {
         let few = add_up(&[node(199, 1_200, 400)]);
-        assert!(text(&few, 60_000).contains("at least 200"), "{few:?}");
+        assert!(text(&few, 60_000).contains("needs 200"), "{few:?}");
         let small = add_up(&[node(1_000, 2_100, 2_000)]);
         assert!(text(&small, 60_000).contains("save little"), "{small:?}");
         assert!(text(&[], 60_000).contains("0 requests"));
