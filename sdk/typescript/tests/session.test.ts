@@ -56,6 +56,19 @@ describe.concurrent('a session', () => {
     await session.close();
   });
 
+  test('reports a lock that was force-released', async ({ expect }) => {
+    const session = await evermind.session({ ttl: 6_000 });
+    expect(session.name).toMatch(/^ses_\d+$/);
+    const { fencingToken } = await evermind.acquire({ key: 'session-forced', session: session.id });
+    const { adminToken, endpoints } = shared();
+    const path = `/admin/locks/default/session-forced?fencingToken=${fencingToken}&reason=stuck`;
+    const headers = { Authorization: `Bearer ${adminToken}` };
+    expect((await fetch(`${endpoints[0] ?? ''}${path}`, { method: 'DELETE', headers })).status).toBe(200);
+    await until('a keep-alive reports it', () => session.forceReleased.length > 0);
+    expect(session.forceReleased).toEqual([{ key: 'session-forced', fencingToken, reason: 'stuck' }]);
+    await session.close();
+  });
+
   test('moves to another node once if its node requests it', async ({ expect }) => {
     const hosts: string[] = [];
     const busy: typeof fetch = (url) => {

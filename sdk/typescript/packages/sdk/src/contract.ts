@@ -21,15 +21,25 @@ export type Locks =
 
 type Without<T, K extends string> = Loose<Omit<T, K | 'key' | 'keys'>>;
 
+/** The time to wait for a lock that is held. */
+interface Waiting {
+  /**
+   * The maximum time to wait in ms, of any length: `Infinity` waits without a time limit, and 0 does
+   * not wait. The wait keeps its queue position, and costs at most 11 attempts of licence quota per
+   * key. Cannot be combined with `retryAttempts`, `retryDelay` and `retryJitter`.
+   */
+  readonly wait?: number | null | undefined;
+}
+
 /** Options of {@link Evermind.acquire}. Times are in ms. Omitted fields use server defaults. */
-export type AcquireOptions = Without<Schemas['AcquireRequest'], never> & CallOptions & Locks;
+export type AcquireOptions = Without<Schemas['AcquireRequest'], never> & Waiting & CallOptions & Locks;
 
 /** Options of {@link Evermind.lock} and {@link Evermind.withLock}. */
 export type LockOptions = LockTerms & Locks;
 
 /** Options of {@link Evermind.lock} and {@link Evermind.withLock}, except for the keys. */
 export interface LockTerms
-  extends Without<Schemas['AcquireRequest'], 'softFail' | 'uuid' | 'session'>, CallOptions {
+  extends Without<Schemas['AcquireRequest'], 'softFail' | 'uuid' | 'session'>, Waiting, CallOptions {
   /**
    * Identifies the holder. Two callers with the same uuid would be granted the same lock, so a unique suffix
    * is added (`<uuid>.<36 characters>`) unless `adopt` is set. The limit is 91 characters.
@@ -38,6 +48,7 @@ export interface LockTerms
   /**
    * Sends `uuid` without a suffix, to take over a lock that this uuid already holds, for example in
    * another process. No other caller may use the uuid meanwhile; this client rejects a second use.
+   * Pass the same `maxHold` and `lockDelay` as the holder did, or the call fails with `uuid_in_use`.
    */
   readonly adopt?: boolean | undefined;
 }
@@ -154,6 +165,8 @@ export type LocksPage = Schemas['LocksPage'];
 export type ClusterStatus = Schemas['ClusterStatus'];
 /** An open session. */
 export type SessionResponse = Schemas['SessionResponse'];
+/** A lock of a session that was force-released. */
+export type ForceReleasedLock = Schemas['ForceReleasedLock'];
 /** Options of {@link Evermind.session}. */
 export interface SessionOptions
   extends Omit<Loose<Schemas['SessionRequest']>, 'softFail' | 'ttl'>, CallOptions {

@@ -66,6 +66,7 @@ interface Hard {
 
 /** The longest time in ms that the server lets an acquire wait for a lock. */
 const WINDOW_MAX = 600_000;
+const MULTI_KEY_WINDOW_MAX = 60_000;
 /** The longest uuid that the server allows, in characters. */
 const UUID_MAX = 128;
 /** The server's default retry count and delay (ms), used to compute an acquire's maximum wait. */
@@ -129,8 +130,7 @@ export class Evermind {
     { value, ...options }: ElectOptions,
     routine: (lock: HeldLock) => Promise<T> | T,
   ): Promise<T> {
-    // Uses one unit of licence quota per minute of waiting.
-    const asked = { ...options, key: name, owner: value, retryAttempts: 10, retryDelay: 60_000 };
+    const asked = { ...options, key: name, owner: value, wait: Infinity };
     for (;;) {
       let lock: Lock;
       try {
@@ -154,7 +154,9 @@ export class Evermind {
   ): AsyncGenerator<Leader | undefined, void, undefined> {
     const current = async (): Promise<LockEvent> => {
       const lock = await this.getLock({ key: name, signal });
-      return lock && lock.delay === undefined ? { type: 'held', ...lock } : { type: 'progress' };
+      return lock && lock.delay === undefined && !lock.released
+        ? { type: 'held', ...lock }
+        : { type: 'progress' };
     };
     return leaders(this.#watch({ key: name, signal }, current));
   }
@@ -282,7 +284,8 @@ export class Evermind {
   }
 
   /**
-   * Releases a lock, or cancels the wait of `uuid`.
+   * Releases a lock, or cancels the wait of `uuid`. With `after`, the lock stays closed to all
+   * clients for that many ms, but not beyond its lease; the call does not wait for that.
    *
    * @throws {@link LockNotFoundError} if the lock is free; {@link NotOwnerError} if another uuid
    * holds it. With `softFail`, these failures are returned instead.
@@ -353,8 +356,14 @@ export class Evermind {
     return Array.isArray(keys) ? { ...body, keys: keys.map(prefixed) } : { ...body, key: prefixed(key) };
   }
 
-  async #operate(path: string, body: object, signal: CallOptions['signal'], window = 0): Promise<Reply> {
-    return this.#transport.call({ method: 'POST', path, body: sendable(body), window, signal });
+  async #operate(
+    path: string,
+    body: object,
+    signal: CallOptions['signal'],
+    window = 0,
+    windowMax?: number,
+  ): Promise<Reply> {
+    return this.#transport.call({ method: 'POST', path, body: sendable(body), window, windowMax, signal });
   }
 
   async #read<T>(
@@ -372,16 +381,25 @@ export class Evermind {
    * Sends an acquire. If the outcome is unknown and this client generated the uuid (`ours`),
    * releases the lock in the background.
    */
-  async #acquire({ signal, ...options }: AcquireOptions, ours: boolean): Promise<Reply> {
+  async #acquire({ signal, wait, ...options }: AcquireOptions, ours: boolean): Promise<Reply> {
     throwIfAborted(signal);
+    if (
+      wait != null &&
+      (typeof wait !== 'number' ||
+        !(wait >= 0) ||
+        (options.retryAttempts ?? options.retryDelay ?? options.retryJitter) != null)
+    ) {
+      throw invalid('wait must be a number of ms, without the retry options');
+    }
     const asked = sendable({ ...options, uuid: options.uuid ?? uuid() });
     // The API treats null as missing. The server rejects numbers that are out of range.
     const attempts = options.retryAttempts ?? RETRY_ATTEMPTS;
     const step = (options.retryDelay ?? RETRY_DELAY) + (options.retryJitter ?? 0);
-    const window = Math.min(attempts * step, WINDOW_MAX) || 0;
+    const window = wait ?? (Math.min(attempts * step, WINDOW_MAX) || 0);
+    const windowMax = wait == null ? undefined : options.keys ? MULTI_KEY_WINDOW_MAX : WINDOW_MAX;
     let unsure = true;
     try {
-      const reply = await this.#operate('/lock/acquire', asked, signal, window);
+      const reply = await this.#operate('/lock/acquire', asked, signal, window, windowMax);
       if (!reply.error && !isGrant(reply)) throw notUnderstood();
       unsure = isUnsure(reply.error);
       return reply;

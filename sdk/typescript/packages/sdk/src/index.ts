@@ -9,6 +9,7 @@ export type {
   ExtendFailure,
   ExtendOptions,
   ExtendResponse,
+  ForceReleasedLock,
   GetLockOptions,
   Leader,
   ListLocksOptions,

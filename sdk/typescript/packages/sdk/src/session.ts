@@ -1,5 +1,5 @@
 import { type Moment, deadline, left, monotonic } from './clock.js';
-import type { Reliance, SessionResponse } from './contract.js';
+import type { ForceReleasedLock, Reliance, SessionResponse } from './contract.js';
 import { EvermindError, LockLostError } from './errors.js';
 import { type Reply, hasNumbers, notUnderstood } from './http/exchange.js';
 import { DOUBT_MAX, TICK } from './lock.js';
@@ -16,6 +16,13 @@ const AGAIN = 500;
 export class Session implements Reliance {
   /** The session id. Keep it secret: it authorizes use of the session. */
   readonly id: string;
+  /** The public name, such as `ses_7`, under which `evermind session list` shows the session. */
+  readonly name: string | undefined;
+  /**
+   * The session's locks that were force-released, as of the last keep-alive: the newest 64, each for
+   * at least 10 minutes. A forced release does not abort `signal`.
+   */
+  forceReleased: readonly ForceReleasedLock[] = [];
   readonly #transport: Transport;
   readonly #end = new AbortController();
   readonly #ttl: number;
@@ -27,8 +34,9 @@ export class Session implements Reliance {
 
   /** @internal */
   constructor(transport: Transport, reply: Reply) {
-    const { id, expiresIn } = reply.body as SessionResponse;
+    const { id, name, expiresIn } = reply.body as SessionResponse;
     this.id = id;
+    this.name = name;
     this.#ttl = expiresIn;
     this.#transport = transport;
     this.#renew(reply);
@@ -59,7 +67,9 @@ export class Session implements Reliance {
   }
 
   #renew({ sent, body }: Reply): void {
-    this.#deadline = deadline(sent, 0, (body as SessionResponse).expiresIn);
+    const { expiresIn, forceReleased = [] } = body as SessionResponse;
+    this.#deadline = deadline(sent, 0, expiresIn);
+    this.forceReleased = forceReleased;
     this.#doubted = undefined;
   }
 

@@ -24,11 +24,17 @@ export class Counter {
 export class Operation {
   readonly #counters: Set<Counter>;
   #counter!: Counter;
-  #sequence!: number;
+  /** The unfinished sequence numbers, oldest first. Requests are sent with the last. */
+  #sequences!: number[];
+  readonly #count: number;
 
-  /** Takes a sequence number from one of `counters`, and adds a counter if none is available. */
-  constructor(counters: Set<Counter>) {
+  /**
+   * Takes `count` sequence numbers from one of `counters`, and adds a counter if none is available.
+   * A wait that is renewed needs two: see {@link Operation.renew}.
+   */
+  constructor(counters: Set<Counter>, count: number) {
     this.#counters = counters;
+    this.#count = count;
     this.#begin();
   }
 
@@ -38,12 +44,25 @@ export class Operation {
       const { inFlight, heard } = counter;
       // The monotonic clock stops while the machine sleeps, so the wall clock counts too.
       if (inFlight.size === 0 && left(heard) < -SILENCE_MAX) this.#counters.delete(counter);
-      else if (inFlight.size < IN_FLIGHT_MAX) free ??= counter;
+      else if (inFlight.size + this.#count <= IN_FLIGHT_MAX) free ??= counter;
     }
     if (!free) this.#counters.add((free = new Counter()));
     this.#counter = free;
-    this.#sequence = free.next++;
-    free.inFlight.add(this.#sequence);
+    this.#sequences = [];
+    this.renew();
+  }
+
+  /**
+   * Continues with a new sequence number, and finishes the oldest. The previous number stays
+   * unfinished: its requests hold a wait's queue position until the new request has arrived.
+   */
+  renew(): void {
+    const counter = this.#counter;
+    counter.inFlight.delete(this.#sequences.shift() ?? 0);
+    while (this.#sequences.length < this.#count) {
+      counter.inFlight.add(counter.next);
+      this.#sequences.push(counter.next++);
+    }
   }
 
   /** Returns the deduplication headers: client id, sequence number, and the finished numbers. */
@@ -60,7 +79,7 @@ export class Operation {
     const open = known ? '' : ';open';
     return {
       'Evermind-Client': id,
-      'Evermind-Operation': `${this.#sequence}/${mark}${settled.replace(',', ';')}${open}`,
+      'Evermind-Operation': `${this.#sequences.at(-1)}/${mark}${settled.replace(',', ';')}${open}`,
     };
   }
 
@@ -80,6 +99,6 @@ export class Operation {
 
   /** Marks the operation as finished. Later requests tell the cluster not to apply it any more. */
   end(): void {
-    this.#counter.inFlight.delete(this.#sequence);
+    for (const sequence of this.#sequences) this.#counter.inFlight.delete(sequence);
   }
 }

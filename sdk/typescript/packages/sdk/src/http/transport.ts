@@ -38,10 +38,15 @@ const SETBACK = 40_000;
 /** The extra time in ms that a `fetch` gets to settle after it has been aborted. */
 const HANG = 1_000;
 
+/** A long wait is renewed this many ms before it would time out on the server. */
+const RENEW_BEFORE = 40_000;
+/** The longest retry delay that the server allows, in ms. Fewer retries use less licence quota. */
+const RETRY_DELAY_MAX = 60_000;
+
 /** The minimum interval in ms between two switches from a busy node to the next endpoint. */
 const MOVE_EVERY = 60_000;
 
-/** An API request with its timeouts and retry options. Every attempt sends the same body. */
+/** An API request with its timeouts and retry options. */
 export interface Call {
   readonly method: 'GET' | 'POST' | 'DELETE';
   /** The URL path. Retries of `/lock/*` and `/v1/sessions` are deduplicated by sequence number. */
@@ -49,6 +54,11 @@ export interface Call {
   readonly body?: object;
   /** The maximum wait for the lock, in ms. */
   readonly window?: number;
+  /**
+   * The longest wait in ms that the server allows. If set, the transport adds the retry fields for
+   * `window` to the body, and renews a longer wait.
+   */
+  readonly windowMax?: number | undefined;
   /** The response timeout in ms, in addition to the wait for the lock. Default: 12,000. */
   readonly grace?: number;
   /** The time without a response after which the next node gets the same request, in ms. */
@@ -104,7 +114,8 @@ export class Transport {
    * also sent to the next node (hedged), and the first response wins.
    *
    * A long wait for a lock is split into several requests with the same operation number. The
-   * server treats them as one wait, with an unchanged timeout, cost and queue position.
+   * server treats them as one wait, with an unchanged timeout, cost and queue position. A wait
+   * beyond `windowMax` is renewed with new operation numbers, and also keeps its position.
    *
    * @throws the signal's reason after an abort; {@link UnavailableError} if no node responds.
    */
@@ -119,7 +130,9 @@ export class Transport {
     const unfollow = follow(end, call.signal);
     // Only calls that can wait for a lock need a slot.
     const leave = call.window ? await waitSlots.take(end.signal) : undefined;
-    const operation = /^\/(lock\/|v1\/sessions$)/.test(call.path) ? new Operation(this.#counters) : undefined;
+    const operation = /^\/(lock\/|v1\/sessions$)/.test(call.path)
+      ? new Operation(this.#counters, call.windowMax ? 2 : 1)
+      : undefined;
     try {
       throwIfAborted(end.signal);
       return await this.#call(call, operation, end.signal);
@@ -142,11 +155,11 @@ export class Transport {
   }
 
   async #call(call: Call, operation: Operation | undefined, end: AbortSignal): Promise<Reply> {
-    const { window = 0, grace = GRACE, hedge = HEDGE } = call;
+    const { window = 0, windowMax, grace = GRACE, hedge = HEDGE } = call;
     const limit = Math.min(window + grace, SLICE);
     const headers = { ...this.#headers };
     if (call.body) headers['Content-Type'] = 'application/json';
-    const body = call.body ? JSON.stringify(call.body) : null;
+    let body = call.body ? JSON.stringify(call.body) : null;
 
     const start = monotonic();
     const retries = new RetrySchedule(start, window);
@@ -165,7 +178,20 @@ export class Transport {
     const setbacks = new Map<string, { code: string; at: number }>();
     // A 410 from a node that no longer has the requested events.
     let gone: Reply | undefined;
+    let renewAt = start;
     for (let hedges = 0; ;) {
+      if (windowMax && monotonic() >= renewAt) {
+        const rest = Math.max(0, start + window - monotonic());
+        const part = Math.min(rest, windowMax);
+        const retryAttempts = Math.ceil(part / RETRY_DELAY_MAX);
+        body = JSON.stringify({
+          ...call.body,
+          retryAttempts,
+          retryDelay: Math.ceil(part / retryAttempts) || 0,
+        });
+        renewAt = monotonic() + (rest > part ? part - RENEW_BEFORE : Infinity);
+        operation?.renew();
+      }
       throwIfAborted(end);
       tries += 1;
       const init = { method: call.method, headers: { ...headers, ...operation?.headers() }, body };
@@ -300,7 +326,10 @@ async function firstOf(
   const ways: Promise<First | undefined>[] = [late, pause(patience, done.signal).then(() => undefined)];
   if (older) {
     const answer = older.outcome.then((outcome) =>
-      outcome.reply && !isTemporary(outcome) ? { outcome, by: older } : late,
+      // A renewal may have finished the older request's operation.
+      outcome.reply && !isTemporary(outcome) && outcome.error?.code !== 'operation_stale'
+        ? { outcome, by: older }
+        : late,
     );
     ways.push(answer);
   }
