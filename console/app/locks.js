@@ -14,6 +14,8 @@ function share({ mode, permits, limit, holderCount }) {
   return mode === 'shared' ? `shared by ${holderCount}` : 'exclusive';
 }
 
+const heldFor = (lock) => (lock.heldFor === undefined ? '–' : duration(lock.heldFor));
+
 /** One lock, with its queue. */
 class Lock extends Live {
   every = 1000;
@@ -83,8 +85,9 @@ class Lock extends Live {
           ? html`
               <p>
                 Held by <bdi>${lock.owner ?? 'an unnamed client'}</bdi>, ${share(lock)}, for another
-                ${' '}${duration(lock.expiresIn)} unless it is extended.
+                ${' '}${duration(lock.expiresIn)} ${lock.released ? 'although it was released' : 'unless it is extended'}.
               </p>
+              ${lock.apiKey && html`<p>Acquired ${heldFor(lock)} ago, with the API key ${lock.apiKey}.</p>`}
               ${lock.keys && html`<p>Held together: ${lock.keys.map((key, at) => html`${at > 0 && ', '}<bdi>${key}</bdi>`)}</p>`}
               ${lock.metadata && html`<pre>${JSON.stringify(lock.metadata, null, 2)}</pre>`}
             `
@@ -159,7 +162,9 @@ export class Locks extends Live {
     <tr key=${lock.key}>
       <th scope="row"><button class="link" onClick=${() => this.setState({ open: lock.key })}>${lock.key}</button></th>
       <td>${lock.owner ?? '–'}</td>
-      <td>${share(lock)}</td>
+      <td>${lock.apiKey ?? '–'}</td>
+      <td>${lock.released ? 'released' : share(lock)}</td>
+      <td class="number">${heldFor(lock)}</td>
       <td class="number">${duration(lock.expiresIn)}</td>
       <td class="number">${lock.waiting}</td>
       <td class="number">${lock.fencingToken}</td>
@@ -183,7 +188,7 @@ export class Locks extends Live {
       ${locks &&
       html`<${Table}
         caption="Held locks"
-        head=${['Lock', 'Holder', 'Mode', 'Lease left', 'Waiting', 'Token']}
+        head=${['Lock', 'Holder', 'API key', 'Mode', 'Held for', 'Lease left', 'Waiting', 'Token']}
         rows=${locks.map(this.row)}
         empty="No locks are held."
       />`}
