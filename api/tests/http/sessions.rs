@@ -185,6 +185,8 @@ async fn a_session_is_closed_by_force_under_its_name() {
     let sessions = [open(&server, &ci).await, open(&server, API_KEY).await];
     let [name, other] = sessions.each_ref().map(|one| one["name"].as_str().unwrap());
     lock(&server, &ci, &sessions[0], "ci/job").await;
+    // No session can end at cluster time 0.
+    server.fake.advance(1);
     for (api_key, name, status) in [
         (API_KEY, other, 403),
         (&ci, name, 403),
