@@ -31,6 +31,16 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// low, or the outcome is unknown.
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send;
 
+    /// Works like [`Backend::decide`] for an extend, a release or a session command of `identity`.
+    /// The action waits for its turn if the identity has many operations in progress.
+    fn decide_for(
+        &self,
+        _identity: &IdentityId,
+        action: Action,
+    ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
+        self.decide(action)
+    }
+
     /// Runs `read` on the lock table. No log entry is applied meanwhile, so `read` must be short.
     /// With [`Consistency::Stale`] the future is ready at its first poll, and never fails. A
     /// linearizable read fails if no leader confirms it within 5 s.
@@ -153,6 +163,14 @@ impl Backend for Node {
 
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send {
         Node::decide(self, action)
+    }
+
+    fn decide_for(
+        &self,
+        identity: &IdentityId,
+        action: Action,
+    ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
+        Node::decide_for(self, identity, action)
     }
 
     #[inline]

@@ -150,8 +150,8 @@ pub enum NodeError {
     /// The operation was proposed, and may or may not have taken effect.
     #[error("the request was forwarded; its outcome is unknown")]
     Unknown,
-    /// The node has [`evermind_lock::limits::OPEN_OPERATIONS_MAX`] pending operations already.
-    /// Nothing was proposed.
+    /// The node has [`evermind_lock::limits::OPEN_OPERATIONS_MAX`] pending operations already,
+    /// or the caller's identity has so many that this one got no turn in 5 s. Nothing was proposed.
     #[error("this node has too many open requests")]
     TooManyOperations,
     /// The caller's identity (tenant) already has 16 list requests queued on this node.

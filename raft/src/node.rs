@@ -2,7 +2,8 @@
 //!
 //! The path of an operation:
 //!
-//! 1. [`Node`] submits it to the `operation_tracker`, which assigns an id.
+//! 1. [`Node`] submits it to the `operation_tracker`, which assigns an id. An operation of a
+//!    tenant first waits for room in its identity's `lanes`.
 //! 2. The `proposer` sends it to the leader, locally or over the peer transport.
 //! 3. The leader's `cluster_clock` adds a timestamp, and consensus replicates the entry.
 //! 4. Every node applies the entry. The node that has the client's connection then responds.
@@ -56,6 +57,7 @@ use self::reads::listings::ListingQueue;
 use self::reads::read_barrier::ReadBarrier;
 use self::state::NodeState;
 use self::writes::keep_alives::KeepAlives;
+use self::writes::lanes::{Lanes, forcing_tenant};
 use self::writes::operation_handle::OperationHandle;
 use crate::api::{Consistency, NodeError};
 use crate::peer::{JoinToken, PeerClient, Replaces};
@@ -75,6 +77,7 @@ struct Inner {
     histories: Arc<HistoryStore>,
     read_barrier: ReadBarrier,
     keep_alives: KeepAlives,
+    lanes: Lanes,
     /// True once a linearizable read has succeeded since the start.
     is_caught_up: Arc<AtomicBool>,
     timing: &'static str,
@@ -91,7 +94,8 @@ impl Node {
             identity: identity.clone(),
             key: acquire.claim.keys.first().clone(),
         };
-        Acquisition::start(&self.inner.state, acquire, resource)
+        let gate = (self.inner.lanes).for_acquire(identity, acquire.claim.keys.count());
+        Acquisition::start(&self.inner.state, acquire, resource, gate)
     }
 
     /// Replicates any action except an acquire, and returns the state machine's result. Once
@@ -103,8 +107,14 @@ impl Node {
     /// [`NodeError::Stopping`] if the action cannot be submitted.
     pub async fn decide(&self, action: Action) -> Result<Decision, NodeError> {
         let state = &self.inner.state;
+        // Refuse this outside the log, because an older member could not even read the entry.
         if let Action::RaiseLevel(level) = action
-            && let Some((node, level)) = state.peers.older_than(level)
+            && let Some((node, level)) = state.peers.older_than(level).or_else(|| {
+                state.table.read(|table| {
+                    let old = table.members().find(|member| member.info.level < level);
+                    old.map(|member| (member.node, member.info.level))
+                })
+            })
         {
             let refusal = Refusal::Member(MemberRefusal::TooOld { node, level });
             return Ok(Decision {
@@ -112,16 +122,38 @@ impl Node {
                 outcome: Outcome::Refused(refusal),
             });
         }
+        if let Some(identity) = forcing_tenant(&action).cloned() {
+            return Box::pin(self.decide_for(&identity, action)).await;
+        }
+        OperationHandle::decide(state, action).await
+    }
+
+    /// Replicates a tenant's action other than an acquire, and returns the state machine's result.
+    /// If `identity` has many operations in progress on this node, the action waits for its turn.
+    ///
+    /// # Errors
+    /// See [`decide`](Self::decide). [`NodeError::TooManyOperations`] also after 5 s without a turn.
+    pub async fn decide_for(
+        &self,
+        identity: &IdentityId,
+        action: Action,
+    ) -> Result<Decision, NodeError> {
+        let state = &self.inner.state;
+        let gate = self.inner.lanes.for_action(identity, &action);
+        let permit = match gate.try_enter() {
+            Some(permit) => permit,
+            // Boxed, so that the usual path has a small future.
+            None => Box::pin(gate.enter(state)).await?,
+        };
         if let Action::Session(command) = &action
             && command.step == SessionStep::KeepAlive
         {
-            return self
-                .inner
-                .keep_alives
-                .keep(command.caller, command.id)
-                .await;
+            let keep_alives = &self.inner.keep_alives;
+            return keep_alives.keep(command.caller, command.id, permit).await;
         }
-        OperationHandle::decide(state, action).await
+        OperationHandle::submit(state, action, permit, Duration::ZERO, None, |_| None)?
+            .decision()
+            .await
     }
 
     /// Returns `true` if clients should send their session keep-alives to another node: this node

@@ -3,6 +3,7 @@
 pub(super) mod acquisition;
 mod inflight;
 pub(super) mod keep_alives;
+pub(super) mod lanes;
 pub(super) mod operation_handle;
 pub(super) mod operation_tracker;
 pub(super) mod operations;

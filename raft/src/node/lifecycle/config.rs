@@ -124,6 +124,9 @@ pub struct Timing {
     ///
     /// Must exceed both `silence` and openraft's `quorum_loss_probe_interval`.
     pub dead: Duration,
+    /// Factor for the number of operations that one identity may have in progress on a node. The
+    /// same throughput needs more of them if a commit takes longer. At least 1.
+    pub lane_scale: usize,
     /// Timeouts of peer connections.
     pub peers: &'static PeerConfig,
 }
@@ -140,6 +143,7 @@ impl Timing {
         lost: Duration::from_secs(30),
         silence: Duration::from_millis(1_500),
         dead: Duration::from_millis(1_600),
+        lane_scale: 1,
         peers: &PeerConfig::LAN,
     };
 
@@ -154,6 +158,7 @@ impl Timing {
         lost: Duration::from_secs(30),
         silence: Duration::from_secs(5),
         dead: Duration::from_millis(5_500),
+        lane_scale: 8,
         peers: &PeerConfig::WAN,
     };
 

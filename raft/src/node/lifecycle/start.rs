@@ -32,6 +32,7 @@ use crate::node::peer_handler::Handler;
 use crate::node::reads::read_barrier::ReadBarrier;
 use crate::node::state::NodeState;
 use crate::node::writes::keep_alives::KeepAlives;
+use crate::node::writes::lanes::Lanes;
 use crate::node::writes::proposer;
 use crate::node::{Inner, Node, tasks};
 use crate::peer::{
@@ -156,6 +157,7 @@ impl Node {
         Ok(Node {
             inner: Arc::new(Inner {
                 keep_alives: KeepAlives::start(Arc::clone(&state)),
+                lanes: Lanes::new(timing.lane_scale),
                 state,
                 raft,
                 peers,

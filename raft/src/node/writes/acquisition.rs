@@ -12,8 +12,10 @@ use evermind_lock::description::Description;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{Decision, Outcome};
 use evermind_lock::table::LockTable;
+use openraft::base::BoxFuture;
 
 use self::resumption::{Resumable, SEND_IDEMPOTENT_WITHIN};
+use super::lanes::{Gate, Permit};
 use super::operation_handle::OperationHandle;
 use super::operations::Answer;
 use crate::api::NodeError;
@@ -35,6 +37,8 @@ pub struct Acquisition {
 enum Stage {
     /// The request was refused before it was submitted.
     Refused(NodeError),
+    /// The identity's lane is full. The future waits for a permit, and then submits the request.
+    Admitting(BoxFuture<'static, Result<OperationHandle, NodeError>>),
     Open {
         operation: OperationHandle,
         /// If the acquire was requeued, the result with which its previous attempt ended.
@@ -45,9 +49,27 @@ enum Stage {
     Ended,
 }
 
+impl Stage {
+    fn submitted(submitted: Result<OperationHandle, NodeError>) -> Self {
+        match submitted {
+            Ok(operation) => Self::Open {
+                operation,
+                before: None,
+            },
+            Err(error) => Self::Refused(error),
+        }
+    }
+}
+
 impl Acquisition {
-    /// Submits an acquire. Below cluster version 2, drops its description and refuses lock options.
-    pub(crate) fn start(state: &Arc<NodeState>, mut acquire: Acquire, resource: Resource) -> Self {
+    /// Submits an acquire as soon as `gate` admits it. Below cluster version 2, drops its
+    /// description and refuses lock options.
+    pub(crate) fn start(
+        state: &Arc<NodeState>,
+        mut acquire: Acquire,
+        resource: Resource,
+        gate: Gate,
+    ) -> Self {
         let mut is_refused = false;
         if !acquire.claim.is_plain() && state.table.read(LockTable::level) < DETAILED {
             is_refused = acquire.claim.has_options();
@@ -70,27 +92,28 @@ impl Acquisition {
             acquisition.stage = Stage::Refused(NodeError::NotUpgraded);
             return acquisition;
         }
-        let action = Action::Acquire(acquire);
-        let submitted = acquisition.submit(state, action, window, send_within);
-        acquisition.stage = match submitted {
-            Ok(operation) => Stage::Open {
-                operation,
-                before: None,
-            },
-            Err(error) => Stage::Refused(error),
+        let (resource, holder) = (acquisition.resource.clone(), acquire.holder.clone());
+        let submit = move |state: &Arc<NodeState>, permit, gate| {
+            let attachment = |operation| {
+                Some(Attachment {
+                    operation,
+                    resource,
+                    holder,
+                })
+            };
+            let action = Action::Acquire(acquire);
+            OperationHandle::submit(state, action, permit, window, send_within, attachment)
+                .map(|operation| operation.leaving_through(gate))
+        };
+        acquisition.stage = if let Some(permit) = gate.try_enter() {
+            Stage::submitted(submit(state, permit, gate))
+        } else {
+            let state = Arc::clone(state);
+            Stage::Admitting(Box::pin(async move {
+                submit(&state, gate.clone().enter(&state).await?, gate)
+            }))
         };
         acquisition
-    }
-
-    fn submit(
-        &self,
-        state: &Arc<NodeState>,
-        action: Action,
-        window: Duration,
-        send_within: Option<Duration>,
-    ) -> Result<OperationHandle, NodeError> {
-        let attachment = |operation| Some(self.attachment(operation));
-        OperationHandle::submit(state, action, window, send_within, attachment)
     }
 
     fn attachment(&self, operation: OpId) -> Attachment {
@@ -109,7 +132,8 @@ impl Acquisition {
         let is_idempotent = resume.acquire.idempotency.is_some();
         let send_within = is_idempotent.then(|| SEND_IDEMPOTENT_WITHIN.saturating_sub(waited));
         let action = Action::Resume(resume);
-        self.submit(state, action, rest, send_within).ok()
+        let (permit, attachment) = (Permit::default(), |id| Some(self.attachment(id)));
+        OperationHandle::submit(state, action, permit, rest, send_within, attachment).ok()
     }
 
     /// Waits until the lock is granted or refused. Cancel-safe; do not call again after it returns.
@@ -122,6 +146,10 @@ impl Acquisition {
         let answer = loop {
             let (operation, before) = match &mut self.stage {
                 Stage::Open { operation, before } => (operation, before),
+                Stage::Admitting(submitting) => {
+                    self.stage = Stage::submitted(submitting.await);
+                    continue;
+                }
                 Stage::Refused(error) => return Err(error.clone()),
                 Stage::Granted(..) | Stage::Ended => return Err(NodeError::Unknown),
             };
@@ -167,7 +195,7 @@ impl Acquisition {
 impl Drop for Acquisition {
     fn drop(&mut self) {
         let (state, operation) = match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::Refused(_) | Stage::Ended => return,
+            Stage::Refused(_) | Stage::Admitting(_) | Stage::Ended => return,
             Stage::Open { mut operation, .. } => {
                 let answer = operation.cancel();
                 let is_granted = matches!(

@@ -13,6 +13,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
+use super::lanes::Permit;
 use super::operation_handle::OperationHandle;
 use super::operations::Answer;
 use crate::api::NodeError;
@@ -27,7 +28,7 @@ const QUEUED_MAX: usize = 16 * KEEP_ALIVES_PER_ENTRY_MAX;
 /// Batch size at which a node counts as busy. Equals about 300 keep-alives per second.
 const BUSY_BATCH: usize = 8;
 
-type Request = ((KeyId, SessionId), oneshot::Sender<Answer>);
+type Request = ((KeyId, SessionId), (oneshot::Sender<Answer>, Permit));
 
 /// The queue of the keep-alive batching task. Dropping it stops the task.
 pub(crate) struct KeepAlives {
@@ -56,10 +57,11 @@ impl KeepAlives {
         Self { queue, is_busy }
     }
 
-    /// Adds a session keep-alive to the next batch, and returns the result for that session.
-    pub(crate) async fn keep(&self, caller: KeyId, id: SessionId) -> Answer {
+    /// Adds a session keep-alive to the next batch, and returns the result for that session. Keeps
+    /// `permit` until the batch is decided, even if the client disconnects.
+    pub(crate) async fn keep(&self, caller: KeyId, id: SessionId, permit: Permit) -> Answer {
         let (sender, answer) = oneshot::channel();
-        match self.queue.try_send(((caller, id), sender)) {
+        match self.queue.try_send(((caller, id), (sender, permit))) {
             Ok(()) => answer.await.unwrap_or(Err(NodeError::Unknown)),
             Err(TrySendError::Full(_)) => Err(NodeError::TooManyOperations),
             Err(TrySendError::Closed(_)) => Err(NodeError::Stopping),
@@ -74,7 +76,7 @@ impl KeepAlives {
 async fn decide(state: Arc<NodeState>, batch: Vec<Request>) {
     let (sessions, callers): (_, Vec<_>) = batch.into_iter().unzip();
     let answer = OperationHandle::decide(&state, Action::KeepSessions(sessions)).await;
-    for (place, caller) in callers.into_iter().enumerate() {
+    for (place, (caller, _permit)) in callers.into_iter().enumerate() {
         let _ = caller.send(match &answer {
             Ok(Decision {
                 log_index,

@@ -7,9 +7,11 @@ use evermind_lock::command::{Action, Attachment, OpId};
 use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::outcome::Decision;
 use evermind_lock::table::LockTable;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use super::lanes::{Gate, Permit};
 use super::operations::{Answer, AnswerReceiver};
 use crate::api::NodeError;
 use crate::node::state::NodeState;
@@ -27,17 +29,21 @@ pub(crate) struct OperationHandle {
     ends: Instant,
     /// True if the acquire was cancelled while queued. If it is granted anyway, it is released.
     left_queue: bool,
+    /// For an acquire, the gate for the command that removes it from the lock's queue.
+    gate: Option<Gate>,
 }
 
 impl OperationHandle {
     /// Submits an operation that may wait for a lock for up to `window`. It is resent until it is
     /// applied, for at most `send_within`. For an acquire, `attachment` identifies its queue entry.
+    /// All timeouts include the time spent waiting for `permit`.
     ///
     /// # Errors
     /// [`NodeError::NotUpgraded`], [`NodeError::TooManyOperations`] and [`NodeError::Stopping`].
     pub(crate) fn submit(
         state: &Arc<NodeState>,
         action: Action,
+        permit: Permit,
         window: Duration,
         send_within: Option<Duration>,
         attachment: impl FnOnce(OpId) -> Option<Attachment>,
@@ -48,26 +54,36 @@ impl OperationHandle {
             return Err(NodeError::NotUpgraded);
         }
         let now = Instant::now();
+        let waited = permit.waited;
         let ends_after = window + UNKNOWN_AFTER;
         let send_within = send_within.map_or(ends_after, |within| ends_after.min(within));
-        let expires = state.clock.since_boot() + send_within;
+        let expires = state.clock.since_boot() + send_within.saturating_sub(waited);
         let (caller, answer) = oneshot::channel();
         let id = state
             .operations
-            .submit(action, expires, caller, attachment)?;
+            .submit(action, permit, expires, caller, attachment)?;
         Ok(Self {
             state: Arc::clone(state),
             id,
             answer,
-            leader_by: now + LEADER_WAIT_MAX,
-            ends: now + ends_after,
+            leader_by: now + LEADER_WAIT_MAX.saturating_sub(waited),
+            ends: now + ends_after.saturating_sub(waited),
             left_queue: false,
+            gate: None,
         })
     }
 
-    /// Submits an operation that never waits for a lock, and returns its decision.
+    /// Makes the removal of this acquire from a lock's queue pass `gate`, because thousands of
+    /// waiting clients can disconnect at once.
+    pub(crate) fn leaving_through(mut self, gate: Gate) -> Self {
+        self.gate = Some(gate);
+        self
+    }
+
+    /// Submits an operation that has no lane and never waits for a lock, and returns its decision.
     pub(crate) async fn decide(state: &Arc<NodeState>, action: Action) -> Answer {
-        Self::submit(state, action, Duration::ZERO, None, |_| None)?
+        let permit = Permit::default();
+        Self::submit(state, action, permit, Duration::ZERO, None, |_| None)?
             .decision()
             .await
     }
@@ -117,13 +133,31 @@ impl OperationHandle {
         self.left_queue = wait.is_some();
         evermind_lock::mutant!(DisconnectNotPropagated: let wait = None);
         if let Some(attachment) = wait {
-            self.state
-                .operations
-                .submit_internal(Action::Abandon(attachment));
+            self.abandon(attachment);
         }
         // From here on a grant cannot be delivered, and its sender releases it.
         self.answer.close();
         self.answer.try_recv().ok()
+    }
+
+    fn abandon(&mut self, attachment: Attachment) {
+        let (operations, abandon) = (&self.state.operations, Action::Abandon(attachment));
+        let Some(gate) = self.gate.take() else {
+            return operations.submit_internal(abandon);
+        };
+        if let Some(permit) = gate.try_enter() {
+            return operations.submit_admitted(abandon, permit);
+        }
+        // Without a runtime, the process is exiting.
+        let Ok(runtime) = Handle::try_current() else {
+            return;
+        };
+        let state = Arc::clone(&self.state);
+        runtime.spawn(async move {
+            // The command is needed even if the lane stays full.
+            let permit = gate.enter(&state).await.unwrap_or_default();
+            state.operations.submit_admitted(abandon, permit);
+        });
     }
 
     /// Returns `true` if the operation certainly had no effect, given its result `answer`.

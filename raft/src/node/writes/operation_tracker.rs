@@ -9,6 +9,7 @@ use evermind_storage::state_machine::{Applied, StateMachineHandle};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, oneshot};
 
+use super::lanes::Permit;
 use super::operations::{Answer, FollowUps, Operations};
 use crate::api::NodeError;
 use crate::log_throttle::PeerLogThrottle;
@@ -81,12 +82,14 @@ impl OperationTracker {
     pub(crate) fn submit(
         &self,
         action: Action,
+        permit: Permit,
         expires: Duration,
         caller: oneshot::Sender<Answer>,
         attachment: impl FnOnce(OpId) -> Option<Attachment>,
     ) -> Result<OpId, NodeError> {
         let mut operations = self.lock();
         let id = operations.open(action, expires, caller)?;
+        operations.hold(id.sequence, permit);
         if let Some(attachment) = attachment(id) {
             operations.attach(attachment);
         }
@@ -97,6 +100,11 @@ impl OperationTracker {
 
     /// Submits a command that no client waits for. It is resent until it is applied.
     pub(crate) fn submit_internal(&self, action: Action) {
+        self.submit_admitted(action, Permit::default());
+    }
+
+    /// Submits a command that no client waits for, and keeps `permit` until it is applied.
+    pub(crate) fn submit_admitted(&self, action: Action, permit: Permit) {
         let mut operations = self.lock();
         if operations.is_stopped() {
             drop(operations);
@@ -109,6 +117,9 @@ impl OperationTracker {
             return;
         }
         let opened = operations.open_internal(action);
+        if let Some(id) = opened {
+            operations.hold(id.sequence, permit);
+        }
         drop(operations);
         if let Some(id) = opened {
             self.propose(id);

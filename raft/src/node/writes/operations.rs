@@ -24,6 +24,7 @@ use tokio::sync::oneshot;
 
 pub(crate) use self::applied::FollowUps;
 
+use super::lanes::Permit;
 use crate::api::NodeError;
 use crate::node::leader::leader_hint::LeaderHint;
 
@@ -52,6 +53,7 @@ struct OpenOperation {
     expires: Option<Duration>,
     caller: Option<oneshot::Sender<Answer>>,
     attachment: Option<Attachment>,
+    permit: Permit,
 }
 
 impl OpenOperation {
@@ -90,6 +92,10 @@ pub(crate) struct Operations {
     internal: VecDeque<Action>,
     waits: HashMap<u64, Wait>,
     cancelled: BTreeMap<u64, Attachment>,
+    /// The permits of operations that were cancelled after they were sent, and the time of sending.
+    /// Each is kept until its decision arrives or is overdue, or else a client could exceed its
+    /// lane by disconnecting.
+    cancelled_permits: BTreeMap<u64, (Permit, Duration)>,
     /// An upper bound on the number of `waits` with `is_unconfirmed` set.
     unconfirmed: usize,
     is_stopped: bool,
@@ -105,6 +111,7 @@ impl Operations {
             internal: VecDeque::new(),
             waits: HashMap::new(),
             cancelled: BTreeMap::new(),
+            cancelled_permits: BTreeMap::new(),
             unconfirmed: 0,
             is_stopped: false,
         }
@@ -165,6 +172,7 @@ impl Operations {
             expires,
             caller,
             attachment: None,
+            permit: Permit::default(),
         }));
         id
     }
@@ -173,6 +181,13 @@ impl Operations {
         let sequence = attachment.operation.sequence;
         if let Some(open) = self.slot(sequence) {
             open.attachment = Some(attachment);
+        }
+    }
+
+    /// Keeps `permit` until the operation has its first decision.
+    pub(crate) fn hold(&mut self, sequence: u64, permit: Permit) {
+        if let Some(open) = self.slot(sequence) {
+            open.permit = permit;
         }
     }
 
@@ -211,6 +226,11 @@ impl Operations {
         !self.open.is_empty()
     }
 
+    /// Returns `true` if [`due`](Self::due) may have work to do later.
+    pub(crate) fn needs_sweep(&self) -> bool {
+        self.has_open() || !self.cancelled_permits.is_empty()
+    }
+
     pub(crate) fn is_sent(&mut self, sequence: u64) -> bool {
         self.slot(sequence).is_some_and(|open| open.sent.is_some())
     }
@@ -233,6 +253,7 @@ impl Operations {
     /// Returns, in sequence order, the operations that are unsent, were sent to another leader, or
     /// have reached their resend timeout. Removes expired operations.
     pub(crate) fn due(&mut self, leader: LeaderHint, now: Duration) -> Vec<u64> {
+        (self.cancelled_permits).retain(|_, (_, sent_at)| now < *sent_at + RESEND_AFTER);
         let base = self.answered_below;
         let resend_max = match leader {
             LeaderHint::NotServing { .. } => RESEND_NOT_SERVING_AFTER_MAX,
@@ -293,6 +314,9 @@ impl Operations {
         let maybe_proposed = open.maybe_proposed();
         if let Some(attachment) = open.attachment.filter(|_| maybe_proposed) {
             self.cancelled.insert(sequence, attachment);
+        }
+        if let Some((_, at)) = open.sent {
+            self.cancelled_permits.insert(sequence, (open.permit, at));
         }
         None
     }

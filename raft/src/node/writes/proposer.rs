@@ -49,7 +49,7 @@ pub(crate) async fn run(
         // 1. Decide what to wait for. Without open operations the sweep rests, so that an idle node
         //    does not wake up. While the in-flight limit is reached, new operations wait and form a
         //    batch.
-        let has_work = !rejected.is_empty() || state.operations.lock().has_open();
+        let has_work = !rejected.is_empty() || state.operations.lock().needs_sweep();
         let is_full = matches!(state.leader(), LeaderHint::Local { .. }) && inflight.is_reached();
         if (has_work || is_full) && !sweeps {
             sweep.reset();
@@ -246,6 +246,7 @@ mod tests {
     use super::*;
     use crate::node::membership::admission::NoMembers;
     use crate::node::testing;
+    use crate::node::writes::lanes::Permit;
     use crate::peer::{AddressBook, Connect, PeerEndpoint, PeerStream};
 
     /// A network on which no connection comes up.
@@ -271,7 +272,8 @@ mod tests {
         let (caller, _answer) = oneshot::channel();
         let action = Action::RevokeLicence(LicenceId(1));
         let expires = state.clock.since_boot() + Duration::from_secs(10);
-        let submitted = state.operations.submit(action, expires, caller, |_| None);
+        let submitted =
+            (state.operations).submit(action, Permit::default(), expires, caller, |_| None);
         let sequence = submitted.unwrap().sequence;
         let leader = LeaderHint::Remote { leader: 2, term: 1 };
         let now = state.clock.since_boot();

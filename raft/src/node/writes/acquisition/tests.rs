@@ -7,6 +7,7 @@ use evermind_lock::outcome::{HeldReason, Refusal};
 use super::*;
 use crate::node::leader::leader_hint::LeaderHint;
 use crate::node::testing;
+use crate::node::writes::lanes::Lanes;
 use crate::node::writes::operation_tracker::ProposerQueue;
 use crate::node::writes::operations::FollowUps;
 
@@ -36,6 +37,10 @@ fn resource() -> Resource {
         identity: IdentityId::new("i").unwrap(),
         key: Key::new("k").unwrap(),
     }
+}
+
+fn gate() -> Gate {
+    Lanes::new(1).for_acquire(&resource().identity, 1)
 }
 
 fn queued() -> Decision {
@@ -100,7 +105,7 @@ fn id(sequence: u64) -> OpId {
 /// An acquire whose wait ended as `ended`, and that will resume it.
 fn interrupted(ended: &Answer) -> (Arc<NodeState>, ProposerQueue, Acquisition) {
     let (state, queue) = testing::state();
-    let acquisition = Acquisition::start(&state, resumable(true).acquire, resource());
+    let acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
     let mut operations = state.operations.lock();
     operations.send(1, LEADER, state.clock.since_boot());
     operations.decided(id(1), &queued(), &mut FollowUps::default());
@@ -137,7 +142,7 @@ async fn a_resumed_wait_that_outlives_its_window_is_refused_and_not_unknown() {
 #[tokio::test(start_paused = true)]
 async fn an_idempotent_acquire_is_not_sent_after_a_suspend() {
     let (state, _queue) = testing::state();
-    let mut acquisition = Acquisition::start(&state, resumable(true).acquire, resource());
+    let mut acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
     // No timer has moved, but the record of a repetition on another node may have expired.
     let resumed_at = state.clock.since_boot() + SEND_IDEMPOTENT_WITHIN;
     let sent = state.operations.lock().send(1, LEADER, resumed_at);

@@ -30,6 +30,7 @@ impl Operations {
             return;
         }
         let sequence = operation.sequence;
+        self.cancelled_permits.remove(&sequence);
         // 1. The client disconnected before this decision: release what the acquire got.
         if let Some(attachment) = self.cancelled.remove(&sequence) {
             if matches!(decision.outcome, Outcome::Granted(_) | Outcome::Queued) {

@@ -1,0 +1,160 @@
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use std::iter::from_fn;
+use std::task::{Context, Poll, Waker};
+
+use evermind_lock::command::{Acquire, Claim, KeyId, OpId, SessionCommand, SessionId};
+use evermind_lock::names::{Holder, Key, Resource};
+use evermind_lock::outcome::{Decision, Outcome};
+use tokio::task::yield_now;
+use tokio::time::Instant;
+
+use super::*;
+use crate::node::testing;
+use crate::node::writes::acquisition::Acquisition;
+use crate::node::writes::operations::FollowUps;
+
+const LEADER: LeaderHint = LeaderHint::Remote { leader: 2, term: 5 };
+
+fn identity(name: &str) -> IdentityId {
+    IdentityId::new(name).unwrap()
+}
+
+/// Starts a waiting acquire that weighs as much as 64 keys, so that 4 of them fill a lane.
+fn start(state: &Arc<NodeState>, lanes: &Lanes, tenant: &str) -> Acquisition {
+    let resource = Resource {
+        identity: identity(tenant),
+        key: Key::new("k").unwrap(),
+    };
+    let acquire = Acquire {
+        caller: KeyId(1),
+        claim: Claim::exclusive(resource.key.clone(), 1_000),
+        holder: Holder::new("h").unwrap(),
+        retry_attempts: 1,
+        window_ms: 60_000,
+        fifo: false,
+        idempotency: None,
+    };
+    let gate = lanes.for_acquire(&resource.identity, 64);
+    let mut acquisition = Acquisition::start(state, acquire, resource, gate);
+    poll(std::slice::from_mut(&mut acquisition));
+    acquisition
+}
+
+fn poll(acquisitions: &mut [Acquisition]) {
+    for acquisition in acquisitions {
+        let deciding = std::pin::pin!(acquisition.decision());
+        let polled = deciding.poll(&mut Context::from_waker(Waker::noop()));
+        assert_eq!(polled, Poll::Pending);
+    }
+}
+
+/// Sends the operations that are due, as the proposer does. Returns their sequence numbers.
+fn send(state: &NodeState) -> Vec<u64> {
+    let (mut operations, now) = (state.operations.lock(), Duration::ZERO);
+    let due = operations.due(LEADER, now);
+    for sequence in &due {
+        operations.send(*sequence, LEADER, now);
+    }
+    due
+}
+
+fn decide(state: &NodeState, sequences: &[u64], outcome: &Outcome) {
+    for &sequence in sequences {
+        let id = OpId {
+            node: 1,
+            incarnation: 1,
+            sequence,
+        };
+        let decision = Decision {
+            log_index: sequence,
+            outcome: outcome.clone(),
+        };
+        (state.operations.lock()).decided(id, &decision, &mut FollowUps::default());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_tenant_overtakes_a_backlog_which_advances_as_acquires_are_queued() {
+    let ((state, _queue), lanes) = (testing::state(), Lanes::new(1));
+    let mut flood: Vec<_> = (0..10).map(|_| start(&state, &lanes, "noisy")).collect();
+    assert_eq!(send(&state), [1, 2, 3, 4]);
+    let _other = start(&state, &lanes, "quiet");
+    assert_eq!(send(&state), [5]);
+    // A client that disconnects before it is admitted leaves nothing to clean up.
+    flood.remove(4);
+    decide(&state, &[1, 2], &Outcome::Queued);
+    poll(&mut flood);
+    assert_eq!(send(&state), [6, 7]);
+}
+
+#[test]
+fn releases_and_keep_alives_have_their_own_room() {
+    let (lanes, noisy) = (Lanes::new(1), identity("noisy"));
+    let session = |step| {
+        let (caller, id) = (KeyId(1), SessionId([0; 16]));
+        let action = Action::Session(Box::new(SessionCommand { caller, id, step }));
+        lanes.for_action(&noisy, &action)
+    };
+    let gates = [
+        lanes.for_acquire(&noisy, 1),
+        session(SessionStep::Close),
+        session(SessionStep::KeepAlive),
+    ];
+    let permits = gates.map(|gate| from_fn(|| gate.try_enter()).collect::<Vec<_>>());
+    assert_eq!(permits.map(|permits| permits.len()), [256, 256, 500]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disconnect_frees_no_room_until_its_entry_is_applied_or_overdue() {
+    let ((state, _queue), lanes) = (testing::state(), Lanes::new(1));
+    let room = || {
+        let gate = lanes.for_acquire(&identity("noisy"), 64);
+        let permits: Vec<_> = from_fn(|| gate.try_enter()).collect();
+        permits.len()
+    };
+    let flood: Vec<_> = (0..4).map(|_| start(&state, &lanes, "noisy")).collect();
+    send(&state);
+    drop(flood);
+    assert_eq!(room(), 0);
+    decide(&state, &[1], &Outcome::Queued);
+    assert_eq!(room(), 1);
+    // The other three were lost.
+    assert!(state.operations.lock().needs_sweep());
+    state.operations.lock().due(LEADER, Duration::from_secs(1));
+    assert_eq!(room(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiters_that_disconnect_together_leave_their_queues_in_turn() {
+    let ((state, _queue), lanes) = (testing::state(), Lanes::new(1));
+    let wait = |_| {
+        let acquisition = start(&state, &lanes, "noisy");
+        decide(&state, &send(&state), &Outcome::Queued);
+        acquisition
+    };
+    drop((0..10).map(wait).collect::<Vec<_>>());
+    for count in [4, 4, 2, 0] {
+        yield_now().await;
+        let abandons = send(&state);
+        assert_eq!(abandons.len(), count);
+        decide(&state, &abandons, &Outcome::Done);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_is_not_admitted_in_time_fails_without_effect() {
+    let errors = [
+        (LeaderHint::None, NodeError::no_leader()),
+        (LEADER, NodeError::TooManyOperations),
+    ];
+    for (leader, error) in errors {
+        let ((state, _queue), lanes) = (testing::state(), Lanes::new(1));
+        state.leader.send_replace(leader);
+        let began = Instant::now();
+        let mut flood: Vec<_> = (0..5).map(|_| start(&state, &lanes, "noisy")).collect();
+        assert_eq!(flood[4].decision().await, Err(error));
+        assert_eq!(began.elapsed(), LEADER_WAIT_MAX);
+        assert_eq!(send(&state).len(), 4);
+    }
+}
