@@ -59,8 +59,9 @@ pub struct Limits {
     /// The rate limit and burst size of each licence, in requests per second. Extends and releases
     /// have a separate limit: 10 times as high, and at least 100. `None` disables both limits.
     pub licence_requests_per_second: Option<NonZeroU32>,
-    /// The rate limit of each client address, in requests per second. Applies to requests with a
-    /// licence key, invalid admin or metrics tokens, and uses of the `force` permission.
+    /// The rate limit of each client address, in requests per second, for unknown licence keys and
+    /// invalid admin or metrics tokens. Each licence has the same limit for requests with its
+    /// licence key, and again for uses of the `force` permission.
     pub address_requests_per_second: NonZeroU32,
     /// During shutdown, how long an idle connection stays open for one last request.
     pub last_request_timeout: Duration,

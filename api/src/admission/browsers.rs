@@ -22,7 +22,8 @@ pub(crate) const LOGIN_LIFETIME: Duration = Duration::from_hours(8);
 /// The maximum number of console logins per identity. All admin tokens together count as one
 /// identity. At the limit, a new login evicts the oldest login.
 const OWN_BROWSERS_MAX: usize = 64;
-/// The maximum number of console logins with API keys. Admin token logins do not count.
+/// The maximum number of console logins with API keys. Admin token logins do not count. At the
+/// limit, a new login evicts the oldest login of the identity that has the most.
 const BROWSERS_MAX: usize = 1_024;
 /// The cookie name prefix that makes browsers accept the cookie only from this host over HTTPS, so
 /// that another site of the domain cannot replace it (RFC 6265bis, section 4.1.3.2).
@@ -77,8 +78,12 @@ impl Browsers {
         let mut known = self.known.lock();
         known.retain(|_, log_in| since.duration_since(log_in.since) < LOGIN_LIFETIME);
         evict_one(&mut known, OWN_BROWSERS_MAX, |log_in| log_in.team == team);
-        if team.is_some() {
-            evict_one(&mut known, BROWSERS_MAX, |log_in| log_in.team.is_some());
+        if team.is_some()
+            && let Some(largest) = largest_team_if_full(&known)
+        {
+            evict_one(&mut known, 1, |log_in| {
+                log_in.team.as_ref() == Some(&largest)
+            });
         }
         let log_in = LogIn {
             authorization,
@@ -148,6 +153,17 @@ impl LogIn {
     fn is_live(&self) -> bool {
         self.since.elapsed() < LOGIN_LIFETIME
     }
+}
+
+/// Returns the identity with the most logins, if there are [`BROWSERS_MAX`] logins with API keys.
+fn largest_team_if_full(known: &HashMap<KeyHash, LogIn>) -> Option<String> {
+    let mut counts = HashMap::<&String, usize>::new();
+    for team in known.values().filter_map(|log_in| log_in.team.as_ref()) {
+        *counts.entry(team).or_default() += 1;
+    }
+    let is_full = counts.values().sum::<usize>() >= BROWSERS_MAX;
+    let (largest, _) = counts.into_iter().max_by_key(|(_, count)| *count)?;
+    is_full.then(|| largest.clone())
 }
 
 /// Evicts the oldest login that matches `is_one`, if at least `max` logins match.
@@ -231,6 +247,9 @@ mod tests {
             log_in(Some("acme".into()));
         }
         assert_eq!(browsers.known.lock().len(), OWN_BROWSERS_MAX + 2);
+        for number in 0..BROWSERS_MAX {
+            log_in(Some(format!("greedy-{}", number % 32)));
+        }
         assert!(authorization(&browsers, request(&other, true)).is_some());
         for team in 0..=BROWSERS_MAX {
             log_in(Some(team.to_string()));

@@ -13,7 +13,8 @@ use crate::contract::problem::Problem;
 /// The maximum number of list responses per identity that are being built or sent. A response takes
 /// up to about 1 MiB, and the snapshot of an event stream about 4 MiB.
 const PER_IDENTITY_MAX: usize = 16;
-/// The maximum number of buffered listing pages on this node, across all identities.
+/// The maximum number of buffered listing pages on this node, across all identities. An identity may
+/// have at most as many as remain free. All operators together have [`PER_IDENTITY_MAX`] more.
 const ALL_MAX: usize = 128;
 
 /// Counts the listing pages that are buffered in memory.
@@ -23,13 +24,14 @@ pub(crate) struct Pages(Mutex<Count>);
 #[derive(Default)]
 struct Count {
     all: usize,
-    by_identity: HashMap<IdentityId, usize>,
+    /// The pages of each identity, and under `None` the operators' pages, which are not in `all`.
+    by_identity: HashMap<Option<IdentityId>, usize>,
 }
 
 /// A reservation of memory for one page of a listing. Dropping it frees the reservation.
 pub(crate) struct Page {
     pages: Arc<Pages>,
-    identity: IdentityId,
+    identity: Option<IdentityId>,
 }
 
 /// An encoded page of a listing. It keeps its memory reservation until it is written to the socket.
@@ -41,20 +43,29 @@ struct PageBytes {
 impl Pages {
     /// Reserves capacity for one page, or fails with 429.
     pub(crate) fn reserve(self: &Arc<Self>, identity: &IdentityId) -> Result<Page, Problem> {
+        self.reserve_for(Some(identity))
+    }
+
+    /// Reserves capacity for one page of an identity, or of an operator (`None`), or fails with 429.
+    pub(crate) fn reserve_for(
+        self: &Arc<Self>,
+        identity: Option<&IdentityId>,
+    ) -> Result<Page, Problem> {
+        let identity = identity.cloned();
         let mut count = self.0.lock();
-        let own = count.by_identity.get(identity).copied().unwrap_or_default();
-        if own >= PER_IDENTITY_MAX || count.all >= ALL_MAX {
+        let own = (count.by_identity.get(&identity).copied()).unwrap_or_default();
+        if own >= PER_IDENTITY_MAX || identity.is_some() && own >= ALL_MAX - count.all {
             let detail = format!(
-                "limit reached: this node buffers at most {PER_IDENTITY_MAX} list responses per identity, and {ALL_MAX} in total; read your earlier responses before listing again"
+                "limit reached: this node buffers at most {PER_IDENTITY_MAX} list responses per identity, and fewer as it nears {ALL_MAX} in total; read your earlier responses before listing again"
             );
             return Err(Problem::new(Code::RateLimited, detail));
         }
-        count.all += 1;
+        count.all += usize::from(identity.is_some());
         count.by_identity.insert(identity.clone(), own + 1);
         drop(count);
         Ok(Page {
             pages: Arc::clone(self),
-            identity: identity.clone(),
+            identity,
         })
     }
 }
@@ -75,7 +86,7 @@ impl AsRef<[u8]> for PageBytes {
 impl Drop for Page {
     fn drop(&mut self) {
         let mut count = self.pages.0.lock();
-        count.all -= 1;
+        count.all -= usize::from(self.identity.is_some());
         if let Some(own) = count.by_identity.get_mut(&self.identity) {
             *own -= 1;
             if *own == 0 {
@@ -106,5 +117,18 @@ mod tests {
         assert!(pages.reserve(&one).is_ok());
         drop(written);
         assert!(pages.0.lock().by_identity.is_empty());
+    }
+
+    #[test]
+    fn greedy_identities_leave_pages_to_a_newcomer_and_to_operators() {
+        let pages = Arc::new(Pages::default());
+        let mut taken = Vec::new();
+        for number in 0..20 {
+            let identity = IdentityId::new(&number.to_string()).unwrap();
+            assert!(pages.reserve(&identity).is_ok() || number >= 12, "{number}");
+            taken.extend(std::iter::from_fn(|| pages.reserve(&identity).ok()));
+        }
+        assert_eq!(taken.len(), ALL_MAX);
+        assert!(pages.reserve_for(None).is_ok());
     }
 }

@@ -65,6 +65,8 @@ impl<K: Hash + Eq + Clone> Rate<K> {
         let subject = match self.policy {
             "licence" => "per licence, excluding extend and release",
             "licence-holding" => "per licence for extend and release",
+            "licence-keys" => "per licence for /api-key",
+            "licence-force" => "per licence for forced changes",
             _ => "per address",
         };
         let detail = format!(
@@ -78,6 +80,14 @@ impl<K: Hash + Eq + Clone> Rate<K> {
                 wait: exceeded.wait_time_from(MonotonicClock.now()),
             }),
         )
+    }
+}
+
+impl Rate<LicenceId> {
+    fn check_licence(&self, licence: LicenceId) -> Result<(), Problem> {
+        // Called only to drop idle buckets. The number of licences is already bounded.
+        self.is_crowded();
+        self.check(&licence)
     }
 }
 
@@ -110,9 +120,34 @@ impl LicenceRate {
             Purpose::Acquire | Purpose::Read => &self.requests,
             Purpose::Keep => &self.keeping,
         };
-        // Called only to drop idle buckets. The number of licences is already bounded.
-        rate.is_crowded();
-        rate.check(&licence)
+        rate.check_licence(licence)
+    }
+}
+
+/// The rate limits for a licence's audited requests. They are not per address, because behind a
+/// proxy one tenant could then use up the limit of all. They are separate, so that a stolen API key
+/// cannot prevent its own deletion.
+pub(crate) struct AuditedRate {
+    keys: Rate<LicenceId>,
+    forced: Rate<LicenceId>,
+}
+
+impl AuditedRate {
+    pub(crate) fn new(per_second: NonZeroU32) -> Self {
+        Self {
+            keys: Rate::new(per_second, "licence-keys", LICENCES_MAX),
+            forced: Rate::new(per_second, "licence-force", LICENCES_MAX),
+        }
+    }
+
+    /// Counts a request to `/api-key`, or refuses it with 429.
+    pub(crate) fn check_keys(&self, licence: LicenceId) -> Result<(), Problem> {
+        self.keys.check_licence(licence)
+    }
+
+    /// Counts a use of the `force` permission, or refuses it with 429.
+    pub(crate) fn check_forced(&self, licence: LicenceId) -> Result<(), Problem> {
+        self.forced.check_licence(licence)
     }
 }
 

@@ -13,13 +13,25 @@ use crate::contract::problem::Problem;
 
 /// Counts the concurrent requests of each licence.
 ///
-/// A connection cannot be evicted while it serves an authenticated request. One licence may
-/// therefore use at most 95 % of the connections. Its acquires, which can wait for minutes, may use
-/// at most 90 %, so that connections remain for its releases.
+/// A connection cannot be evicted while it serves an authenticated request. All licences together
+/// may therefore use 95 % of the connections. Their acquires, which can wait for minutes, may use
+/// 90 %, so that connections remain for releases. Beyond that, a licence may only take a small part
+/// of the free connections, which leaves room for further licences. The last 2 % are for operators,
+/// and for connections that have not sent a key yet.
 pub(crate) struct Shares {
     acquires_max: usize,
     requests_max: usize,
-    in_use: Mutex<HashMap<LicenceId, InUse>>,
+    tenants_max: usize,
+    counts: Mutex<Counts>,
+}
+
+/// Beyond the common limits, a licence may use one connection for this many that remain free.
+const FREE_PER_USED: usize = 4;
+
+#[derive(Default)]
+struct Counts {
+    all: InUse,
+    by_licence: HashMap<LicenceId, InUse>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -40,7 +52,8 @@ impl Shares {
         Self {
             acquires_max: connections_max - connections_max / 10,
             requests_max: connections_max - connections_max / 20,
-            in_use: Mutex::default(),
+            tenants_max: connections_max - connections_max / 50,
+            counts: Mutex::default(),
         }
     }
 
@@ -51,19 +64,29 @@ impl Shares {
         purpose: Purpose,
     ) -> Result<Share, Problem> {
         let is_acquire = purpose == Purpose::Acquire;
-        let mut in_use = self.in_use.lock();
-        let own = in_use.entry(licence).or_default();
-        if own.requests >= self.requests_max || is_acquire && own.acquires >= self.acquires_max {
+        let mut counts = self.counts.lock();
+        let Counts { all, by_licence } = &mut *counts;
+        let own = by_licence.entry(licence).or_default();
+        let is_crowded =
+            all.requests >= self.requests_max || is_acquire && all.acquires >= self.acquires_max;
+        // Waiting acquires do not count against the releases that would end them.
+        let used = own.requests - if is_acquire { 0 } else { own.acquires };
+        if is_crowded && used * FREE_PER_USED >= self.tenants_max - all.requests {
             let detail = format!(
                 "this node is at its concurrency limit for this licence ({} requests, including {} acquires): use another node, or wait for fewer locks at once",
                 own.requests, own.acquires
             );
+            if own.requests == 0 {
+                by_licence.remove(&licence);
+            }
             let retry_after = Duration::from_secs(1);
             return Err(Problem::new(Code::LimitReached, detail).retry_after(retry_after));
         }
-        own.requests += 1;
-        own.acquires += usize::from(is_acquire);
-        drop(in_use);
+        for in_use in [own, all] {
+            in_use.requests += 1;
+            in_use.acquires += usize::from(is_acquire);
+        }
+        drop(counts);
         Ok(Share {
             shares: Arc::clone(self),
             licence,
@@ -74,12 +97,14 @@ impl Shares {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        let mut in_use = self.shares.in_use.lock();
-        if let Some(own) = in_use.get_mut(&self.licence) {
+        let mut counts = self.shares.counts.lock();
+        counts.all.requests -= 1;
+        counts.all.acquires -= usize::from(self.is_acquire);
+        if let Some(own) = counts.by_licence.get_mut(&self.licence) {
             own.requests -= 1;
             own.acquires -= usize::from(self.is_acquire);
             if own.requests == 0 {
-                in_use.remove(&self.licence);
+                counts.by_licence.remove(&self.licence);
             }
         }
     }
@@ -101,9 +126,24 @@ mod tests {
         let release = shares.take(one, Purpose::Keep).unwrap();
         assert!(shares.take(one, Purpose::Read).is_err());
         let others = shares.take(other, Purpose::Acquire).unwrap();
-        acquires.pop();
+        drop((acquires.pop(), others));
         assert!(shares.take(one, Purpose::Acquire).is_ok());
-        drop((acquires, release, others));
-        assert!(shares.in_use.lock().is_empty());
+        drop((acquires, release));
+        let counts = shares.counts.lock();
+        assert!(counts.by_licence.is_empty() && counts.all == InUse::default());
+    }
+
+    #[test]
+    fn many_greedy_licences_leave_connections_to_a_newcomer_and_to_operators() {
+        let shares = Arc::new(Shares::new(10_000));
+        let mut taken = Vec::new();
+        for licence in (0..100).map(LicenceId) {
+            let before = taken.len();
+            for purpose in [Purpose::Acquire, Purpose::Read] {
+                taken.extend(std::iter::from_fn(|| shares.take(licence, purpose).ok()));
+            }
+            assert!(taken.len() > before || licence.0 >= 12, "{licence:?}");
+        }
+        assert_eq!(taken.len(), 9_800);
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::{Notify, Semaphore};
 use crate::access::{Access, MetricsAccess};
 use crate::admission::browsers::Browsers;
 use crate::admission::pages::Pages;
-use crate::admission::rate_limit::{AddressRate, LicenceRate};
+use crate::admission::rate_limit::{AddressRate, AuditedRate, LicenceRate};
 use crate::admission::refusal_log::RefusalLog;
 use crate::admission::shares::Shares;
 use crate::admission::time_shares::TimeShares;
@@ -35,6 +35,7 @@ pub(crate) struct AppState<B> {
     pub(crate) audit_file: Option<Arc<dyn AuditFile>>,
     pub(crate) licence_rate: Option<LicenceRate>,
     pub(crate) address_rate: AddressRate,
+    pub(crate) audited_rate: AuditedRate,
     pub(crate) refusal_log: RefusalLog,
     pub(crate) shares: Arc<Shares>,
     pub(crate) pages: Arc<Pages>,
@@ -90,6 +91,7 @@ impl<B: Backend> AppState<B> {
             retry_costs: RetryCosts::new(std::time::Instant::now()),
             licence_rate: limits.licence_requests_per_second.map(LicenceRate::new),
             address_rate: AddressRate::new(limits.address_requests_per_second),
+            audited_rate: AuditedRate::new(limits.address_requests_per_second),
             refusal_log: RefusalLog::default(),
             shares: Arc::new(Shares::new(limits.connections_max)),
             pages: Arc::default(),

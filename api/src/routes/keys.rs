@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
-use bytes::Bytes;
 use evermind_lock::command::{Action, KeyHash, LicenceId};
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_lock::table::LockTable;
@@ -44,11 +43,11 @@ pub(crate) async fn create<B: Backend>(
     sender: Sender,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    let bytes = open(&state, &connection, request).await?;
+    let bytes = body::take(request, state.limits.body_timeout).await?;
     let wanted: ApiKeyRequest = decode::body_with_secrets(&bytes)?;
     let created = async {
         let terms = key_terms(&wanted, state.wall_ms())?;
-        let (id, licence) = find_licence(&state, &wanted.licence_key).await?;
+        let (id, licence) = find_licence(&state, &connection, &wanted.licence_key).await?;
         let secret = Secret::new(SecretKind::ApiKey)?;
         let hash = secret.hash();
         let terms = (!terms.is_unlimited()).then_some(terms);
@@ -88,9 +87,13 @@ pub(crate) async fn list<B: Backend>(
     Extension(connection): Extension<ClientConnection>,
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
-    state.address_rate.check(connection.address)?;
     let key = auth::bearer(&headers, "licence key")?;
-    let (id, _) = find_licence(&state, std::str::from_utf8(key).unwrap_or_default()).await?;
+    let (id, _) = find_licence(
+        &state,
+        &connection,
+        std::str::from_utf8(key).unwrap_or_default(),
+    )
+    .await?;
     let (view, keys) = licences::find(&state, id).await?;
     Ok(json(&licence_info(&view, Some(&keys))))
 }
@@ -112,7 +115,7 @@ pub(crate) async fn delete<B: Backend>(
     sender: Sender,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    let bytes = open(&state, &connection, request).await?;
+    let bytes = body::take(request, state.limits.body_timeout).await?;
     let wanted: DeleteApiKeyRequest = decode::body_with_secrets(&bytes)?;
     let deleted = async {
         check_secret("apiKey", &wanted.api_key)?;
@@ -120,7 +123,7 @@ pub(crate) async fn delete<B: Backend>(
         if let Some(fault) = SecretKind::ApiKey.fault(&wanted.api_key) {
             return Err(Problem::new(Code::ApiKeyNotFound, fault));
         }
-        let (id, licence) = find_licence(&state, &wanted.licence_key).await?;
+        let (id, licence) = find_licence(&state, &connection, &wanted.licence_key).await?;
         let hash = hash(wanted.api_key.as_bytes());
         // Only for the audit log: after the deletion, the key's id can no longer be looked up.
         let found = auth::find_key(&state, &state.unknown_api_keys, hash, LockTable::api_key);
@@ -135,26 +138,21 @@ pub(crate) async fn delete<B: Backend>(
         .map_err(|problem| problem.soften(wanted.soft_fail))
 }
 
-/// Applies the per-address rate limit (no API key identifies the caller), and reads the body.
-async fn open<B: Backend>(
-    state: &AppState<B>,
-    connection: &ClientConnection,
-    request: Request<Body>,
-) -> Result<Bytes, Problem> {
-    state.address_rate.check(connection.address)?;
-    body::take(request, state.limits.body_timeout).await
-}
-
 /// Returns an active licence, and the hash of its key. An unknown key is refused here, before
-/// anything is proposed.
+/// anything is proposed. Applies the licence's rate limit, or for an unknown key the address's.
 async fn find_licence<B: Backend>(
     state: &AppState<B>,
+    connection: &ClientConnection,
     key: &str,
 ) -> Result<(LicenceId, KeyHash), Problem> {
+    let hash = hash(key.as_bytes());
+    match state.find_local(|table| table.licence_key(&hash)) {
+        Some(found) => state.audited_rate.check_keys(found.id)?,
+        None => state.address_rate.check(connection.address)?,
+    }
     if let Some(fault) = SecretKind::LicenceKey.fault(key) {
         return Err(Problem::new(Code::LicenceUnknown, fault));
     }
-    let hash = hash(key.as_bytes());
     let lookup = auth::find_key(
         state,
         &state.unknown_licence_keys,

@@ -133,28 +133,36 @@ async fn bad_bodies() {
 }
 
 #[tokio::test]
-async fn the_key_routes_are_limited_by_address() {
+async fn the_key_routes_are_limited_by_licence_and_unknown_keys_by_address() {
     let limits = Limits {
         address_requests_per_second: NonZeroU32::new(2).unwrap(),
         ..Limits::default()
     };
     let server = Server::with(Answer::Grant, limits).await;
-    let mut refused = None;
-    for _ in 0..20 {
-        let reply = create(&server, RIGHT).await;
-        if reply.status != 200 {
-            refused = Some(reply);
-            break;
+    let wrong = r#"{"licenceKey":"evl_wrong"}"#;
+    for (body, policy) in [(wrong, "address"), (RIGHT, "licence-keys")] {
+        let first = create(&server, body).await;
+        assert_ne!(first.status, 429, "others at this address used the limit");
+        let mut refused = None;
+        for _ in 0..20 {
+            let reply = create(&server, body).await;
+            if reply.status != first.status {
+                refused = Some(reply);
+                break;
+            }
         }
+        let refused = refused.expect("20 requests take less than 10 s");
+        assert_eq!(refused.error(), (429, "rate_limited"));
+        assert_eq!(refused.header("retry-after"), Some("1"));
+        assert_eq!(
+            refused.header("ratelimit-policy"),
+            Some(&*format!("\"{policy}\";q=2;w=1"))
+        );
+        assert_eq!(
+            refused.header("ratelimit"),
+            Some(&*format!("\"{policy}\";r=0;t=1"))
+        );
     }
-    let refused = refused.expect("20 requests take less than 10 s");
-    assert_eq!(refused.error(), (429, "rate_limited"));
-    assert_eq!(refused.header("retry-after"), Some("1"));
-    assert_eq!(
-        refused.header("ratelimit-policy"),
-        Some("\"address\";q=2;w=1")
-    );
-    assert_eq!(refused.header("ratelimit"), Some("\"address\";r=0;t=1"));
     // The lock routes have no per-address limit.
     assert_eq!(
         server.post("/lock/acquire", r#"{"key":"k"}"#).await.status,

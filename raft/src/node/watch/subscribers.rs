@@ -11,7 +11,8 @@ use super::ring::EventPosition;
 
 /// Maximum number of lock event subscribers on one node, not counting holders of the admin token.
 pub const SUBSCRIBERS_MAX: usize = 1_024;
-/// Maximum number of lock event subscribers for one identity (tenant) on one node.
+/// Maximum number of lock event subscribers for one identity (tenant) on one node. An identity may
+/// also have at most as many as remain free, which leaves room for further identities.
 pub const SUBSCRIBERS_PER_IDENTITY_MAX: usize = SUBSCRIBERS_MAX / 4;
 /// Maximum number of event subscribers on one node that use the admin token.
 const OPERATORS_MAX: usize = 64;
@@ -85,7 +86,7 @@ impl Subscribers {
             return self.all.len() < OPERATORS_MAX;
         };
         let own = self.of_identity.get(identity).map_or(0, ByPrefix::len);
-        own < SUBSCRIBERS_PER_IDENTITY_MAX && self.with_key_count < SUBSCRIBERS_MAX
+        own < SUBSCRIBERS_PER_IDENTITY_MAX && own + self.with_key_count < SUBSCRIBERS_MAX
     }
 
     pub(super) fn add(
