@@ -12,6 +12,9 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::thread;
 
+use nix::sys::stat::Mode;
+use nix::unistd::mkfifo;
+
 use super::process::stripped;
 
 /// The number of parallel rows. They mostly wait.
@@ -139,12 +142,8 @@ pub fn names() -> Vec<&'static str> {
     all_rows().map(|row| row.name).collect()
 }
 
-/// A difference counts if it repeats: on a busy machine, bash now and then loses a signal that
-/// arrives while it forks, under `env` too.
-const TRIES_MAX: u32 = 3;
-
-/// Runs the rows whose names contain `filter`, with `env` and with the runner. `excuses` lists the
-/// rows in which the runner cannot behave like `env`, with reasons.
+/// Runs the rows whose names contain `filter`, once with `env` and once with the runner. `excuses`
+/// lists the rows in which the runner cannot behave like `env`, with reasons.
 pub fn measure(runner: &Runner, filter: &str, excuses: &[(&str, &'static str)]) -> Table {
     for (name, _) in excuses {
         assert!(
@@ -166,19 +165,10 @@ pub fn measure(runner: &Runner, filter: &str, excuses: &[(&str, &'static str)]) 
                     };
                     let key = format!("row-{index}");
                     let excuse = excuses.iter().find(|(name, _)| *name == row.name);
-                    let mut tries = 0;
-                    let (expected, observed) = loop {
-                        tries += 1;
-                        let expected = play(row, &Runner::env_command(), &key);
-                        let observed = play(row, runner, &key);
-                        if expected == observed || excuse.is_some() || tries == TRIES_MAX {
-                            break (expected, observed);
-                        }
-                    };
                     let measured = Measured {
                         name: row.name,
-                        expected,
-                        observed,
+                        expected: play(row, &Runner::env_command(), &key),
+                        observed: play(row, runner, &key),
                         excuse: excuse.map(|(_, why)| *why),
                     };
                     done.lock().unwrap().push((*index, measured));
@@ -195,6 +185,7 @@ pub fn measure(runner: &Runner, filter: &str, excuses: &[(&str, &'static str)]) 
 fn play(row: &Row, runner: &Runner, key: &str) -> String {
     let dir = tempfile::tempdir().expect("a folder for the row");
     fs::write(dir.path().join("lib.sh"), script::LIBRARY).unwrap();
+    mkfifo(&dir.path().join("never"), Mode::S_IRWXU).unwrap();
     let seen = match row.play {
         Play::Terminal(steps) => pty::play(steps, runner, dir.path(), key),
         Play::Script(text) => script::play(text, runner, dir.path(), key),

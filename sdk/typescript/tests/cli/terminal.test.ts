@@ -21,32 +21,15 @@ const REASONS = {
   'the command inherits which signals are blocked': RESET,
 };
 
-/**
- * Runs the cases whose names contain `filter`. Returns those that differ from `env` without a reason. Some cases
- * kill the command, and its lock stays until its lease ends: the next one waits for it, and `run` gives the next
- * run other locks.
- */
-async function differing(filter: string, run: number): Promise<string[]> {
+test('lock run behaves at a terminal and under signals as env does', { timeout: 900_000 }, async () => {
   const { apiKey, endpoints } = shared();
-  const prefix = `${process.execPath} ${BIN} lock run terminal/${run}/{key} --lease 10s --wait 1m --`;
+  // Some cases kill the command, and its lock stays until its lease ends: the next command waits for it.
+  const prefix = `${process.execPath} ${BIN} lock run terminal/{key} --lease 10s --wait 1m --`;
   const reasons = Object.entries(REASONS).map((row) => row.join('='));
   const env = { ...process.env, EVERMIND_API_KEY: apiKey, EVERMIND_BASE_URL: endpoints.join(',') };
-  const played = await promisify(execFile)(TABLE, [prefix, filter, ...reasons], { env }).catch(
+  const played = await promisify(execFile)(TABLE, [prefix, '', ...reasons], { env }).catch(
     (error: unknown) => error as { stdout: string; stderr: string },
   );
   if (!/^(as env|DIFFERS) /m.test(played.stdout)) throw new Error(`${TABLE} failed: ${played.stderr}`);
-  // A mark, the name in 58 columns, and the expected result.
-  const lines = played.stdout.split('\n').filter((line) => line.startsWith('DIFFERS'));
-  return lines.map((line) => line.slice(9, 67).trim());
-}
-
-test('lock run behaves at a terminal and under signals as env does', { timeout: 900_000 }, async () => {
-  let rows = await differing('', 0);
-  // The order of a shell's own output can vary: repeat the differing cases alone.
-  for (let run = 1; run <= 3 && rows.length > 0; run++) {
-    const again: string[] = [];
-    for (const row of rows) again.push(...(await differing(row, run)));
-    rows = again;
-  }
-  expect(rows).toEqual([]);
+  expect(played.stdout).not.toMatch(/^DIFFERS /m);
 });

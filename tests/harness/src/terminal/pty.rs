@@ -34,6 +34,14 @@ pub(super) fn play(steps: &[Step], runner: &Runner, dir: &Path, key: &str) -> Ve
     shell.end()
 }
 
+/// Returns the state of a process and the id of its parent; `None` if the process has exited.
+fn stat(pid: &str) -> Option<(char, String)> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+    let state = fields.next()?.parse().ok().filter(|state| *state != 'Z')?;
+    Some((state, fields.next()?.to_owned()))
+}
+
 impl<'a> Shell<'a> {
     fn start(runner: &Runner, dir: &'a Path, key: &str) -> Self {
         let pty = openpty(None, None).expect("a pseudo-terminal");
@@ -90,8 +98,9 @@ impl<'a> Shell<'a> {
             Step::State(state) => self.state(state),
             Step::Elsewhere(line) => {
                 let line = format!(". ./lib.sh; {line}");
+                // A write to a named pipe blocks for ever if the command has already exited.
                 let elsewhere = Command::new("setsid")
-                    .args(["bash", "-c", &line])
+                    .args(["timeout", "20", "bash", "-c", &line])
                     .current_dir(self.dir)
                     .stdin(Stdio::null())
                     .stdout(Stdio::null())
@@ -141,13 +150,17 @@ impl<'a> Shell<'a> {
     }
 
     fn state(&mut self, expected: char) {
+        let harness = std::process::id().to_string();
         let seen = until_or(SEEN_WITHIN, || {
             let pid = fs::read_to_string(self.dir.join("pid")).ok()?;
-            let stat = fs::read_to_string(format!("/proc/{}/stat", pid.trim()));
-            let state = stat
-                .ok()
-                .and_then(|stat| stat.rsplit_once(") ")?.1.chars().next());
-            let state = state.filter(|state| *state != 'Z').unwrap_or('-');
+            let (state, mut parent) = stat(pid.trim()).unwrap_or(('-', String::new()));
+            // A shell treats a signal differently until it has begun to wait for its command.
+            while let Some((state, next)) = stat(&parent).filter(|_| parent != harness) {
+                if matches!(state, 'R' | 'D') {
+                    return None;
+                }
+                parent = next;
+            }
             (state == expected).then_some(())
         });
         if seen.is_none() {

@@ -27,8 +27,10 @@ becomes() { local i=0; until [ "$(state $1)" = $2 ]; do sleep 0.02; i=$((i+1)); 
 start() { env --default-signal=INT,QUIT "$@" & run=$!; }
 # Waits until the shell has seen that its job was stopped.
 stopped() { until [ -n "$(jobs -s)" ]; do sleep 0.05; done; }
-# A command that writes its number and sleeps.
-SLEEPER='echo $$ >pid.new; mv pid.new pid; exec sleep 200'
+# Sleeps for 50 ms without starting a process: a shell can lose a signal while it forks.
+nap() { read -t 0.05 <>never; }
+# A command that writes its number and sleeps. It is not in the state S before it runs `sleep`.
+SLEEPER='echo $$ >pid; exec sleep 200'
 "#;
 
 pub(super) fn play(text: &str, runner: &Runner, dir: &Path, key: &str) -> Vec<String> {

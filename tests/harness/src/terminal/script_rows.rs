@@ -17,7 +17,7 @@ pub(super) const ROWS: &[Row] = &[
     ),
     script(
         "SIGINT ends it",
-        "start $RUN sh -c \"$SLEEPER\"; ready pid; kill -INT $run; wait $run; say rc=$?; fate $(cat pid)",
+        "start $RUN sh -c \"$SLEEPER\"; ready pid; becomes $(cat pid) S; kill -INT $run; wait $run; say rc=$?; fate $(cat pid)",
     ),
     script(
         "SIGQUIT ends it",
@@ -53,7 +53,7 @@ pub(super) const ROWS: &[Row] = &[
     ),
     script(
         "a signal that the command handles",
-        "for s in HUP QUIT USR1 USR2 TERM WINCH; do rm -f pid; start $RUN bash -c \". ./lib.sh; trap 'say got $s; exit 9' $s; echo \\$\\$ >pid; while :; do sleep 0.05; done\"; ready pid; kill -$s $run; wait $run; say rc=$?; done",
+        "for s in HUP QUIT USR1 USR2 TERM WINCH; do rm -f pid; start $RUN bash -c \". ./lib.sh; trap 'say got $s; exit 9' $s; echo \\$\\$ >pid; while :; do nap; done\"; ready pid; kill -$s $run; wait $run; say rc=$?; done",
     ),
     script(
         "signals ignored by the launcher stay ignored",

@@ -1,9 +1,9 @@
 //! The rows at an interactive terminal. `$RUN` is the prefix, and `say` prints the output that is
 //! compared.
 //!
-//! A command that counts signals exits one second after the first one. A command that is stopped
-//! must not start processes: a shell that is stopped while it starts one never gets into the state
-//! `T`.
+//! A command that counts signals exits one second after the first one. A command that handles a
+//! signal or is stopped must not start processes: a shell that forks can lose the signal, or never
+//! get into the state `T`.
 
 use super::Play::Terminal;
 use super::Row;
@@ -70,7 +70,7 @@ pub(super) const ROWS: &[Row] = &[
         &[
             Type("printf '. ./lib.sh\n$RUN bash ./sub; say next step $?\n' >deploy"),
             Type(
-                "printf '. ./lib.sh\ntrap \"say trap; exit 5\" INT; echo $$ >pid; while :; do sleep 0.05; done\n' >sub",
+                "printf '. ./lib.sh\ntrap \"say trap; exit 5\" INT; echo $$ >pid; while :; do nap; done\n' >sub",
             ),
             Type("bash ./deploy"),
             State('S'),
@@ -83,7 +83,7 @@ pub(super) const ROWS: &[Row] = &[
         "Ctrl-C arrives once",
         &[
             Type(
-                "printf '. ./lib.sh\nn=0; trap \"n=\\$((n+1))\" INT; echo $$ >pid; i=0; while [ $i -lt 20 ]; do sleep 0.05; [ $n = 0 ] || i=$((i+1)); done; say n=$n\n' >sub",
+                "printf '. ./lib.sh\nn=0; trap \"n=\\$((n+1))\" INT; echo $$ >pid; i=0; while [ $i -lt 20 ]; do nap; [ $n = 0 ] || i=$((i+1)); done; say n=$n\n' >sub",
             ),
             Type("$RUN bash ./sub"),
             State('S'),
@@ -110,7 +110,7 @@ pub(super) const ROWS: &[Row] = &[
         "Ctrl-C twice, the second ends it",
         &[
             Type(
-                "printf '. ./lib.sh\ntrap \"trap - INT; say first\" INT; echo $$ >pid; while :; do sleep 0.05; done\n' >sub",
+                "printf '. ./lib.sh\ntrap \"trap - INT; say first\" INT; echo $$ >pid; while :; do nap; done\n' >sub",
             ),
             Type("$RUN bash ./sub"),
             State('S'),
@@ -219,9 +219,9 @@ pub(super) const ROWS: &[Row] = &[
         "Ctrl-Z that the command handles first",
         &[
             Type(
-                "printf '. ./lib.sh\nexec 3<>never; trap \"say saves; kill -STOP $$\" TSTP; trap \"say goes on; exit 4\" CONT; echo $$ >pid; while :; do read -t 0.05 -u 3; done\n' >sub",
+                "printf '. ./lib.sh\ntrap \"say saves; kill -STOP $$\" TSTP; trap \"say goes on; exit 4\" CONT; echo $$ >pid; while :; do nap; done\n' >sub",
             ),
-            Type("mkfifo never; $RUN bash ./sub; say rc=$?"),
+            Type("$RUN bash ./sub; say rc=$?"),
             State('S'),
             Key(CTRL_Z),
             State('T'),
@@ -349,7 +349,7 @@ pub(super) const ROWS: &[Row] = &[
         "a change of the window size arrives once",
         &[
             Type(
-                "printf '. ./lib.sh\nn=0; trap \"n=\\$((n+1))\" WINCH; echo $$ >pid; i=0; while [ $i -lt 20 ]; do sleep 0.05; [ $n = 0 ] || i=$((i+1)); done; say n=$n\n' >sub",
+                "printf '. ./lib.sh\nn=0; trap \"n=\\$((n+1))\" WINCH; echo $$ >pid; i=0; while [ $i -lt 20 ]; do nap; [ $n = 0 ] || i=$((i+1)); done; say n=$n\n' >sub",
             ),
             Type("$RUN bash ./sub; say rc=$?"),
             State('S'),
@@ -396,7 +396,7 @@ pub(super) const ROWS: &[Row] = &[
         "kill %1 arrives once",
         &[
             Type(
-                "printf '. ./lib.sh\nn=0; trap \"n=\\$((n+1))\" TERM; echo $$ >pid; i=0; while [ $i -lt 20 ]; do sleep 0.05; [ $n = 0 ] || i=$((i+1)); done; say n=$n\n' >sub",
+                "printf '. ./lib.sh\nn=0; trap \"n=\\$((n+1))\" TERM; echo $$ >pid; i=0; while [ $i -lt 20 ]; do nap; [ $n = 0 ] || i=$((i+1)); done; say n=$n\n' >sub",
             ),
             Type("$RUN bash ./sub &"),
             State('S'),
