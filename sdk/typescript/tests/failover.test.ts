@@ -1,6 +1,7 @@
 import { describe, test } from 'vitest';
 
 import { Cluster } from './harness/cluster.ts';
+import { clockWithoutStalls } from './harness/stalls.ts';
 import { until } from './harness/until.ts';
 
 // One cluster at a time.
@@ -47,12 +48,13 @@ describe('withLock', () => {
     onTestFinished(() => cluster.stop());
     const evermind = cluster.client();
     const own = new Error('own');
+    const now = clockWithoutStalls(onTestFinished);
     let ended = 0;
     const results = await Promise.allSettled([
       evermind.withLock({ key: 'dead/returns', lease: 60_000 }, async () => {
         await bothAreHeld();
         cluster.signal('SIGKILL');
-        ended = performance.now();
+        ended = now();
         return 'returned';
       }),
       evermind.withLock({ key: 'dead/throws', lease: 60_000 }, async () => {
@@ -60,7 +62,7 @@ describe('withLock', () => {
         throw own;
       }),
     ]);
-    expect(performance.now() - ended).toBeLessThan(10_000);
+    expect(now() - ended).toBeLessThan(2_500);
     expect(results).toEqual([
       { status: 'fulfilled', value: 'returned' },
       { status: 'rejected', reason: own },
@@ -78,13 +80,14 @@ describe('withLock', () => {
     const cluster = await Cluster.start();
     onTestFinished(() => cluster.stop());
     const evermind = cluster.client();
+    const now = clockWithoutStalls(onTestFinished);
     let ended = 0;
     const result = await evermind.withLock({ key: 'hung', lease: 60_000 }, () => {
       cluster.signal('SIGSTOP');
-      ended = performance.now();
+      ended = now();
       return 'returned';
     });
-    expect(performance.now() - ended).toBeLessThan(10_000);
+    expect(now() - ended).toBeLessThan(2_500);
     expect(result).toBe('returned');
   });
 
@@ -96,13 +99,15 @@ describe('withLock', () => {
     onTestFinished(() => cluster.stop());
     const evermind = cluster.client();
     const lease = 6_000;
+    const now = clockWithoutStalls(onTestFinished);
     let heldUntil = 0;
     const call = evermind.withLock({ key: 'unextended', lease }, async ({ signal, remaining }) => {
       heldUntil = performance.now() + remaining();
+      const abortedBy = now() + remaining() + 500;
       cluster.signal('SIGSTOP');
       await until('the signal is aborted', () => signal.aborted);
       expect(performance.now()).toBeGreaterThan(heldUntil - 50);
-      expect(performance.now()).toBeLessThan(heldUntil + 2_000);
+      expect(now()).toBeLessThan(abortedBy);
     });
     await expect(call).rejects.toMatchObject({ name: 'LockLostError', code: 'lock_lost' });
     expect(heldUntil).toBeGreaterThan(0);

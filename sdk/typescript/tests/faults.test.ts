@@ -13,6 +13,7 @@ import {
 
 import { granted, problem, scripted, type Seen, softened } from './harness/node.ts';
 import { freePort } from './harness/ports.ts';
+import { clockWithoutStalls } from './harness/stalls.ts';
 import { until } from './harness/until.ts';
 
 const apiKey = 'evk_test';
@@ -161,23 +162,23 @@ describe('an extension', () => {
 
 describe('giving up', () => {
   // Each takes 30 s, so they run at the same time.
-  test('happens after 30 s of failures', async () => {
+  test('happens after 30 s of failures', async ({ onTestFinished }) => {
     const dead = `http://127.0.0.1:${await freePort()}`;
     const unknown = await scripted(({ path }) =>
       path === '/lock/release' ? problem(404, 'lock_not_found') : problem(504, 'outcome_unknown'),
     );
     const soft = await scripted(() => softened(problem(503, 'no_leader')));
     const leaderless = await scripted(() => problem(503, 'no_leader'));
-    const start = performance.now();
+    const now = clockWithoutStalls(onTestFinished);
+    const start = now();
     const [first, second, third, fourth] = await Promise.allSettled([
       new Evermind({ apiKey, endpoint: dead }).release({ key: 'k', uuid: 'u' }),
       new Evermind({ apiKey, endpoint: unknown.url }).acquire({ key: 'k' }),
       new Evermind({ apiKey, endpoint: soft.url }).acquire({ key: 'k', uuid: 'u', softFail: true }),
       new Evermind({ apiKey, endpoint: [dead, leaderless.url] }).release({ key: 'k', uuid: 'u' }),
     ]);
-    const took = performance.now() - start;
-    expect(took).toBeGreaterThan(25_000);
-    expect(took).toBeLessThan(35_000);
+    expect(performance.now() - start).toBeGreaterThan(25_000);
+    expect(now() - start).toBeLessThan(31_000);
     expect(first).toMatchObject({
       reason: { code: 'unreachable', message: expect.stringMatching(/ECONNREFUSED/) as string },
     });
@@ -279,10 +280,11 @@ describe('the deadline of a lock', () => {
     });
   });
 
-  test('passed only by the wall clock: without confirmation the lock is lost', async () => {
+  test('passed only by the wall clock: without confirmation the lock is lost', async ({ onTestFinished }) => {
     const { evermind } = await granting();
     const real = Date.now;
-    const start = performance.now();
+    const now = clockWithoutStalls(onTestFinished);
+    const start = now();
     const call = evermind.withLock({ key: 'k', lease: 60_000 }, async ({ signal, remaining }) => {
       expect(remaining()).toBeGreaterThan(58_000);
       // The machine slept for a minute.
@@ -291,8 +293,7 @@ describe('the deadline of a lock', () => {
       await aborted(signal);
     });
     await expect(call).rejects.toThrow(LockLostError);
-    // Not after a minute.
-    expect(performance.now() - start).toBeLessThan(10_000);
+    expect(now() - start).toBeLessThan(1_800);
   });
 
   test('passed only by the wall clock: an ended grant is lost at once', async () => {
@@ -353,18 +354,18 @@ describe('the deadline of a lock', () => {
     }
   });
 
-  test('is checked by the monotonic clock if the wall clock was set back', async () => {
+  test('is checked by the monotonic clock if the wall clock was set back', async ({ onTestFinished }) => {
     const { evermind } = await granting();
     const real = Date.now;
-    const start = performance.now();
+    const now = clockWithoutStalls(onTestFinished);
+    const start = now();
     const call = evermind.withLock({ key: 'k', lease: 1_000 }, async ({ signal }) => {
       vi.spyOn(Date, 'now').mockImplementation(() => real() - 3_600_000);
       await aborted(signal);
     });
     await expect(call).rejects.toThrow(LockLostError);
     expect(performance.now() - start).toBeGreaterThan(900);
-    // Not after an hour.
-    expect(performance.now() - start).toBeLessThan(10_000);
+    expect(now() - start).toBeLessThan(2_000);
   });
 
   test('is checked at the end if no timer could run', async () => {
