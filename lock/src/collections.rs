@@ -2,13 +2,16 @@
 //! measurements against the standard collections.
 //!
 //! - `CowMap`: a sharded map that is frozen in time proportional to its groups, not to its entries.
-//! - `AdaptiveMap`: one shard of it. A sorted list while it is small, a tree when it is large.
+//! - `AdaptiveMap`: one shard of it, a queue, or the holders of a lock. A sorted list while it is
+//!   small, a copy-on-write tree when it is large.
 //! - `ChunkedMap`: a deadline queue, for entries that are mostly added at the end.
+//! - `CowVec`: the requests of a waiter, which a change of the waiter's other fields does not copy.
 //! - `FairQueue`: a deadline queue for each tenant, so that tenants can take turns.
 
 mod adaptive_map;
 mod chunked_map;
 mod cow_map;
+mod cow_vec;
 mod fair_queue;
 
 pub(crate) use adaptive_map::AdaptiveMap;
@@ -17,4 +20,5 @@ pub use cow_map::HashKey;
 #[cfg(test)]
 pub(crate) use cow_map::SHARDS;
 pub(crate) use cow_map::{CowMap, ShardKey};
+pub(crate) use cow_vec::CowVec;
 pub(crate) use fair_queue::FairQueue;

@@ -4,6 +4,8 @@
 //! Unlike time, a count is the same on a busy machine, so a change of a few percent shows. It does
 //! not include waiting for the disk, the network, caches or locks.
 
+pub(crate) mod bounds;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
@@ -55,11 +57,11 @@ pub(crate) fn run(workspace: &Workspace, counts: &Counts) -> Result<bool> {
     );
     let file = workspace.root().join(FILE);
     let (rustc, host) = compiler(workspace)?;
-    let program = build(workspace)?;
+    let program = build(workspace, "bench", "evermind-raft", BENCH)?;
     let mut counted = Vec::new();
     let names = process::output(workspace.program(&program, &["--list-cases"]))?;
     for name in names.lines() {
-        counted.push((name.to_owned(), count(workspace, &program, name)?));
+        counted.push((name.to_owned(), count(workspace, &[&program], name)?));
     }
     ensure!(!counted.is_empty(), "{program} has no cases");
     if counts.update {
@@ -100,11 +102,11 @@ fn compiler(workspace: &Workspace) -> Result<(String, String)> {
     Ok((rustc.to_owned(), workspace.compiler("host")?))
 }
 
-/// Builds the benchmark binary and returns its path.
-fn build(workspace: &Workspace) -> Result<String> {
+/// Builds a benchmark binary and returns its path.
+fn build(workspace: &Workspace, profile: &str, package: &str, bench: &str) -> Result<String> {
     let args = |more: &[&'static str]| {
-        let mut args = vec!["rustc", "--locked", "--profile", "bench"];
-        args.extend(["--package", "evermind-raft", "--bench", BENCH]);
+        let mut args = vec!["rustc", "--locked", "--profile", profile];
+        args.extend(["--package", package, "--bench", bench]);
         args.extend(more);
         // Callgrind needs the function's name, and some linkers strip names with the debug
         // information.
@@ -114,27 +116,31 @@ fn build(workspace: &Workspace) -> Result<String> {
     // The first run shows its progress. The second has nothing left to build, and returns the path.
     process::run(args(&[]))?;
     let messages = process::output(args(&["--message-format=json"]))?;
-    let built = messages.lines().filter_map(executable).next_back();
-    built.with_context(|| format!("cargo reported no binary for the benchmark {BENCH}"))
+    let built = messages
+        .lines()
+        .rev()
+        .find_map(|line| executable(line, bench));
+    built.with_context(|| format!("cargo reported no binary for the benchmark {bench}"))
 }
 
-fn executable(message: &str) -> Option<String> {
+fn executable(message: &str, bench: &str) -> Option<String> {
     let message: Value = serde_json::from_str(message).ok()?;
-    let ours = message["target"]["name"] == BENCH;
+    let ours = message["target"]["name"] == bench;
     message["executable"]
         .as_str()
         .filter(|_| ours)
         .map(str::to_owned)
 }
 
-/// Runs one case under callgrind.
-fn count(workspace: &Workspace, program: &str, name: &str) -> Result<u64> {
+/// Runs one case under callgrind. `program` is the binary, after any further options of callgrind.
+fn count(workspace: &Workspace, program: &[&str], name: &str) -> Result<u64> {
     let mut command = workspace.program("valgrind", &["--tool=callgrind"]);
     command
         .env("GLIBC_TUNABLES", SAME_EVERYWHERE)
         .args(["--callgrind-out-file=/dev/null", "--collect-atstart=no"])
         .arg(format!("--toggle-collect={COUNTED}"))
-        .args([program, "--count", name]);
+        .args(program)
+        .args(["--count", name]);
     let output = command.output().context("starting valgrind")?;
     let printed = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {

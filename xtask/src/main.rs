@@ -69,6 +69,8 @@ enum Command {
     Mutants(mutants::Mutants),
     /// Compare the instruction counts of the hot paths with benches/counts.toml.
     Counts(counts::Counts),
+    /// Check the time of the most expensive log entries, and the memory of the lock table.
+    Bounds(counts::bounds::Bounds),
     /// Show how much code has changed since the results in docs/ were measured.
     Claims,
     /// Test a rolling upgrade from an earlier version to this one.
@@ -125,6 +127,7 @@ fn run(cli: &Cli) -> Result<bool> {
         Command::Sim(sim) => sim.run(&workspace),
         Command::Mutants(mutants) => mutants.run(&workspace),
         Command::Counts(arguments) => counts::run(&workspace, arguments),
+        Command::Bounds(arguments) => counts::bounds::run(&workspace, arguments),
         Command::Claims => claims::run(&workspace),
         Command::Upgrade { from } => upgrade::run(&workspace, from).map(|()| true),
         Command::Previous => {

@@ -2,7 +2,7 @@
 //! copies one group's pointers and one shard.
 
 use std::hash::{BuildHasher as _, Hasher as _};
-use std::ops::RangeBounds;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use ahash::RandomState;
@@ -16,6 +16,11 @@ const SHARDS_PER_GROUP: usize = 128;
 /// Number of shards: about 60 entries each at 1,000,000 entries. Shards must be small, because
 /// copying one takes about 10 us and a batch of 64 log entries may copy 64 shards.
 pub(crate) const SHARDS: usize = GROUPS * SHARDS_PER_GROUP;
+
+/// Maximum entries in one list of a shard. Up to about 1,200,000 entries, each shard is one list.
+const SHARD_WIDTH: usize = 96;
+
+type Shard<K, V> = AdaptiveMap<K, V, SHARD_WIDTH>;
 
 /// The secret seed of the hash that maps keys to shards. Each node generates its own at startup, so
 /// that clients cannot overload one shard. The results of commands do not depend on the seed.
@@ -42,13 +47,13 @@ pub(crate) trait ShardKey: Ord + Clone {
 /// A group of shards, whose pointers are copied together on the first write after a clone.
 #[derive(Debug, Clone)]
 struct Group<K, V> {
-    shards: Vec<Arc<AdaptiveMap<K, V>>>,
+    shards: Vec<Arc<Shard<K, V>>>,
     /// The number of entries in the group's shards, so that iteration can skip empty groups.
     len: usize,
 }
 
 impl<K, V> Group<K, V> {
-    fn shards(&self) -> impl Iterator<Item = &AdaptiveMap<K, V>> {
+    fn shards(&self) -> impl Iterator<Item = &Shard<K, V>> {
         let shards = self.shards.iter().filter(|shard| !shard.is_empty());
         shards.map(AsRef::as_ref)
     }
@@ -115,11 +120,7 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
 
     /// Calls `change` on a shard, first copying the shard if a clone shares it. `change` returns
     /// its result and the net number of entries that it added.
-    fn change<T>(
-        &mut self,
-        at: &At,
-        change: impl FnOnce(&mut AdaptiveMap<K, V>) -> (T, isize),
-    ) -> T {
+    fn change<T>(&mut self, at: &At, change: impl FnOnce(&mut Shard<K, V>) -> (T, isize)) -> T {
         let group = Arc::make_mut(&mut self.groups[at.group]);
         let (changed, added) = change(Arc::make_mut(&mut group.shards[at.shard]));
         group.len = group.len.strict_add_signed(added);
@@ -139,12 +140,11 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         Arc::make_mut(&mut group.shards[at.shard]).get_mut(key)
     }
 
-    /// Calls `change` on a key's value (the default if absent), and keeps the entry if `change`
-    /// says so. Returns the result of `change`, and whether the key existed before and after.
+    /// See [`AdaptiveMap::alter`].
     pub(crate) fn alter<T>(
         &mut self,
         key: &K,
-        change: impl FnOnce(&mut V) -> (T, bool),
+        change: impl FnOnce(&K, &mut V) -> (T, bool),
     ) -> (T, bool, bool)
     where
         V: Default,
@@ -171,7 +171,7 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         self.change(&at, |shard| (shard.remove(key), -1))
     }
 
-    fn shards(&self) -> impl Iterator<Item = &AdaptiveMap<K, V>> {
+    fn shards(&self) -> impl Iterator<Item = &Shard<K, V>> {
         let groups = self.groups.iter().filter(|group| group.len > 0);
         groups.flat_map(|group| group.shards())
     }
@@ -193,12 +193,12 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         })
     }
 
-    /// Returns one iterator per shard over the entries in `range`, each in key order.
-    pub(crate) fn ranges<R: RangeBounds<K> + Clone>(
+    /// Returns one iterator per shard over the entries from `start` on, each in key order.
+    pub(crate) fn shards_from(
         &self,
-        range: &R,
-    ) -> impl Iterator<Item = Entries<'_, K, V>> {
-        self.shards().map(|shard| shard.range(range))
+        start: Bound<&K>,
+    ) -> impl Iterator<Item = Entries<'_, K, V, SHARD_WIDTH>> {
+        self.shards().map(move |shard| shard.iter_from(start))
     }
 
     #[cfg(test)]

@@ -57,14 +57,15 @@ pub const WAITERS_PER_IDENTITY_MAX: usize = 131_072;
 /// Maximum waiters in total, from cluster version 2. A multi-key waiter counts once for each key.
 pub const WAITERS_MAX: usize = 262_144;
 /// Maximum bytes of memory for all grants and waiters, from cluster version 2: 2 GiB. Each counts
-/// as the length of its key plus [`LEASE_BYTES`], [`HOLDING_BYTES`] or [`WAITER_BYTES`].
+/// as the [`text_bytes`] of its key plus [`LEASE_BYTES`], [`HOLDING_BYTES`] or [`WAITER_BYTES`].
+/// `cargo xtask bounds memory` checks these numbers.
 pub const CLAIM_BYTES_MAX: usize = 2 << 30;
 /// Bytes counted for an exclusive lease without options. A holder id that is not a UUID is extra.
 pub const LEASE_BYTES: usize = 384;
 /// Bytes counted for each key of a grant with options, such as a session or a shared mode.
-pub const HOLDING_BYTES: usize = 1_280;
+pub const HOLDING_BYTES: usize = 1_536;
 /// Bytes counted for each key of a waiter. More than for a grant, so a grant never adds bytes.
-pub const WAITER_BYTES: usize = 2_304;
+pub const WAITER_BYTES: usize = 5_120;
 /// The last 1/16 of every pool that tenants share is reserved for tenants with little usage.
 pub const POOL_RESERVE_DIVISOR: usize = 16;
 /// A tenant may use the reserve of a pool while its usage is at most 1/16,384 of the pool.
@@ -177,12 +178,18 @@ pub const KEEP_ALIVES_PER_ENTRY_MAX: usize = 1_000;
 /// claim counts once for each key. Beyond it, see [`crate::outcome::Limit::Cleanup`].
 pub const CLEANUP_BUDGET: u32 = 64;
 /// Number of holders for which one unit of work is charged when a batch first changes their lock,
-/// because that change may copy all holders for a snapshot in progress.
+/// because that change may copy some of the holders for a snapshot in progress.
 pub const HOLDERS_PER_COPY_UNIT: usize = 64;
 /// Maximum identities from each queue of overdue work that take turns in one round.
 pub const TURNS_PER_ROUND_MAX: usize = 64;
 /// Maximum forced releases in the response to one keep-alive.
 pub const FORCED_RELEASES_REPORTED_MAX: usize = 64;
+
+/// Returns the bytes counted for a text of `len` bytes. The allocator rounds sizes up by at most
+/// 25 %.
+pub const fn text_bytes(len: usize) -> usize {
+    len + len / 4
+}
 
 // A grant stores its attempts in 16 bits. Renewing a wait never raises them above this product.
 const _: () = assert!(KEYS_PER_REQUEST_MAX * (1 + RETRY_ATTEMPTS_MAX as usize) < 1 << 16);

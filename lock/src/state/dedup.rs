@@ -57,13 +57,12 @@ impl Requests {
         }
     }
 
-    /// Returns `true` if the client of a numbered acquire has abandoned it.
+    /// Returns `true` if the client of a waiting numbered acquire has abandoned it.
     pub(crate) fn is_settled(&self, resource: &Resource, id: &RequestId) -> bool {
         let At::Client(client, sequence) = At::of(resource, id) else {
             return false;
         };
-        let record = self.clients.records().get(&client);
-        record.is_some_and(|record| record.is_settled(sequence))
+        self.clients.is_settled_wait(&client, sequence)
     }
 
     /// Stores the outcome of an acquire.

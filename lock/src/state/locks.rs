@@ -279,30 +279,31 @@ impl Locks {
     /// Modifies a lock, creating it if absent and removing it if it is empty afterwards.
     fn change<T>(&mut self, resource: &Resource, change: impl FnOnce(&mut Lock) -> T) -> T {
         let (mut sessions, mut usage) = ([None; 2], [Usage::default(); 2]);
-        let ((changed, before, after), was_there, is_there) =
-            self.records.alter(resource, |lock| {
+        // The indexes share the stored key's text. Each request has its own copy of it.
+        let ((changed, before, after, stored), was_there, is_there) =
+            self.records.alter(resource, |stored, lock| {
                 let lock = SharedLock::make_mut(lock);
                 let before = Indexed::of(lock, resource);
                 (sessions[0], usage[0]) = (lock.contended_session(), Usage::of(lock, resource));
                 let changed = change(lock);
                 let after = Indexed::of(lock, resource);
                 (sessions[1], usage[1]) = (lock.contended_session(), Usage::of(lock, resource));
-                ((changed, before, after), !lock.is_empty())
+                ((changed, before, after, stored.clone()), !lock.is_empty())
             });
         (self.index.usages).change(&resource.identity, usage[0], usage[1]);
         if sessions[0] != sessions[1] {
-            self.note_contention(resource, sessions);
-        }
-        match (was_there, is_there) {
-            (false, false) => {}
-            (false, true) => self.changed.added(resource.clone()),
-            (true, false) => self.changed.dropped(resource.clone()),
-            (true, true) => self.changed.insert(resource.clone()),
+            self.note_contention(&stored, sessions);
         }
         // Most changes leave the deadlines as they are, and cost the index nothing.
         if before != after {
-            self.index.remove(&before, resource);
-            self.index.add(&after, resource);
+            self.index.remove(&before, &stored);
+            self.index.add(&after, &stored);
+        }
+        match (was_there, is_there) {
+            (false, false) => {}
+            (false, true) => self.changed.added(stored),
+            (true, false) => self.changed.dropped(stored),
+            (true, true) => self.changed.insert(stored),
         }
         changed
     }

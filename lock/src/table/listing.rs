@@ -106,12 +106,11 @@ impl Frozen {
             identity: identity.clone(),
             key,
         });
-        let range = (from, Bound::Unbounded);
         // Each shard yields its locks in order. Merge them: `heads` has the next key of each shard.
         let is_wanted = |(resource, _): &(&Resource, _)| {
             resource.identity == *identity && resource.key.as_str().starts_with(prefix)
         };
-        let shards = self.locks.ranges(&range);
+        let shards = self.locks.shards_from(from.as_ref());
         let mut shards: Vec<_> = shards
             .map(|shard| shard.take_while(is_wanted).peekable())
             .collect();

@@ -30,10 +30,12 @@ impl Transition<'_> {
     /// From cluster version 2 its timeout does not matter. Timeouts are processed in the order of
     /// time, so a waiter that is still queued is granted rather than refused a free lock.
     pub(super) fn is_current(&self, resource: &Resource, ticket: u64) -> bool {
+        let waiter = self.state.locks.waiter(resource, ticket);
+        waiter.is_some_and(|waiter| self.is_waiter_current(resource, waiter))
+    }
+
+    fn is_waiter_current(&self, resource: &Resource, waiter: &Waiter) -> bool {
         let state = &*self.state;
-        let Some(waiter) = state.locks.waiter(resource, ticket) else {
-            return false;
-        };
         let is_revoked = |request: &WaitingRequest| state.revocations.get(request.caller).is_some();
         let is_settled = |name| state.requests.is_settled(resource, name);
         (waiter.ends_ms() >= state.now_ms
@@ -50,10 +52,12 @@ impl Transition<'_> {
     /// Returns `true` if [`Self::expire_due_wait`] would change or remove a wait.
     pub(super) fn is_overdue(&self, resource: &Resource, ticket: u64) -> bool {
         let waiter = self.state.locks.waiter(resource, ticket);
-        waiter.is_some_and(|waiter| {
-            let ticket_ms = waiter.ticket_expires_ms.unwrap_or(u64::MAX);
-            waiter.ends_ms().min(ticket_ms) < self.now_ms() || !self.is_current(resource, ticket)
-        })
+        waiter.is_some_and(|waiter| self.is_waiter_overdue(resource, waiter))
+    }
+
+    pub(super) fn is_waiter_overdue(&self, resource: &Resource, waiter: &Waiter) -> bool {
+        let ticket_ms = waiter.ticket_expires_ms.unwrap_or(u64::MAX);
+        waiter.ends_ms().min(ticket_ms) < self.now_ms() || !self.is_waiter_current(resource, waiter)
     }
 
     /// Processes a waiter's pending timeouts, disconnects and revocations, which may remove it.

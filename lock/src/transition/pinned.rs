@@ -49,14 +49,13 @@ impl Transition<'_> {
         let lock = self.state.locks.get(resource);
         let waiters = lock.into_iter().flat_map(|lock| lock.queue.iter());
         let above = waiters.filter(|waiter| waiter.mode().permits() > limit);
-        let tickets: Vec<_> = above.map(|waiter| waiter.ticket).collect();
+        let overdue = above.filter(|waiter| self.is_waiter_overdue(resource, waiter));
+        let tickets: Vec<_> = overdue.map(|waiter| waiter.ticket).collect();
         for ticket in tickets {
-            if self.is_overdue(resource, ticket) {
-                if !self.may_clean(1) {
-                    return;
-                }
-                self.expire_due_wait(resource, ticket);
+            if !self.may_clean(1) {
+                return;
             }
+            self.expire_due_wait(resource, ticket);
         }
     }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::Transition;
 use crate::ids::OpId;
 use crate::key_set::KeySet;
-use crate::limits::ATTACHMENTS_PER_WAITER_MAX;
+use crate::level::LEVEL_2;
+use crate::limits::{ANSWER_COST, ATTACHMENTS_PER_WAITER_MAX};
 use crate::lock_event::{LockChange, WaitEnd};
 use crate::names::Resource;
 use crate::outcome::{CurrentGrant, HeldReason, Outcome, Refusal};
@@ -51,6 +52,13 @@ impl Transition<'_> {
         for request in waiter.requests() {
             let attachments = &mut self.state.attachments;
             attachments.remove(request.caller, request.operation);
+        }
+        // A response pays for updating one deduplication record. Those of disconnected requests
+        // cost as much, because each update may copy a shard for a snapshot.
+        if self.state.level() >= LEVEL_2 {
+            for _ in waiter.attached.len() + waiter.detached.len()..waiter.names.len() {
+                self.budget = self.budget.saturating_sub(ANSWER_COST);
+            }
         }
         Some(waiter)
     }

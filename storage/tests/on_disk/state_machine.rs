@@ -3,6 +3,7 @@
 mod backup;
 mod checkpoint;
 mod data_dir;
+mod largest_state;
 mod open;
 mod power;
 mod snapshot;

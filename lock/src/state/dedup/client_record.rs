@@ -1,10 +1,12 @@
 //! The deduplication state of one client that uses sequence numbers.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::record::{Answer, DedupRecord, Found, RequestState};
+use crate::collections::AdaptiveMap;
 use crate::command::{ClientOperation, Settled};
 use crate::ensure::ensure;
 use crate::limits::{
@@ -28,7 +30,7 @@ pub struct ClientRecord {
     last_sequence: u64,
     /// The stored operations, by sequence number. An operation is deleted once the client
     /// acknowledges it, unless it still waits for a lock. The `Arc` makes snapshots cheap.
-    operations: Arc<Vec<(u64, DedupRecord)>>,
+    operations: Arc<AdaptiveMap<u64, DedupRecord>>,
 }
 
 impl ClientRecord {
@@ -58,23 +60,16 @@ impl ClientRecord {
         heard_ms.saturating_add(CLIENT_SILENCE_MS)
     }
 
-    pub(super) fn operations(&self) -> &[(u64, DedupRecord)] {
+    pub(super) fn operations(&self) -> &AdaptiveMap<u64, DedupRecord> {
         &self.operations
     }
 
     pub(super) fn operation(&self, sequence: u64) -> Option<&DedupRecord> {
-        let at = self.position(sequence).ok()?;
-        Some(&self.operations[at].1)
+        self.operations.get(&sequence)
     }
 
     fn operation_mut(&mut self, sequence: u64) -> Option<&mut DedupRecord> {
-        let at = self.position(sequence).ok()?;
-        Some(&mut Arc::make_mut(&mut self.operations)[at].1)
-    }
-
-    fn position(&self, sequence: u64) -> Result<usize, usize> {
-        let operations = &self.operations;
-        operations.binary_search_by_key(&sequence, |(sequence, _)| *sequence)
+        Arc::make_mut(&mut self.operations).get_mut(&sequence)
     }
 
     pub(super) fn is_settled(&self, sequence: u64) -> bool {
@@ -88,16 +83,16 @@ impl ClientRecord {
         let all = &self.operations;
         let (first, last) = (all.first()?, all.last()?);
         let in_ranges = (self.settled.parts().1.iter())
-            .filter_map(|(from, _)| all.get(all.partition_point(|(sequence, _)| sequence < from)));
+            .filter_map(|(from, _)| all.iter_from(Bound::Included(from)).next());
         let mut candidates = [first].into_iter().chain(in_ranges).chain([last]);
-        let (_, kept) = candidates.find(|(sequence, _)| self.is_settled(*sequence))?;
+        let (_, kept) = candidates.find(|(sequence, _)| self.is_settled(**sequence))?;
         kept.open()
     }
 
     fn drop_settled(&mut self) {
         let operations = Arc::make_mut(&mut self.operations);
         let (settled, last) = (&self.settled, self.last_sequence);
-        operations.retain(|(sequence, kept)| {
+        operations.retain(|sequence, kept| {
             kept.is_open() || !(*sequence > last || settled.contains(*sequence))
         });
     }
@@ -148,18 +143,7 @@ impl ClientRecord {
             self.settled = Settled::below(sequence);
             self.drop_settled();
         }
-        let at = self.position(sequence);
-        let operations = Arc::make_mut(&mut self.operations);
-        match at {
-            Ok(at) => operations[at].1 = kept,
-            Err(at) => {
-                // Most clients have one operation, and `Vec` would allocate room for four.
-                if operations.len() < 4 {
-                    operations.reserve_exact(1);
-                }
-                operations.insert(at, (sequence, kept));
-            }
-        }
+        Arc::make_mut(&mut self.operations).insert(sequence, kept);
     }
 
     /// Stores the response of an acquire that waited, unless its client has abandoned it.
@@ -178,8 +162,8 @@ impl ClientRecord {
 
     /// Deletes an operation's record, so that a retry is applied again.
     pub(super) fn remove(&mut self, sequence: u64, now_ms: u64) {
-        if let Ok(at) = self.position(sequence) {
-            Arc::make_mut(&mut self.operations).remove(at);
+        if self.operation(sequence).is_some() {
+            Arc::make_mut(&mut self.operations).remove(&sequence);
             self.last_ms = now_ms;
         }
     }
@@ -195,20 +179,17 @@ impl ClientRecord {
     /// Replaces copies of the tenant identity string with one shared allocation, to save memory.
     pub(crate) fn share_identity(&mut self, identity: &IdentityId) {
         if self.waits() {
-            for (_, kept) in Arc::make_mut(&mut self.operations) {
+            Arc::make_mut(&mut self.operations).retain(|_, kept| {
                 kept.share_identity(identity);
-            }
+                true
+            });
         }
     }
 
-    /// Checks the record's size limits and order, and that no acknowledged outcome is still stored.
+    /// Checks the record's size limits, and that no acknowledged outcome is still stored.
     pub(super) fn check(&self) -> Result<(), String> {
         let operations = &self.operations;
-        ensure!(
-            operations.is_sorted_by(|(a, _), (b, _)| a < b),
-            "a client's operations are not sorted by sequence number"
-        );
-        let mut settled = operations.iter().filter(|(s, _)| self.is_settled(*s));
+        let mut settled = operations.iter().filter(|(s, _)| self.is_settled(**s));
         ensure!(
             settled.all(|(_, kept)| kept.is_open()),
             "a result is still stored after the client acknowledged it"

@@ -125,6 +125,13 @@ impl Clients {
         !self.index.with_settled_waits.is_empty()
     }
 
+    /// Returns `true` if a client has abandoned the waiting acquire with this sequence number.
+    pub(super) fn is_settled_wait(&self, client: &ClientKey, sequence: u64) -> bool {
+        // The index is small, whereas each record is a cache miss.
+        self.index.with_settled_waits.contains(client)
+            && (self.records.get(client)).is_some_and(|record| record.is_settled(sequence))
+    }
+
     /// Returns the lock and holder id of the first waiting acquire that its client has abandoned.
     pub(crate) fn first_settled_wait(&self) -> Option<(&Resource, &Holder)> {
         let client = self.index.with_settled_waits.first()?;

@@ -136,14 +136,13 @@ impl Attachments {
 
     /// Returns the first queue entry that has a request made with this API key.
     pub(crate) fn first_of_key(&self, key: KeyId) -> Option<&Wait> {
-        let operation = |number| OpId {
-            node: number,
-            incarnation: number,
-            sequence: number,
+        let lowest = OpId {
+            node: 0,
+            incarnation: 0,
+            sequence: 0,
         };
-        let all = (key, operation(0))..=(key, operation(u64::MAX));
-        let (_, wait) = self.by_key.range(all).next()?;
-        Some(wait)
+        let ((of, _), wait) = self.by_key.range((key, lowest)..).next()?;
+        (*of == key).then_some(wait)
     }
 
     /// Returns `true` if a queue entry lists a request of this node as connected.

@@ -8,7 +8,7 @@ use super::waiter::Waiter;
 use crate::claim::{ClaimOptions, LockMode, NO_OPTIONS};
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
-use crate::limits::{HOLDING_BYTES, LEASE_BYTES};
+use crate::limits::{HOLDING_BYTES, LEASE_BYTES, text_bytes};
 use crate::names::Holder;
 
 /// Maximum holders that a refusal examines to name a live one. More can have expired only while
@@ -220,9 +220,10 @@ impl Grants {
     pub(super) fn bytes(&self, key_bytes: usize) -> usize {
         match self {
             Self::None => 0,
-            Self::One(grant) => LEASE_BYTES + key_bytes + grant.holder.heap_bytes(),
+            Self::One(grant) => LEASE_BYTES + key_bytes + text_bytes(grant.holder.heap_bytes()),
             Self::Delayed(..) => LEASE_BYTES + key_bytes,
-            Self::Many(holders) => holders.len() * (HOLDING_BYTES + key_bytes),
+            // A holder's session can have another copy of the key than the lock.
+            Self::Many(holders) => key_bytes + holders.len() * (HOLDING_BYTES + key_bytes),
         }
     }
 

@@ -83,8 +83,8 @@ impl Holders {
 
     /// Returns the lock mode of the oldest holder.
     pub(super) fn mode(&self) -> LockMode {
-        let first = self.iter().next();
-        first.map_or(LockMode::Exclusive, |held| held.options.mode)
+        let first = self.by_token.first();
+        first.map_or(LockMode::Exclusive, |(_, held)| held.options.mode)
     }
 
     /// Returns `true` if the shared request at this queue position may overtake exclusive requests.
@@ -111,7 +111,7 @@ impl Holders {
     /// Returns the earliest end of a lease in cluster ms, with its fencing token. A grant that lasts
     /// as long as its session has no lease.
     pub(super) fn first_end(&self) -> Option<(u64, u64)> {
-        let (first, ()) = self.ends.iter().next()?;
+        let (first, ()) = self.ends.first()?;
         (first.0 < u64::MAX).then_some(*first)
     }
 
@@ -157,12 +157,11 @@ impl Holders {
 
     /// Sets the semaphore limit in the options of every holder.
     pub(super) fn set_limit(&mut self, limit: u32) {
-        let tokens: Vec<u64> = self.by_token.iter().map(|(token, _)| *token).collect();
-        for token in tokens {
-            if let Some(held) = self.by_token.get_mut(&token).map(Arc::make_mut) {
-                held.options.mode = held.options.mode.with_limit(limit);
-            }
-        }
+        self.by_token.retain(|_, held| {
+            let options = &mut Arc::make_mut(held).options;
+            options.mode = options.mode.with_limit(limit);
+            true
+        });
     }
 
     pub(super) fn check(&self) -> Result<(), String> {

@@ -47,7 +47,8 @@ pub(crate) fn add_copies(
 ) -> Result<(), String> {
     for (lead, lock) in leads {
         let mut change = |other: &Resource, add: &dyn Fn(&mut Lock) -> bool| {
-            let add = |other: &mut SharedLock| (add(SharedLock::make_mut(other)), true);
+            let add =
+                |_: &Resource, other: &mut SharedLock| (add(SharedLock::make_mut(other)), true);
             let (is_added, ..) = locks.alter(other, add);
             ensure!(is_added, "a multi-key claim conflicts on {}", other.key);
             Ok(())

@@ -1,11 +1,11 @@
 //! The wait queue of one resource.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use super::waiter::Waiter;
 use crate::claim::LockMode;
+use crate::collections::AdaptiveMap;
 use crate::names::Holder;
 
 /// The wait queue of one lock. Cheap to clone, because copy-on-write clones every queue in a shard.
@@ -15,17 +15,17 @@ pub(crate) struct Queue(Option<Arc<Waiters>>);
 /// The entries of a non-empty wait queue, with their indexes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Waiters {
-    by_ticket: BTreeMap<u64, Arc<Waiter>>,
+    by_ticket: AdaptiveMap<u64, Arc<Waiter>>,
     /// An index from holder id to queue sequence number (ticket).
-    tickets: BTreeMap<Holder, u64>,
+    tickets: AdaptiveMap<Holder, u64>,
     /// The queue sequence numbers of waiters with a connected client. Only these can be granted.
-    attached: BTreeSet<u64>,
+    attached: AdaptiveMap<u64, ()>,
     /// The queue sequence numbers of connected waiters for a shared lock.
-    shared: BTreeSet<u64>,
+    shared: AdaptiveMap<u64, ()>,
     /// The number of connected waiters that require strict FIFO order.
     strict: usize,
     /// The queue sequence numbers of connected multi-key waiters.
-    multi_key: BTreeSet<u64>,
+    multi_key: AdaptiveMap<u64, ()>,
     /// The number of waiters that request more than a plain exclusive lease on one key.
     with_options: usize,
     /// Derived: the number of waiters for which [`Waiter::adds_lease`] is true.
@@ -58,7 +58,7 @@ impl Waiters {
             !waiter.attached.is_empty(),
             (&*waiter).into(),
         );
-        if !self.by_ticket.contains_key(&waiter.ticket) {
+        if self.by_ticket.get(&waiter.ticket).is_none() {
             self.with_options += usize::from(waiter.options.is_some());
             self.adding_leases += usize::from(waiter.adds_lease());
             self.tickets.insert(waiter.holder.clone(), waiter.ticket);
@@ -68,15 +68,16 @@ impl Waiters {
 
     /// Records whether a waiter has a connected request.
     fn attach(&mut self, ticket: u64, is_attached: bool, kind: Kind) {
-        if is_attached && self.attached.insert(ticket) {
+        if is_attached && self.attached.get(&ticket).is_none() {
+            self.attached.insert(ticket, ());
             self.strict += usize::from(kind.is_strict);
             if kind.is_shared {
-                self.shared.insert(ticket);
+                self.shared.insert(ticket, ());
             }
             if kind.is_multi_key {
-                self.multi_key.insert(ticket);
+                self.multi_key.insert(ticket, ());
             }
-        } else if !is_attached && self.attached.remove(&ticket) {
+        } else if !is_attached && self.attached.remove(&ticket).is_some() {
             self.strict -= usize::from(kind.is_strict);
             if kind.is_shared {
                 self.shared.remove(&ticket);
@@ -119,14 +120,10 @@ impl Queue {
 
     /// Returns the waiters whose ticket (queue sequence number) is above `ticket`, in order.
     pub(crate) fn after(&self, ticket: u64) -> impl Iterator<Item = &Waiter> {
-        let range = (Bound::Excluded(ticket), Bound::Unbounded);
         let queue = self.0.iter();
-        queue.flat_map(move |queue| {
-            queue
-                .by_ticket
-                .range(range)
-                .map(|(_, waiter)| waiter.as_ref())
-        })
+        let after =
+            queue.flat_map(move |queue| queue.by_ticket.iter_from(Bound::Excluded(&ticket)));
+        after.map(|(_, waiter)| waiter.as_ref())
     }
 
     pub(crate) fn of(&self, holder: &Holder) -> Option<&Waiter> {
@@ -141,14 +138,14 @@ impl Queue {
 
     /// Returns the queue sequence number (ticket) of the first waiter with a connected client.
     pub(crate) fn first_attached(&self) -> Option<u64> {
-        self.0.as_ref()?.attached.first().copied()
+        Some(*self.0.as_ref()?.attached.first()?.0)
     }
 
     /// The number of keys that a waiter with a connected client waits for.
     #[inline]
     pub(super) fn key_count_of(&self, ticket: u64) -> u32 {
         match &self.0 {
-            Some(queue) if queue.multi_key.contains(&ticket) => {
+            Some(queue) if queue.multi_key.get(&ticket).is_some() => {
                 self.at(ticket).map_or(1, Waiter::key_count)
             }
             _ => 1,
@@ -159,9 +156,9 @@ impl Queue {
     /// not if any waiter requires strict FIFO order, or if a multi-key waiter is ahead of it.
     pub(super) fn first_shared(&self) -> Option<u64> {
         let queue = self.0.as_ref()?;
-        let first = queue.shared.first()?;
+        let (first, ()) = queue.shared.first()?;
         let multi_key = queue.multi_key.first();
-        let may_pass = queue.strict == 0 && multi_key.is_none_or(|ticket| first < ticket);
+        let may_pass = queue.strict == 0 && multi_key.is_none_or(|(ticket, ())| first < ticket);
         may_pass.then_some(*first)
     }
 
@@ -177,7 +174,8 @@ impl Queue {
     /// Returns the waiters in their shared allocations. The queues of all keys of a multi-key claim
     /// share one.
     pub(super) fn shared(&self) -> impl Iterator<Item = &Arc<Waiter>> {
-        self.0.iter().flat_map(|queue| queue.by_ticket.values())
+        let entries = self.0.iter().flat_map(|queue| queue.by_ticket.iter());
+        entries.map(|(_, waiter)| waiter)
     }
 
     pub(super) fn shared_at(&self, ticket: u64) -> Option<&Arc<Waiter>> {
@@ -207,9 +205,11 @@ impl Queue {
     /// Sets a new semaphore limit, and times out the waiters that need more permits than that.
     /// Returns each such waiter's ticket, old deadline and new deadline.
     pub(super) fn set_limit(&mut self, limit: u32, now_ms: u64) -> Vec<(u64, u64, u64)> {
-        let queue = self.0.as_mut().map(Arc::make_mut).into_iter();
         let mut ended = Vec::new();
-        for waiter in queue.flat_map(|queue| queue.by_ticket.values_mut()) {
+        let Some(queue) = self.0.as_mut().map(Arc::make_mut) else {
+            return ended;
+        };
+        queue.by_ticket.retain(|_, waiter| {
             let waiter = Arc::make_mut(waiter);
             if let Some(options) = &mut waiter.options {
                 options.mode = options.mode.with_limit(limit);
@@ -219,7 +219,8 @@ impl Queue {
                 waiter.end_now(now_ms);
                 ended.push((waiter.ticket, before_ms, waiter.ends_ms()));
             }
-        }
+            true
+        });
         ended
     }
 
@@ -240,10 +241,10 @@ impl Queue {
     fn lose_attached(&mut self) {
         if let Some(queue) = self.0.as_mut() {
             let queue = Arc::make_mut(queue);
-            queue.attached.clear();
-            queue.shared.clear();
+            queue.attached = AdaptiveMap::default();
+            queue.shared = AdaptiveMap::default();
             queue.strict = 0;
-            queue.multi_key.clear();
+            queue.multi_key = AdaptiveMap::default();
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::level::{ClusterVersion, LEVEL_2};
 use crate::limits::{
     CLAIM_BYTES_MAX, HOLDER_BYTES_MAX, HOLDING_BYTES, LEASE_BYTES, LOCKS_MAX,
     LOCKS_PER_IDENTITY_MAX, WAITER_BYTES, WAITERS_MAX, WAITERS_PER_IDENTITY_MAX,
-    WAITERS_PER_RESOURCE_MAX,
+    WAITERS_PER_RESOURCE_MAX, text_bytes,
 };
 use crate::names::{IdentityId, Resource};
 use crate::outcome::Limit;
@@ -30,7 +30,7 @@ pub(super) struct Usage {
 impl Usage {
     #[inline]
     pub(super) fn of(lock: &Lock, resource: &Resource) -> Self {
-        let (waiters, key_bytes) = (lock.queue.len(), resource.key.as_str().len());
+        let (waiters, key_bytes) = (lock.queue.len(), text_bytes(resource.key.as_str().len()));
         Self {
             leases: lock.grants.count(),
             waiters,
@@ -114,7 +114,7 @@ impl Locks {
         let each_bytes = if claim.has_options() {
             HOLDING_BYTES
         } else {
-            LEASE_BYTES + HOLDER_BYTES_MAX
+            LEASE_BYTES + text_bytes(HOLDER_BYTES_MAX)
         };
         self.lease_limit(resource, claim.keys.count(), level)
             .or_else(|| self.byte_limit(resource, claim, each_bytes, level))
@@ -156,7 +156,9 @@ impl Locks {
         level: ClusterVersion,
     ) -> Option<Limit> {
         let keys = claim.keys.as_slice().iter();
-        let new: usize = keys.map(|key| each_bytes + key.as_str().len()).sum();
+        let new: usize = keys
+            .map(|key| each_bytes + text_bytes(key.as_str().len()))
+            .sum();
         // The second test saves the lookup while the pool is at most half full.
         if level < LEVEL_2 || self.index.usages.total.bytes + new <= CLAIM_BYTES_MAX / 2 {
             return None;

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::claim::{ClaimOptions, LockMode, NO_OPTIONS};
+use crate::collections::CowVec;
 use crate::description::Description;
 use crate::ids::{KeyId, LicenceId, OpId, SessionId};
 use crate::key_set::KeySet;
@@ -47,10 +48,10 @@ pub(crate) struct Waiter {
     pub(crate) lease_ms: u64,
     pub(crate) fifo: bool,
     /// The connected requests, oldest first.
-    pub(crate) attached: Vec<WaitingRequest>,
+    pub(crate) attached: CowVec<WaitingRequest>,
     /// Requests whose node was considered dead. They can return with
     /// [`crate::command::Action::Reattach`].
-    pub(crate) detached: Vec<WaitingRequest>,
+    pub(crate) detached: CowVec<WaitingRequest>,
     /// The cluster time after which a disconnected waiter is removed; `None` while it is connected.
     pub(crate) ticket_expires_ms: Option<u64>,
     /// The deduplication keys of this entry's requests, including disconnected ones.

@@ -1,0 +1,184 @@
+//! The most expensive states and inputs of the commands on accounts, members and the audit log.
+
+use evermind_lock::command::{
+    Action, AddMember, AuditEntry, AuditId, ChangeMember, KeyHash, MemberReport, UpdateLicence,
+};
+use evermind_lock::level::LEVEL_MAX;
+use evermind_lock::limits::{
+    API_KEYS_PER_LICENCE_MAX, AUDIT_EVENTS_MAX, AUDIT_TEXT_BYTES_MAX, CLEANUP_BUDGET,
+    KEYS_PER_REQUEST_MAX, MEMBERS_MAX,
+};
+use evermind_lock::member::{NodeInfo, Role};
+use evermind_lock::names::AuditText;
+
+use crate::states::{NAMES, key_set};
+use crate::world::{Tenant, World, bytes, key, text};
+
+/// Returns a tenant whose API key has heavy waits on 64 keys, and whose licence is full of keys.
+fn waiting_tenant(w: &mut World) -> (Tenant, KeyHash) {
+    let mut tenant = w.tenant();
+    for _ in 1..API_KEYS_PER_LICENCE_MAX {
+        tenant.key = w.api_key(tenant.secret, None).unwrap();
+    }
+    let hash = KeyHash(bytes(w.number() - 1));
+    w.crowded_keys(&tenant, &tenant, None);
+    (tenant, hash)
+}
+
+pub(crate) fn revoke_licence(w: &mut World) -> Action {
+    Action::RevokeLicence(waiting_tenant(w).0.licence)
+}
+
+pub(crate) fn delete_api_key(w: &mut World) -> Action {
+    let (tenant, hash) = waiting_tenant(w);
+    let licence = tenant.secret;
+    Action::DeleteApiKey { licence, hash }
+}
+
+pub(crate) fn delete_api_key_by_id(w: &mut World) -> Action {
+    let (Tenant { licence, key, .. }, _) = waiting_tenant(w);
+    Action::DeleteApiKeyById { licence, key }
+}
+
+/// The renewal removes heavy waits from 64 queues, and then one that is in all of them.
+pub(crate) fn renew_licence(w: &mut World) -> Action {
+    let tenant = w.tenant();
+    let expiring = w.expiring(&tenant);
+    let held = w.request(&tenant, key_set(0));
+    w.acquire(held);
+    let single = |number| w.request(&expiring, key(number % KEYS_PER_REQUEST_MAX));
+    let mut waits: Vec<_> = (0..CLEANUP_BUDGET as usize).map(single).collect();
+    waits.push(w.request(&expiring, key_set(0)));
+    w.full_clients(&tenant, waits.len() * NAMES);
+    w.heavy_waits(&waits);
+    w.fill_queues(&expiring, &[key_set(0)]);
+    Action::UpdateLicence(UpdateLicence {
+        licence: expiring.licence,
+        name: None,
+        limit: None,
+        expires_ms: Some(None),
+    })
+}
+
+pub(crate) fn create_licence(w: &mut World) -> Action {
+    let identity = w.tenant().identity;
+    Action::CreateLicence(w.new_licence(identity, None))
+}
+
+pub(crate) fn create_api_key(w: &mut World) -> Action {
+    Action::CreateApiKey {
+        licence: w.tenant().secret,
+        hash: KeyHash(bytes(w.number())),
+        terms: None,
+    }
+}
+
+/// The new key displaces the oldest.
+pub(crate) fn add_api_key(w: &mut World) -> Action {
+    let identity = w.tenant().identity;
+    let add = |w: &mut World| Action::AddApiKey {
+        hash: KeyHash(bytes(w.number())),
+        identity: identity.clone(),
+    };
+    for _ in 0..API_KEYS_PER_LICENCE_MAX {
+        let add = add(w);
+        w.must(add);
+    }
+    add(w)
+}
+
+fn audit_text() -> AuditText {
+    AuditText::new(&text(0, AUDIT_TEXT_BYTES_MAX)).unwrap()
+}
+
+pub(crate) fn begin_audit(w: &mut World) -> Action {
+    let begin = Action::BeginAudit(AuditEntry {
+        by: audit_text(),
+        address: audit_text(),
+        request: audit_text(),
+        action: audit_text(),
+        details: audit_text(),
+    });
+    for _ in 0..AUDIT_EVENTS_MAX {
+        w.must(begin.clone());
+    }
+    begin
+}
+
+pub(crate) fn end_audit(w: &mut World) -> Action {
+    begin_audit(w);
+    let (event, outcome) = (AuditId(1), audit_text());
+    Action::EndAudit { event, outcome }
+}
+
+/// The highest id of the initial members, which leave room for one more.
+const LAST_NODE: u64 = MEMBERS_MAX as u64 - 1;
+
+fn info() -> NodeInfo {
+    NodeInfo {
+        level: LEVEL_MAX,
+        ..NodeInfo::default()
+    }
+}
+
+fn report(node: u64) -> Action {
+    let (disk, info) = (node.into(), info());
+    Action::RecordMember(MemberReport { node, disk, info })
+}
+
+pub(crate) fn bootstrap_cluster(_: &mut World) -> Action {
+    Action::Bootstrap {
+        global_prefix: "evermind".to_owned(),
+        initial_members: (1..=LAST_NODE).collect(),
+    }
+}
+
+fn members(w: &mut World) {
+    let bootstrap = bootstrap_cluster(w);
+    w.must(bootstrap);
+    for node in 1..=LAST_NODE {
+        w.must(report(node));
+        w.must(Action::ReserveNode { token: node });
+    }
+}
+
+pub(crate) fn record_member(w: &mut World) -> Action {
+    members(w);
+    report(1_000)
+}
+
+pub(crate) fn reserve_node(w: &mut World) -> Action {
+    members(w);
+    Action::ReserveNode { token: 0 }
+}
+
+pub(crate) fn add_member(w: &mut World) -> Action {
+    members(w);
+    Action::AddMember(AddMember {
+        disk: 0,
+        info: info(),
+        role: Role::Voter,
+        token: LAST_NODE,
+        uses: 1,
+    })
+}
+
+pub(crate) fn change_member(w: &mut World) -> Action {
+    members(w);
+    Action::ChangeMember(ChangeMember {
+        node: LAST_NODE,
+        role: Role::Leaving,
+        replaces: None,
+    })
+}
+
+pub(crate) fn remove_member(w: &mut World) -> Action {
+    let leave = change_member(w);
+    w.must(leave);
+    Action::RemoveMember(LAST_NODE)
+}
+
+pub(crate) fn raise_level(w: &mut World) -> Action {
+    members(w);
+    Action::RaiseLevel(LEVEL_MAX)
+}
