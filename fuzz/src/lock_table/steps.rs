@@ -2,10 +2,10 @@
 
 use arbitrary::Arbitrary;
 use evermind_lock::command::{
-    Acquire, Action, AddMember, Attachment, ChangeMember, Claim, CreateLicence, Description,
-    EvictWaiter, Extend, ForceRelease, Idempotency, KeyHash, KeyId, KeySet, LicenceId, Lifetime,
-    LockKeys, LockMode, MemberReport, OpId, Release, SessionCommand, SessionId, SessionStep,
-    SetLimit, UpdateLicence,
+    Acquire, Action, AddMember, Attachment, ChangeMember, Claim, ClientId, ClientOperation,
+    CloseSession, CreateLicence, Description, EvictWaiter, Extend, ForceRelease, Idempotency,
+    KeyHash, KeyId, KeySet, LicenceId, Lifetime, LockKeys, LockMode, MemberReport, OpId, Release,
+    RequestName, SessionCommand, SessionId, SessionStep, SetLimit, Settled, UpdateLicence,
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
@@ -114,6 +114,13 @@ pub(super) enum What {
     },
     /// Sets the limit of a semaphore.
     SetLimit(u8, u8, u8),
+    /// Releases a lock with a delay.
+    ReleaseAfter(u8, u8, u8, Number),
+    /// Force-closes the session with this public number.
+    CloseSession(u8, u8, Number),
+    /// Waits for a lock with a numbered operation: its number, the number of earlier operations
+    /// that stay unsettled, and whether it closes the client.
+    AcquireNumbered(u8, u8, u8, u8, u8, bool),
 }
 
 pub(super) fn info(number: u8) -> NodeInfo {
@@ -252,6 +259,41 @@ pub(super) fn action(what: &What) -> Action {
                 window_ms: 60_000,
                 fifo: false,
                 idempotency: None,
+            })
+        }
+        What::ReleaseAfter(caller, on, by, after_ms) => Action::Release(Release {
+            caller: KeyId(u64::from(caller % 8)),
+            keys: key(on).into(),
+            holder: holder(by),
+            after_ms: after_ms.value(),
+            idempotency: None,
+        }),
+        What::CloseSession(caller, of, number) => Action::CloseSession(CloseSession {
+            caller: (caller > 8).then_some(KeyId(u64::from(caller % 8))),
+            identity: identity(of),
+            number: number.value(),
+        }),
+        What::AcquireNumbered(caller, on, by, number, open, closes) => {
+            let sequence = 1 + u64::from(number % 8);
+            let mark = sequence.saturating_sub(u64::from(open % 4)).max(1);
+            let operation = ClientOperation {
+                client: ClientId([caller / 128; 16]),
+                sequence,
+                settled: Settled::new(mark, &[]).expect("a mark"),
+                opened_ms: Some(0),
+                closes,
+            };
+            Action::Acquire(Acquire {
+                caller: KeyId(u64::from(caller % 8)),
+                claim: Claim::exclusive(key(on), 5),
+                holder: holder(by),
+                retry_attempts: 1,
+                window_ms: 60_000,
+                fifo: false,
+                idempotency: Some(Idempotency {
+                    name: RequestName::Client(operation),
+                    fingerprint: [0; 16],
+                }),
             })
         }
         What::SetLimit(caller, on, limit) => Action::SetLimit(SetLimit {

@@ -191,12 +191,13 @@ impl HostDisk {
         if part == Part::Table {
             let mut rows = self.tables.save(&table_dir());
             let full: Vec<usize> = (0..rows.len())
-                .filter(|at| !rows[*at].1.is_empty())
+                .filter(|at| rows[*at].1.len() > 1)
                 .collect();
             let row = self.pick(&full)?;
             let (at, bytes) = &mut rows[row];
-            // Overwrite the row: the in-memory store has no checksums to detect a bit flip.
-            bytes.fill(0xa5);
+            // Overwrite the row: the in-memory store has no checksums to detect a bit flip. Keep
+            // its version byte, or the row would count as intact and written by a newer binary.
+            bytes[1..].fill(0xff);
             let damage = Damage {
                 part,
                 at: at.clone(),
