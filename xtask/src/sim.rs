@@ -30,9 +30,13 @@ const BATCH: u64 = 10;
 /// Seeds without `--from` begin at a multiple of this, so that two runs on one day do not overlap.
 const FRESH_STEP: u64 = 100_000;
 
-/// While required coverage is missing, this many more seeds run, up to three times the requested
-/// number. So a run does not fail merely because a rare event did not occur.
+/// While required coverage is missing, this many more seeds run, up to [`MORE_MAX`] in all. So
+/// a run does not fail merely because a rare event did not occur.
 const MORE: u64 = 50;
+
+/// The rarest required event occurs in about 4 % of the seeds. Even at 2 %, this many seeds miss it
+/// once in 10^8 runs.
+const MORE_MAX: u64 = 900;
 
 /// Seeds to simulate.
 #[derive(Debug, Args)]
@@ -139,7 +143,7 @@ impl Sim {
         };
         loop {
             run_seeds(&batch, |line| each(line, &mut summary))?;
-            let is_over = until.is_some() || summary.seeds >= 3 * self.seeds;
+            let is_over = until.is_some() || summary.seeds >= self.seeds + MORE_MAX;
             let Some(name) = summary.unreached().next().filter(|_| !is_over) else {
                 break;
             };

@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use super::Line;
 
-/// A run of this many seeds must have all required coverage.
-const SEEDS_THAT_REACH_ALL: u64 = 200;
+/// A run of this many seeds must have all required coverage. `.ci/run` has this many.
+const SEEDS_THAT_REACH_ALL: u64 = 100;
 
 /// Sums over all seeds.
 #[derive(Debug, Default, Serialize)]
