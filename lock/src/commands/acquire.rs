@@ -86,11 +86,12 @@ pub(super) fn run(
         progress,
     };
     let case = classify(t.state, &request);
-    // Expired holders that are not removed yet must not cause a refusal.
+    // Expired holders and waiters that are not removed yet must not cause a refusal.
     match &case {
         Err(Refusal::KindMismatch | Refusal::LimitMismatch { .. }) => t.check_cleanup()?,
         Ok(Case::Busy { .. } | Case::AlreadyWaits) if acquire.window_ms == 0 => {
             t.check_cleanup()?;
+            t.check_queues(&request.resource, &acquire.claim)?;
         }
         _ => {}
     }

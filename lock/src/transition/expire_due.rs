@@ -1,6 +1,7 @@
 //! Removes the expired grants and waits that a command's outcome depends on.
 
 use super::Transition;
+use crate::claim::Claim;
 use crate::ids::{KeyId, OpId};
 use crate::level::LEVEL_2;
 use crate::lock_event::{LockChange, SessionEnd};
@@ -31,6 +32,21 @@ impl Transition<'_> {
     /// Refuses the command if expired grants or waits that may affect its outcome remain.
     pub(crate) fn check_cleanup(&self) -> Result<(), Refusal> {
         if self.is_cleanup_pending {
+            return Err(Refusal::LimitReached(Limit::Cleanup));
+        }
+        Ok(())
+    }
+
+    /// Refuses a claim that the holders of a lock admit, if the first wait in the lock's queue is
+    /// overdue for removal. Cluster version 1 reports such a lock as held.
+    pub(crate) fn check_queues(&self, lead: &Resource, claim: &Claim) -> Result<(), Refusal> {
+        let is_blocked = |resource: &Resource| {
+            let lock = self.state.locks.get(resource);
+            let lock = lock.filter(|lock| lock.grants.admits(claim.mode));
+            let first = lock.and_then(|lock| lock.queue.first_attached());
+            first.is_some_and(|ticket| self.is_overdue(resource, ticket))
+        };
+        if self.state.level() >= LEVEL_2 && lead.each(claim.keys.set()).any(|r| is_blocked(&r)) {
             return Err(Refusal::LimitReached(Limit::Cleanup));
         }
         Ok(())
@@ -172,13 +188,21 @@ impl Transition<'_> {
     /// Cancels the waiting requests of expired API keys, and of all API keys of expired licences.
     pub(crate) fn revoke_expired(&mut self) {
         let wall_ms = self.state.wall_ms;
+        let mut expired = Vec::new();
         while let Some(keys) = self.state.accounts.next_expired(wall_ms) {
-            for key in keys {
-                self.revoke(key, RevokeReason::LicenceInactive);
-            }
+            expired.extend(keys.iter().map(|key| (*key, RevokeReason::LicenceInactive)));
         }
         while let Some(key) = self.state.accounts.next_expired_key(wall_ms) {
-            self.revoke(key, RevokeReason::KeyExpired);
+            expired.push((key, RevokeReason::KeyExpired));
+        }
+        if expired.is_empty() {
+            return;
+        }
+        // This step has no budget. Each key once and in order halves its worst case.
+        expired.sort_by_key(|(key, _)| *key);
+        expired.dedup_by_key(|(key, _)| *key);
+        for (key, reason) in expired {
+            self.revoke(key, reason);
         }
     }
 

@@ -75,12 +75,13 @@ impl Transition<'_> {
             Some((ticket, resource))
         });
         let next: BTreeSet<_> = next.collect();
-        if !next.is_empty() {
-            self.budget = self.budget.max(1);
-        }
+        let budget = self.budget;
+        self.budget = budget.max(1);
         for (_, resource) in &next {
             self.grant_next(resource, None);
         }
+        // An unused extra unit must not pay for the next removal, which would get one too.
+        self.budget = self.budget.min(budget);
     }
 
     fn session_of(&self, resource: &Resource, fencing_token: u64) -> Option<SessionId> {
@@ -125,7 +126,11 @@ impl Transition<'_> {
             }
             // 2. Grant it, unless it waits for other keys too.
             if !self.state.locks.is_ready(resource, ticket) {
-                break;
+                if !self.has_missed_its_window(resource, ticket) {
+                    break;
+                }
+                self.expire_due_wait(resource, ticket);
+                continue;
             }
             crate::mutant!(GrantToDeadWaiter: let ticket = self.first_ticket(resource, ticket));
             crate::mutant!(FifoBypass: let ticket = self.last_ticket(resource, ticket));
@@ -147,6 +152,17 @@ impl Transition<'_> {
             }
         }
         answer
+    }
+
+    /// Returns `true` if a wait has timed out and one of its keys is still held, so that no overdue
+    /// expiry can lead to its grant.
+    fn has_missed_its_window(&self, lead: &Resource, ticket: u64) -> bool {
+        let state = &*self.state;
+        let is_held = |lock| state.shown(lock).is_some();
+        state.locks.waiter(lead, ticket).is_some_and(|waiter| {
+            waiter.ends_ms() < state.now_ms
+                && (lead.each(waiter.keys())).any(|key| state.locks.get(&key).is_some_and(is_held))
+        })
     }
 
     /// Grants a lock to a client that has left the queue or never joined it, and whose first try is

@@ -1,0 +1,67 @@
+//! The work of one entry, and the outcome of a command, while expired claims are not removed yet.
+
+use evermind_lock::command::{Action, Attachment};
+use evermind_lock::limits::{ANSWER_COST, EXPIRE_BUDGET};
+use evermind_lock::names::Holder;
+use evermind_lock::outcome::{Limit, Outcome, Refusal};
+
+use crate::log::{Log, operation, resource};
+
+fn upgraded() -> Log {
+    let mut log = Log::new();
+    assert_eq!(log.own("level 2").0, Outcome::Done);
+    log
+}
+
+#[test]
+fn waiters_that_stay_blocked_do_not_renew_the_budget() {
+    let mut log = upgraded();
+    log.run("acquire z holder lease=60000");
+    for n in 0..EXPIRE_BUDGET {
+        log.run(&format!("acquire a{n} u keys=a{n},b{n} lease=100"));
+        let queued = log.run(&format!("acquire a{n} w{n} keys=a{n},z"));
+        assert_eq!(queued, Outcome::Queued);
+    }
+    log.now_ms = 200;
+    log.own("expire");
+    let expired = log.table.take_lock_events().count();
+    assert_eq!(expired, EXPIRE_BUDGET as usize);
+}
+
+#[test]
+fn a_free_lock_is_not_reported_as_held_because_of_ended_waits() {
+    let mut log = upgraded();
+    log.now_ms = 1;
+    log.run("acquire k holder");
+    log.run("session open 0");
+    for n in 0..30 {
+        log.run(&format!("acquire k w{n} session=0"));
+    }
+    log.run("session close 0");
+    assert_eq!(log.run("release k holder"), Outcome::Released);
+    let retry = Outcome::Refused(Refusal::LimitReached(Limit::Cleanup));
+    assert_eq!(log.run("acquire k u window=0"), retry);
+    log.own("expire");
+    let outcome = log.run("acquire k u window=0");
+    assert!(matches!(outcome, Outcome::Granted(_)), "{outcome:?}");
+}
+
+#[test]
+fn the_records_of_disconnected_requests_count_towards_the_budget() {
+    let mut log = upgraded();
+    log.run("acquire k holder lease=60000");
+    for n in 0..EXPIRE_BUDGET {
+        let queued = log.run(&format!("acquire k w{n} window=100 idem=n{n}"));
+        assert_eq!(queued, Outcome::Queued);
+        let abandon = Action::Abandon(Attachment {
+            operation: operation(1, log.index).id,
+            resource: resource("k"),
+            holder: Holder::new(&format!("w{n}")).unwrap(),
+        });
+        log.enter(None, abandon);
+    }
+    log.now_ms = 200;
+    log.own("expire");
+    let ended = log.table.take_lock_events().count();
+    assert_eq!(ended, EXPIRE_BUDGET.div_ceil(1 + ANSWER_COST) as usize);
+}
