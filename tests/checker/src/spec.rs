@@ -15,8 +15,6 @@ mod licences;
 mod limits;
 mod members;
 mod multi_key;
-mod overdue;
-mod pinned_limits;
 mod sessions;
 mod views;
 mod wait_queue;
@@ -45,7 +43,7 @@ use expiry::{Budget, Scheduled};
 use idempotency::nodes::NodeState;
 use limits::{AUDIT_EVENTS_MAX, CLEANUP_MAX, LOG_GAP_MS};
 
-pub use overdue::Overdue;
+pub use expiry::overdue::Overdue;
 pub use views::{HeldLock, LockState};
 
 /// The result of applying one log entry to the reference model.

@@ -1,24 +1,19 @@
 //! Acquiring a lock, and granting it to the next waiter.
 
-use std::collections::BTreeMap;
-
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{Acquire, Description, OpId, Resume};
 use evermind_lock::lock_event::LockChange;
 use evermind_lock::names::{Holder, Resource};
-use evermind_lock::outcome::{Granted, HeldReason, Limit, Outcome, Refusal};
+use evermind_lock::outcome::{Granted, HeldReason, Outcome, Refusal};
 use evermind_lock::record::OperationKind;
 
 use super::holders::within_bounds;
 use super::idempotency::Lookup;
 use super::licences::Caller;
-use super::limits::{
-    LEASE_MS_MAX, LOCKS_MAX, LOCKS_PER_IDENTITY_MAX, RETRY_ATTEMPTS_MAX, WAITERS_PER_IDENTITY_MAX,
-    WAITERS_PER_RESOURCE_MAX, WINDOW_MS_MAX,
-};
+use super::limits::{LEASE_MS_MAX, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
 use super::multi_key::locks_of;
 use super::{Model, no};
-use crate::records::{HeldRecord, KeptAnswer, KeptState, OptionsRecord, RequestName, WaiterRecord};
+use crate::records::{HeldRecord, KeptAnswer, KeptState, OptionsRecord, RequestName};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Terms {
@@ -230,7 +225,7 @@ impl Model {
             if waiter.is_some_and(|waiter| waiter.terms != wanted) {
                 return no(Refusal::UuidInUse);
             }
-            if let (0, Err(refusal)) = (terms.window_ms, self.check_cleanup()) {
+            if let (0, Err(refusal)) = (terms.window_ms, self.check_blockers(&locks, wanted.mode)) {
                 return no(refusal);
             }
             return self.attach(resource, ticket, attempt);
@@ -244,22 +239,22 @@ impl Model {
         };
         let is_free = (locks.iter())
             .all(|lock| self.fits(lock, wanted.mode) && !self.connected.contains_key(lock));
-        // Expired holders that are not removed yet must not be the reason for a refusal.
-        let is_refused = mismatch.is_err() || !is_free && terms.window_ms == 0;
-        let possible = (if is_refused {
-            self.check_cleanup()
-        } else {
-            Ok(())
-        })
-        .and(mismatch)
-        .and_then(|()| self.join_session(resource, attempt, &mut terms))
-        .and_then(|()| self.check_quota(licence, (key_count, attempt.credit)));
+        // Expired claims that are not removed yet must not be the reason for a refusal.
+        let is_certain = match mismatch {
+            Err(_) => self.check_cleanup(),
+            Ok(()) if !is_free && terms.window_ms == 0 => self.check_blockers(&locks, wanted.mode),
+            Ok(()) => Ok(()),
+        };
+        let possible = is_certain
+            .and(mismatch)
+            .and_then(|()| self.join_session(resource, attempt, &mut terms))
+            .and_then(|()| self.check_quota(licence, (key_count, attempt.credit)));
         if let Err(refusal) = possible {
             return no(refusal);
         }
         let first_attempt = key_count.saturating_sub(attempt.credit);
         if is_free {
-            if let Some(limit) = self.lease_limit(resource, key_count) {
+            if let Some(limit) = self.grant_limit(&locks, &wanted, &attempt.description) {
                 return no(Refusal::LimitReached(limit));
             }
             self.charge(licence, first_attempt);
@@ -272,7 +267,7 @@ impl Model {
         if terms.window_ms == 0 {
             return self.refuse_to_wait(&locks, attempt, terms);
         }
-        if let Some(limit) = self.wait_limit(&locks, &wanted) {
+        if let Some(limit) = self.wait_limit(&locks, &wanted, &attempt.description) {
             return no(Refusal::LimitReached(limit));
         }
         self.charge(licence, first_attempt);
@@ -302,6 +297,9 @@ impl Model {
         let key_count = held.terms.key_count();
         if let Err(refusal) = self.check_quota(licence, (key_count, attempt.credit)) {
             return no(refusal);
+        }
+        if shares_now && let Some(limit) = self.downgrade_limit(resource) {
+            return no(Refusal::LimitReached(limit));
         }
         self.charge(licence, key_count.saturating_sub(attempt.credit));
         self.keep_on_disconnect(resource, &attempt.holder);
@@ -344,40 +342,5 @@ impl Model {
             None => HeldReason::NoWait,
         };
         no(self.held(locks, reason, attempts))
-    }
-
-    pub(super) fn lease_limit(&self, resource: &Resource, key_count: u32) -> Option<Limit> {
-        let of = |counts: &BTreeMap<_, usize>| {
-            let own = counts.get(&resource.identity).copied();
-            (own.unwrap_or_default(), counts.values().sum::<usize>())
-        };
-        // Free locks with waiters count as held, and so does every waiter for a shared grant.
-        let ((own, all), (sharing, all_sharing)) = (of(&self.leases_of), of(&self.sharing_of));
-        let to_come = self.to_grant.len() + key_count as usize - 1;
-        if all + all_sharing + to_come >= LOCKS_MAX {
-            Some(Limit::Locks)
-        } else if own + sharing + to_come >= LOCKS_PER_IDENTITY_MAX {
-            Some(Limit::LocksPerIdentity)
-        } else {
-            None
-        }
-    }
-
-    fn wait_limit(&self, locks: &[Resource], wanted: &OptionsRecord) -> Option<Limit> {
-        let resource = locks.first()?;
-        if (wanted.mode != LockMode::Exclusive || locks.len() > 1)
-            && let Some(limit) = self.lease_limit(resource, wanted.key_count())
-        {
-            return Some(limit);
-        }
-        let mut queues = locks.iter().map(|lock| self.queue_length(lock));
-        let own = self.waiters_of.get(&resource.identity).copied();
-        if queues.any(|length| length >= WAITERS_PER_RESOURCE_MAX) {
-            Some(Limit::WaitersPerResource)
-        } else if own.unwrap_or_default() + locks.len() > WAITERS_PER_IDENTITY_MAX {
-            Some(Limit::WaitersPerIdentity)
-        } else {
-            None
-        }
     }
 }

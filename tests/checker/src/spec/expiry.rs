@@ -5,6 +5,7 @@
 
 mod backlog;
 mod cleanup;
+pub(super) mod overdue;
 mod waiters;
 
 use std::collections::{BTreeMap, BTreeSet};

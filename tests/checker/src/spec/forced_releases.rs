@@ -8,6 +8,7 @@ use evermind_lock::outcome::{HeldReason, Outcome, Refusal};
 use evermind_lock::record::{ClaimId, RecordKey};
 
 use super::licences::Caller;
+use super::limits::shares::has_room;
 use super::limits::{
     FORCED_RELEASE_MS, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
     FORCED_RELEASES_PER_LOCK_MAX,
@@ -158,13 +159,16 @@ impl Model {
                 .filter(|_| these.count() >= most)
                 .map(|(claim, _)| claim.clone())
         };
+        let is_own = |lock: &Resource| lock.identity == new.identity;
+        let own = self.forced.keys().filter(|(lock, _)| is_own(lock)).count();
+        let has_share = has_room((own, self.forced.len()), 1, FORCED_RELEASES_MAX);
+        let own_max = if has_share {
+            FORCED_RELEASES_PER_IDENTITY_MAX
+        } else {
+            0
+        };
         first_of(&|lock| lock == new, FORCED_RELEASES_PER_LOCK_MAX)
-            .or_else(|| {
-                first_of(
-                    &|lock| lock.identity == new.identity,
-                    FORCED_RELEASES_PER_IDENTITY_MAX,
-                )
-            })
+            .or_else(|| first_of(&is_own, own_max))
             .or_else(|| first_of(&|_| true, FORCED_RELEASES_MAX))
     }
 

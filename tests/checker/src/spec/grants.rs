@@ -119,7 +119,11 @@ impl Model {
                 continue;
             }
             if !self.is_free_elsewhere(resource, ticket) {
-                break;
+                if !self.is_too_late(resource, ticket) {
+                    break;
+                }
+                self.process_waiter(resource, ticket);
+                continue;
             }
             let first = self.waits_under(resource, ticket);
             let waiter = self.leave(&first, ticket)?;
@@ -133,6 +137,16 @@ impl Model {
             }
         }
         answer
+    }
+
+    /// Returns `true` if a waiter's window has passed while one of its locks is still held.
+    fn is_too_late(&self, resource: &Resource, ticket: u64) -> bool {
+        let waiter = self.waiter_at(resource, ticket);
+        let late = waiter.filter(|waiter| waiter.ends_ms() < self.now_ms);
+        let locks = late.map_or_else(Vec::new, |waiter| locks_of(resource, &waiter.terms));
+        locks
+            .iter()
+            .any(|lock| self.named_in_refusals(lock).is_some())
     }
 
     /// Ends the grant with this token. `how` is the event: expired, released or force-released.
@@ -198,10 +212,12 @@ impl Model {
             let turns = locks.iter().map(|lock| (self.next_in_queue(lock), lock));
             let mut turns: Vec<_> = turns.filter(|(next, _)| next.is_some()).collect();
             turns.sort_by_key(|(next, _)| *next);
-            self.left = self.left.max(u32::from(!turns.is_empty()));
+            let left = self.left;
+            self.left = left.max(1);
             for (_, lock) in turns {
                 self.grant_next(lock, None);
             }
+            self.left = self.left.min(left);
         }
         for lock in &locks {
             if !self.connected.contains_key(lock) {

@@ -12,6 +12,7 @@ use evermind_lock::record::{
 use sha2::{Digest as _, Sha256};
 
 use super::licences::Caller;
+use super::limits::shares::usage;
 use super::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
 use super::{Ends, Model, Subject};
 use crate::records::{IdempotencyRecord, KeptAnswer, KeptRequest, KeptState, RequestName};
@@ -129,7 +130,7 @@ impl Model {
                     Some(digest) => by_digest(&identity, operation, digest),
                     None => by_text(&identity, operation, key),
                 };
-                let known = self.look_up_key(&id, fingerprint)?;
+                let known = self.look_up_key(&identity, &id, fingerprint)?;
                 (Place::Key(id), known)
             }
             Name::Client(operation) => {
@@ -160,6 +161,7 @@ impl Model {
 
     fn look_up_key(
         &self,
+        identity: &IdentityId,
         id: &RecordKey,
         fingerprint: [u8; 16],
     ) -> Result<Option<KeptState>, Refusal> {
@@ -167,11 +169,21 @@ impl Model {
         let is_kept = |until_ms: u64| until_ms >= self.now_ms;
         match record.filter(|record| record.until_ms.is_none_or(is_kept)) {
             Some(record) => known(&record.request, fingerprint).map(Some),
-            None if self.idempotency.len() >= IDEMPOTENCY_KEYS_MAX => {
+            None if self.has_no_room_for_key(identity) => {
                 Err(Refusal::LimitReached(Limit::IdempotencyKeys))
             }
             None => Ok(None),
         }
+    }
+
+    fn has_no_room_for_key(&self, identity: &IdentityId) -> bool {
+        let uses = self.idempotency.keys().filter_map(|id| match id {
+            RecordKey::Idempotency(id) => Some((&id.identity, 1)),
+            RecordKey::IdempotencyDigest(id) => Some((&id.identity, 1)),
+            _ => None,
+        });
+        self.idempotency.len() >= IDEMPOTENCY_KEYS_MAX / 2
+            && self.is_used_up(usage(identity, uses), IDEMPOTENCY_KEYS_MAX)
     }
 
     /// Stores an outcome for retries, except for a refusal that was not an attempt.

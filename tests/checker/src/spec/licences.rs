@@ -299,6 +299,8 @@ impl Model {
             if let Err(refusal) = self.check_cleanup() {
                 return no(refusal);
             }
+            // Those waits were charged.
+            new.usage.clone_from(&self.licences[&id].usage);
         }
         if let Some(date) = old_date {
             self.dates.remove(&(date, id));

@@ -1,6 +1,9 @@
 //! The limits of `docs/limits.md`, defined independently so that the model cannot share a mistake
 //! with the server.
 
+mod pinned;
+pub(super) mod shares;
+
 pub(super) const LEASE_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 pub(super) const WINDOW_MS_MAX: u64 = 10 * 60 * 1_000;
 pub(super) const RETRY_ATTEMPTS_MAX: u32 = 1_000;
@@ -27,6 +30,22 @@ pub(super) const ATTACHMENTS_PER_WAITER_MAX: usize = 16;
 pub(super) const OPEN_OPERATIONS_MAX: u64 = 65_536;
 pub(super) const WAITERS_PER_RESOURCE_MAX: usize = 10_000;
 pub(super) const WAITERS_PER_IDENTITY_MAX: usize = 131_072;
+pub(super) const WAITERS_MAX: usize = 262_144;
+pub(super) const CLIENTS_MAX: usize = 4_194_304;
+pub(super) const CLIENTS_PER_IDENTITY_MAX: usize = 1_048_576;
+/// Stored operations of all clients.
+pub(super) const CLIENT_OPERATIONS_IN_ALL_MAX: usize = 4_194_304;
+/// Bytes of all grants and waiters. Each key counts with 125 % of its length and one of the next three.
+pub(super) const CLAIM_BYTES_MAX: usize = 2 << 30;
+pub(super) const LEASE_BYTES: usize = 384;
+pub(super) const GRANT_WITH_OPTIONS_BYTES: usize = 1_536;
+pub(super) const WAITER_BYTES: usize = 5_120;
+pub(super) const HOLDER_BYTES_MAX: usize = 128;
+/// Bytes of all descriptions. Each counts with its text, its key and the overhead.
+pub(super) const DESCRIPTION_BYTES_MAX: usize = 256 << 20;
+pub(super) const DESCRIPTION_BYTES_PER_IDENTITY_MAX: usize = 64 << 20;
+pub(super) const DESCRIPTION_OVERHEAD_BYTES: usize = 128;
+pub(super) const SESSION_TEXT_BYTES_MAX: usize = 32 << 20;
 pub(super) const SESSION_MS_MIN: u64 = 1_000;
 pub(super) const SESSIONS_MAX: usize = 131_072;
 pub(super) const SESSIONS_PER_IDENTITY_MAX: usize = 16_384;

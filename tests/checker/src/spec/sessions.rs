@@ -11,8 +11,10 @@ use evermind_lock::session::{CloseSession, SessionCommand, SessionStep};
 use super::acquire::{Attempt, Terms};
 use super::idempotency::Lookup;
 use super::licences::Caller;
+use super::limits::shares::{has_room, text_bytes, usage};
 use super::limits::{
-    CLAIMS_PER_SESSION_MAX, LEASE_MS_MAX, SESSION_MS_MIN, SESSIONS_MAX, SESSIONS_PER_IDENTITY_MAX,
+    CLAIMS_PER_SESSION_MAX, LEASE_MS_MAX, SESSION_MS_MIN, SESSION_TEXT_BYTES_MAX, SESSIONS_MAX,
+    SESSIONS_PER_IDENTITY_MAX,
 };
 use super::{Model, no};
 use crate::records::{HeldRecord, KeptAnswer, KeptState, SessionRecord};
@@ -92,7 +94,13 @@ impl Model {
             .values()
             .filter(|s| s.identity == caller.identity);
         let left = SESSIONS_PER_IDENTITY_MAX - own.clone().count();
-        if left == 0 || self.sessions.len() >= SESSIONS_MAX {
+        let count = (own.clone().count(), self.sessions.len());
+        let texts = (self.sessions.values()).map(|s| (&s.identity, text_bytes(&s.description)));
+        let (texts, new) = (usage(&caller.identity, texts), text_bytes(description));
+        if left == 0
+            || !has_room(count, 1, SESSIONS_MAX)
+            || new > 0 && !has_room(texts, new, SESSION_TEXT_BYTES_MAX)
+        {
             return Err(Refusal::LimitReached(Limit::Sessions));
         }
         if caller.prefix.is_some() && own.filter(|s| s.api_key == caller.key).count() >= left {

@@ -121,6 +121,13 @@ impl Model {
         self.caller(key, None).map(|caller| caller.identity)
     }
 
+    /// Every lock that is held or waited for.
+    pub(super) fn locks_in_use(&self) -> BTreeSet<&Resource> {
+        let held = self.holdings.keys().chain(self.taken.keys());
+        let waited_for = self.queues.keys().chain(self.places.keys());
+        held.chain(waited_for).collect()
+    }
+
     /// The records that a replica must have stored.
     pub fn records(&self) -> Records {
         let mut records = Records::new();
@@ -151,10 +158,7 @@ impl Model {
             ),
         };
         records.insert(RecordKey::Meta, TableRecord::Meta(meta));
-        let held = self.holdings.keys().chain(self.taken.keys());
-        let waited_for = self.queues.keys().chain(self.places.keys());
-        let locks: BTreeSet<_> = held.chain(waited_for).collect();
-        for resource in locks {
+        for resource in self.locks_in_use() {
             let record = self.lock_record(resource);
             records.insert(RecordKey::Lock(resource.clone()), record);
         }

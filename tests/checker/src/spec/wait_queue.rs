@@ -7,7 +7,7 @@ use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal, RevokeReason};
 
 use super::acquire::{Attempt, Terms};
-use super::limits::DETACHED_MS;
+use super::limits::{ANSWER_COST, DETACHED_MS};
 use super::multi_key::locks_of;
 use super::{Ends, Model, Subject, no};
 use crate::records::{KeptAnswer, OptionsRecord, WaiterRecord, WaitingRequest};
@@ -140,6 +140,12 @@ impl Model {
         }
         for request in waiter.requests() {
             self.drop_request(request);
+        }
+        // A name whose request is gone costs as much as a notification.
+        if self.level >= 2 {
+            for _ in waiter.names.iter().skip(waiter.requests().count()) {
+                self.left = self.left.saturating_sub(ANSWER_COST);
+            }
         }
         for lock in &locks {
             self.ticket_of

@@ -3,65 +3,46 @@
 //! More cases: `PROPTEST_CASES=20000 cargo test -p evermind-checker --test spec`
 #![allow(clippy::unwrap_used)]
 
+mod coverage;
 mod plans;
 mod writer;
 
-use std::collections::BTreeMap;
-
-use evermind_checker::records::{self, difference};
+use evermind_checker::records::difference;
 use evermind_checker::spec::Model;
-use evermind_lock::command::Action;
+use evermind_checker::stored::TableState;
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
 use evermind_lock::outcome::Event;
 use evermind_lock::table::{ApplyBudget, LockTable};
+use evermind_storage::codec;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use proptest::strategy::ValueTree;
-use proptest::test_runner::TestRunner;
 
-use plans::{How, Planned, What, crowded, planned};
-use writer::{Writer, beginning};
+use coverage::{Reached, reach, reach_decision};
+use plans::{Planned, crowded, flooded, history, planned};
+use writer::Writer;
 
-/// The names of the outcomes that the specification returned.
-type Reached = BTreeMap<String, u64>;
-
-fn reach(reached: &mut Reached, said: &impl std::fmt::Debug) {
-    let text = format!("{said:?}");
-    let words = text.split(|c: char| !c.is_alphanumeric());
-    // Only the names, without numbers.
-    let names = words.filter(|word| word.starts_with(|c: char| c.is_ascii_uppercase()));
-    let name = names.take(3).collect::<Vec<_>>().join(" ");
-    *reached.entry(name).or_default() += 1;
+/// The conditions under which a history is applied.
+#[derive(Debug, Clone, Copy)]
+struct Setup {
+    budget: ApplyBudget,
+    /// The table is reloaded from its stored records after every so many entries.
+    reload_every: u64,
+    /// True if actions may use options that the cluster version lacks.
+    ignores_version: bool,
 }
 
-fn compare(
-    plans: &[Planned],
-    budget: ApplyBudget,
-    reached: &mut Reached,
-) -> Result<(), TestCaseError> {
-    let mut writer = Writer::new();
+fn compare(plans: &[Planned], setup: Setup, reached: &mut Reached) -> Result<(), TestCaseError> {
+    let budget = setup.budget;
+    let mut writer = Writer::new(setup.ignores_version);
     let mut table = LockTable::new().with_budget(budget);
     let mut model = Model::new().with_budget(budget.expire, budget.command);
-    let beginning = beginning().into_iter().map(|what| Planned {
-        after_ms: 0,
-        wall_after_ms: 0,
-        server: 0,
-        how: How::Nameless,
-        what,
-    });
-    let plans: Vec<_> = beginning.chain(plans.iter().cloned()).collect();
-    for plan in &plans {
+    for plan in plans {
         let (at, command) = writer.entry(&table, plan);
         let mut events = Vec::new();
         let shown = format!("{at:?} {command:?}");
         let decision = table.apply(at, command.clone(), &mut events);
         let step = model.apply(at, Some(command.clone()));
-        reach(reached, &decision.outcome);
-        if let Action::Acquire(acquire) = &command.action
-            && acquire.claim.keys.count() > 1
-        {
-            reach(reached, &("Several", &decision.outcome));
-        }
+        reach_decision(reached, &command.action, &decision.outcome);
         for event in &step.events {
             if let Event::WaitEnded { outcome, .. } = event {
                 reach(reached, &("WaitEnded", outcome));
@@ -97,9 +78,18 @@ fn compare(
         if model.is_behind() {
             reach(reached, &"Behind");
         }
+        if at.log_index.is_multiple_of(setup.reload_every) {
+            compare_state(&table, &model)?;
+            table = reloaded(&table).with_budget(budget);
+        }
     }
-    let different = difference(&records::read(&table), &model.records());
-    prop_assert_eq!(different, None);
+    compare_state(&table, &model)
+}
+
+fn compare_state(table: &LockTable, model: &Model) -> Result<(), TestCaseError> {
+    let state = TableState::of(table, 0);
+    prop_assert_eq!(difference(&state.records, &model.records()), None);
+    prop_assert_eq!(state.held, model.held_locks());
     Ok(())
 }
 
@@ -108,133 +98,71 @@ fn is_behind(table: &LockTable) -> bool {
     table.next_deadline_ms() == Some(table.now_ms())
 }
 
-/// A budget so small that removals are often left to later entries.
-fn small_budget() -> impl Strategy<Value = ApplyBudget> {
-    (1..6_u32, 1..3_u32).prop_map(|(expire, command)| ApplyBudget { expire, command })
+/// The table that a node loads from the stored records of `table`.
+fn reloaded(table: &LockTable) -> LockTable {
+    let stored = table.freeze().records();
+    let read = stored.map(|(key, record)| (key, codec::decode(&codec::encode(&record)).unwrap()));
+    LockTable::restore(read).unwrap()
+}
+
+/// Most budgets are so small that removals are often left to later entries.
+fn setup() -> impl Strategy<Value = Setup> {
+    let budget = |(expire, command)| ApplyBudget { expire, command };
+    let budget = prop_oneof![
+        2 => Just(ApplyBudget::default()),
+        3 => (1..6_u32, 1..3_u32).prop_map(budget),
+        1 => (6..100_u32, 3..30_u32).prop_map(budget),
+    ];
+    (budget, 20..200_u64).prop_map(|(budget, reload_every)| Setup {
+        budget,
+        reload_every,
+        ignores_version: false,
+    })
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_table_agrees_with_the_specification(plans in vec(planned(), 1..200)) {
-        compare(&plans, ApplyBudget::default(), &mut Reached::new())?;
+    fn the_table_agrees_at_version_1(
+        plans in vec(planned(), 1..200),
+        setup in setup(),
+        ignores_version in any::<bool>(),
+    ) {
+        compare(&history(plans, None), Setup { ignores_version, ..setup }, &mut Reached::new())?;
     }
 
     #[test]
-    fn the_table_agrees_with_a_small_budget_too(
-        plans in vec(planned(), 1..200),
-        budget in small_budget(),
-    ) {
-        compare(&plans, budget, &mut Reached::new())?;
+    fn the_table_agrees_at_version_2(plans in vec(planned(), 1..200), setup in setup()) {
+        compare(&history(plans, Some(0)), setup, &mut Reached::new())?;
     }
 
     #[test]
     fn the_table_agrees_while_the_cluster_version_is_raised(
-        mut plans in vec(planned(), 1..200),
+        plans in prop_oneof![4 => vec(planned(), 1..200), 2 => crowded(), 1 => flooded()],
         at in any::<prop::sample::Index>(),
-        budget in small_budget(),
+        setup in setup(),
     ) {
         let at = at.index(plans.len());
-        plans[at].what = What::Level(2);
-        compare(&plans, budget, &mut Reached::new())?;
+        compare(&history(plans, Some(at)), setup, &mut Reached::new())?;
     }
 
     #[test]
-    fn the_table_agrees_in_a_crowd(plans in crowded(), budget in small_budget()) {
-        compare(&plans, ApplyBudget::default(), &mut Reached::new())?;
-        compare(&plans, budget, &mut Reached::new())?;
+    fn the_table_agrees_in_a_crowd(plans in crowded(), setup in setup()) {
+        compare(&history(plans, Some(0)), setup, &mut Reached::new())?;
     }
 }
 
-/// Name prefixes of the outcomes that the histories must reach.
-const WANTED: &[&str] = &[
-    "Granted Granted",
-    "Queued",
-    "Several Granted",
-    "Several Queued",
-    "Several Refused UuidInUse",
-    "Several Refused KindMismatch",
-    "Extended",
-    "Released",
-    "Done",
-    "Stale",
-    "LicenceCreated LicenceId",
-    "ApiKeyCreated KeyId",
-    "MemberAdded",
-    "NodeReserved",
-    "Refused Member",
-    "ForceReleased Some Owner",
-    "ForceReleased None",
-    "Refused ForceReleased",
-    "Refused TokenMismatch",
-    "Refused WaiterNotFound",
-    "Refused Forbidden Force",
-    "Refused KindMismatch",
-    "Refused LimitMismatch",
-    "Refused UuidInUse",
-    "Refused WouldDeadlock",
-    "Refused MaxHold",
-    "Refused SessionNotFound",
-    "Refused SessionLock",
-    "LimitSet",
-    "WaitEnded Refused LimitMismatch",
-    "SessionOpen",
-    "SessionsKept",
-    "WaitEnded Refused SessionNotFound",
-    "WaitEnded Refused LockHeld",
-    "Refused LockHeld NoWait",
-    "Refused LockHeld WindowPassed",
-    "Refused NotOwner",
-    "Refused LockNotFound",
-    "Refused ExtendPastLimit",
-    "Refused Unauthorized",
-    "Refused IdempotencyMismatch",
-    "Refused ClientExpired",
-    "Refused OperationStale",
-    "Refused GrantEnded",
-    "Refused LicenceInactive",
-    "Refused LicenceUnknown",
-    "Refused LicenceNotFound",
-    "Refused ApiKeyNotFound",
-    "Refused QuotaExceeded",
-    "WaitEnded Granted Granted",
-    "WaitEnded Refused LockHeld",
-    "WaitEnded Refused KeyRevoked",
-    "Detached OpId",
-    "Watched Granted",
-    "Watched Released",
-    "Watched Expired",
-    "Watched ForceReleased",
-    "Watched Queued",
-    "Watched WaitEnded Refused",
-    "Watched WaitEnded KeyRevoked",
-    "Watched WaitEnded SessionEnded",
-    "Watched WaitEnded LimitLowered",
-    "Repeated",
-    "Behind",
-];
+proptest! {
+    // These histories are several times longer.
+    #![proptest_config(ProptestConfig {
+        cases: ProptestConfig::default().cases / 4,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
-#[test]
-fn the_histories_reach_every_outcome() {
-    let mut runner = TestRunner::deterministic();
-    let mut reached = Reached::new();
-    for _ in 0..300 {
-        let plans = vec(planned(), 200).new_tree(&mut runner).unwrap().current();
-        let budget = small_budget().new_tree(&mut runner).unwrap().current();
-        compare(&plans, ApplyBudget::default(), &mut reached).unwrap();
-        compare(&plans, budget, &mut reached).unwrap();
-        let plans = crowded().new_tree(&mut runner).unwrap().current();
-        compare(&plans, budget, &mut reached).unwrap();
-        if missing(&reached).is_none() {
-            return;
-        }
+    #[test]
+    fn the_table_agrees_during_a_backlog(plans in flooded(), setup in setup()) {
+        compare(&history(plans, Some(0)), setup, &mut Reached::new())?;
     }
-    let wanted = missing(&reached);
-    panic!("no history reaches {wanted:?}: {reached:#?}");
-}
-
-fn missing(reached: &Reached) -> Option<&'static str> {
-    let is_reached = |wanted: &str| reached.keys().any(|name| name.starts_with(wanted));
-    WANTED.iter().copied().find(|wanted| !is_reached(wanted))
 }

@@ -1,10 +1,15 @@
 //! Random histories.
 
+mod crowds;
+
 use std::ops::Range;
 
+use evermind_lock::claim::LockMode;
 use evermind_lock::member::Role;
 use proptest::option;
 use proptest::prelude::*;
+
+pub(crate) use self::crowds::{crowded, flooded};
 
 /// One step of a history, without its log index.
 #[derive(Debug, Clone)]
@@ -58,6 +63,15 @@ pub(crate) enum What {
         holder: usize,
         named: Option<Named>,
     },
+    Take(Take),
+    /// Repeats an acquire, counted back from the newest, as a new request: with this window in ms,
+    /// in shared mode if the flag is set, and with this name.
+    Repeat(usize, u64, bool, Option<Named>),
+    /// Releases the first key of an acquire, counted back from the newest: with this delay in ms,
+    /// perhaps with another API key, and with this name.
+    ReleaseRecent(usize, u64, Option<u64>, Option<Named>),
+    /// Force-closes the session at this position in the listing, with an API key or as the operator.
+    CloseSession(usize, Option<u64>),
     /// Abandons an acquire, counted back from the newest.
     Abandon(usize),
     /// Resumes an acquire, counted back from the newest. With the time that it waited, in ms, and
@@ -98,6 +112,21 @@ pub(crate) enum What {
     SetLimit(usize, u32, Option<u64>),
     /// The key, its identity, the waiter's uuid, and the caller.
     Evict(usize, usize, usize, Option<u64>),
+}
+
+/// An acquire with explicit options. [`What::Acquire`] derives its options from its lease.
+#[derive(Debug, Clone)]
+pub(crate) struct Take {
+    pub(crate) caller: u64,
+    /// The first of `key_count` consecutive keys.
+    pub(crate) key: usize,
+    pub(crate) key_count: usize,
+    pub(crate) holder: usize,
+    pub(crate) mode: LockMode,
+    pub(crate) lease_ms: u64,
+    pub(crate) session: Option<u64>,
+    pub(crate) window_ms: u64,
+    pub(crate) named: Option<Named>,
 }
 
 /// The name that identifies retries of a request.
@@ -155,8 +184,35 @@ fn changed(values: Range<u64>) -> impl Strategy<Value = Option<Option<u64>>> {
     proptest::option::of(proptest::option::weighted(0.7, values))
 }
 
+/// A step that refers to a recent acquire or to an open session.
+fn follow_up() -> impl Strategy<Value = What> {
+    let window = prop_oneof![1 => Just(0), 5 => 1..20_000_u64, 1 => Just(600_000)];
+    let after = prop_oneof![1 => Just(0), 4 => 1..3_000_u64, 1 => Just(u64::MAX)];
+    let by = || option::weighted(0.3, 6..10_u64);
+    // The next operation of one client, which settles all but the last few.
+    let renewal = |(back, open)| {
+        let numbered = Numbered {
+            client: 0,
+            back: None,
+            open,
+            range: None,
+            opened_ms_ago: Some(0),
+            closes: false,
+        };
+        What::Repeat(back, 10_000, false, Some(Named::Numbered(numbered)))
+    };
+    prop_oneof![
+        5 => (0..3_usize, 0..5_u64).prop_map(renewal),
+        5 => (0..6_usize, window, prop::bool::weighted(0.15), named())
+            .prop_map(|(back, window_ms, shares, named)| What::Repeat(back, window_ms, shares, named)),
+        3 => (0..6_usize, after, by(), named())
+            .prop_map(|(back, after_ms, by, named)| What::ReleaseRecent(back, after_ms, by, named)),
+        1 => (0..3_usize, by()).prop_map(|(at, by)| What::CloseSession(at, by)),
+    ]
+}
+
 fn what() -> impl Strategy<Value = What> {
-    let caller = || prop_oneof![8 => 1..=2_u64, 3 => 3..=5_u64, 1 => 6..=12_u64];
+    let caller = || prop_oneof![8 => 1..=2_u64, 3 => 3..=5_u64, 3 => 6..=9_u64, 1 => 10..=12_u64];
     let window = prop_oneof![2 => Just(0), 5 => 1..3_000_u64, 1 => 3_000..20_000_u64];
     let acquire = (
         caller(),
@@ -200,6 +256,7 @@ fn what() -> impl Strategy<Value = What> {
     let date = proptest::option::weighted(0.4, 1..200_000_u64);
     prop_oneof![
         30 => acquire,
+        15 => follow_up(),
         9 => extend,
         14 => release,
         4 => (0..12_usize).prop_map(What::Abandon),
@@ -215,7 +272,7 @@ fn what() -> impl Strategy<Value = What> {
         1 => (0..7_u64, changed(0..12), changed(0..300_000))
             .prop_map(|(licence, limit, date)| What::Update(licence, limit, date)),
         2 => (0..4_u8, 6..14_u8).prop_map(|(licence, key)| What::CreateKey(licence, key)),
-        1 => (0..4_u8, 6..14_u8, option::of(0..3_usize), prop::bool::weighted(0.8), option::of(0..200_000_u64))
+        1 => (0..4_u8, 6..14_u8, option::of(0..4_usize), prop::bool::weighted(0.8), option::of(0..200_000_u64))
             .prop_map(|(licence, key, prefix, acquires, date)| {
                 What::CreateLimitedKey(licence, key, prefix, acquires, date)
             }),
@@ -225,18 +282,18 @@ fn what() -> impl Strategy<Value = What> {
         1 => Just(What::Found),
         1 => (1..9_u64, 0..3_u64).prop_map(|(disk, token)| What::Join(disk, token)),
         1 => (0..3_u64).prop_map(What::Reserve),
-        5 => (1..5_u64, 0..2_u64, option::weighted(0.7, 1..60_000_u64), prop::bool::weighted(0.8))
+        5 => (caller(), 0..2_u64, option::weighted(0.7, 1..60_000_u64), prop::bool::weighted(0.8))
             .prop_map(|(caller, id, ttl_ms, goes_on)| What::Session(caller, id, ttl_ms, goes_on)),
         1 => (1..3_u64, 0..4_u64, named()).prop_map(|(caller, id, named)| What::OpenOnce(caller, id, named)),
         2 => (1..9_u64, role(), option::of(1..9_u64)).prop_map(|(node, role, old)| What::Change(node, role, old)),
         1 => (1..9_u64).prop_map(What::Remove),
         1 => (1..4_u8).prop_map(What::Level),
         1 => option::of(0..6_u64).prop_map(What::Audit),
-        4 => (0..3_usize, 0..2_usize, 1..6_u64, option::weighted(0.2, 1..10_u64))
+        4 => (0..3_usize, 0..2_usize, 1..6_u64, option::weighted(0.3, 5..10_u64))
             .prop_map(|(key, identity, back, by)| What::ForceRelease(key, identity, back, by)),
-        5 => (0..12_usize, prop_oneof![1 => 0..2_u32, 3 => 2..7_u32], option::weighted(0.2, 1..10_u64))
+        5 => (0..12_usize, prop_oneof![1 => 0..2_u32, 3 => 2..7_u32], option::weighted(0.3, 5..10_u64))
             .prop_map(|(back, limit, by)| What::SetLimit(back, limit, by)),
-        2 => (0..3_usize, 0..2_usize, 0..5_usize, option::weighted(0.2, 1..10_u64))
+        2 => (0..3_usize, 0..2_usize, 0..5_usize, option::weighted(0.3, 5..10_u64))
             .prop_map(|(key, identity, uuid, by)| What::Evict(key, identity, uuid, by)),
     ]
 }
@@ -264,58 +321,51 @@ pub(crate) fn planned() -> impl Strategy<Value = Planned> {
     )
 }
 
-/// Many clients of one shared lock or semaphore, within seconds.
-pub(crate) fn crowded() -> impl Strategy<Value = Vec<Planned>> {
-    (0..2_usize).prop_flat_map(|key| proptest::collection::vec(crowded_at(key), 1..120))
+impl Planned {
+    /// A new operation of the first server, at the time of the previous step.
+    pub(crate) fn at_once(what: What) -> Self {
+        Self {
+            after_ms: 0,
+            wall_after_ms: 0,
+            server: 0,
+            how: How::New(40),
+            what,
+        }
+    }
 }
 
-fn crowded_at(key: usize) -> impl Strategy<Value = Planned> {
-    let caller = || prop_oneof![8 => Just(1), 1 => 3..=5_u64];
-    let uuid = || 0..8_usize;
-    let window = prop_oneof![1 => Just(0), 5 => 1_000..20_000_u64];
-    let acquire = (caller(), uuid(), 1..4_000_u64, 0..9_u32, window).prop_map(
-        move |(caller, holder, lease_ms, retry_attempts, window_ms)| What::Acquire {
-            caller,
-            key,
-            holder,
-            lease_ms,
-            retry_attempts,
-            window_ms,
-            named: None,
-        },
-    );
-    let release = (caller(), uuid()).prop_map(move |(caller, holder)| What::Release {
-        caller,
-        key,
-        holder,
-        named: None,
-    });
-    let extend =
-        (caller(), uuid(), 1..4_000_u64).prop_map(move |(caller, holder, by_ms)| What::Extend {
-            caller,
-            key,
-            holder,
-            by_ms,
-            named: None,
-        });
-    let limit = prop_oneof![1 => Just(1), 3 => 2..7_u32];
-    let what = prop_oneof![
-        12 => acquire,
-        5 => release,
-        2 => extend,
-        3 => (1..12_usize, limit).prop_map(|(back, limit)| What::SetLimit(back, limit, None)),
-        2 => (0..20_usize).prop_map(What::Abandon),
-        1 => (0..20_usize).prop_map(What::Reattach),
-        1 => (0..3_usize, 0..2_u64).prop_map(|(server, back)| What::DetachNode { server, back }),
-        1 => Just(What::Expire),
-        1 => (0..3_u8, 3..6_u8).prop_map(|(licence, key)| What::DeleteKey(licence, key)),
+/// Adds the API keys, and raises the cluster version before step `upgrade_at`, if that is given.
+///
+/// Keys 1, 2 and 6 are the operator's, for three identities. Keys 3 to 5 belong to three licences,
+/// two of which have a limit. The upgrade adds three keys with the `force` permission for the first
+/// identity, two of them with a prefix.
+pub(crate) fn history(mut plans: Vec<Planned>, upgrade_at: Option<usize>) -> Vec<Planned> {
+    if let Some(at) = upgrade_at {
+        // A member of an older release would prevent the upgrade.
+        for plan in &mut plans[..at] {
+            if matches!(plan.what, What::Member(_) | What::Found | What::Join(..)) {
+                plan.what = What::Expire;
+            }
+        }
+        let upgrade = [
+            What::Level(2),
+            What::CreateLimitedKey(0, 21, Some(0), true, None),
+            What::CreateLimitedKey(0, 22, Some(3), true, None),
+            What::CreateLimitedKey(0, 23, None, true, None),
+        ];
+        plans.splice(at..at, upgrade.map(Planned::at_once));
+    }
+    let beginning = [
+        What::AddConfigured(1, 0),
+        What::AddConfigured(2, 1),
+        What::CreateLicence(0, None, true, None),
+        What::CreateLicence(1, Some(9), false, None),
+        What::CreateLicence(2, Some(5), true, Some(400_000)),
+        What::CreateKey(0, 3),
+        What::CreateKey(1, 4),
+        What::CreateKey(2, 5),
+        What::AddConfigured(20, 2),
     ];
-    let after = prop_oneof![3 => Just(0), 4 => 1..200_u64, 1 => 200..2_000_u64];
-    (after, 0..3_usize, what).prop_map(|(after_ms, server, what)| Planned {
-        after_ms,
-        wall_after_ms: after_ms,
-        server,
-        how: How::New(40),
-        what,
-    })
+    plans.splice(0..0, beginning.map(Planned::at_once));
+    plans
 }

@@ -1,5 +1,6 @@
 //! The due work that a command does before it is decided, within its cleanup budget.
 
+use evermind_lock::claim::LockMode;
 use evermind_lock::command::{KeyId, OpId};
 use evermind_lock::names::{Holder, Key, Resource};
 use evermind_lock::outcome::{Limit, Refusal};
@@ -24,6 +25,22 @@ impl Model {
             return Err(Refusal::LimitReached(Limit::Cleanup));
         }
         Ok(())
+    }
+
+    /// Refuses a request that does not wait, if an expired grant or wait may be all that blocks it.
+    pub(in crate::spec) fn check_blockers(
+        &self,
+        locks: &[Resource],
+        mode: LockMode,
+    ) -> Result<(), Refusal> {
+        let is_blocked = |lock: &Resource| {
+            let first = self.connected.get(lock).and_then(|tickets| tickets.first());
+            self.fits(lock, mode) && first.is_some_and(|ticket| self.is_overdue(lock, *ticket))
+        };
+        if self.level >= 2 && locks.iter().any(is_blocked) {
+            return Err(Refusal::LimitReached(Limit::Cleanup));
+        }
+        self.check_cleanup()
     }
 
     /// Ends the waits of an API key that became invalid.

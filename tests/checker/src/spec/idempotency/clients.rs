@@ -7,9 +7,10 @@ use evermind_lock::record::ClientKey;
 
 use super::known;
 use crate::records::{ClientRecord, KeptAnswer, KeptRequest, KeptState, RequestName};
+use crate::spec::limits::shares::usage;
 use crate::spec::limits::{
-    CLIENT_OPENING_MS, CLIENT_OPERATIONS_MAX, CLIENT_SILENCE_MS, CLIENT_WAITS_MAX,
-    SETTLED_RANGES_MAX,
+    CLIENT_OPENING_MS, CLIENT_OPERATIONS_IN_ALL_MAX, CLIENT_OPERATIONS_MAX, CLIENT_SILENCE_MS,
+    CLIENT_WAITS_MAX, CLIENTS_MAX, CLIENTS_PER_IDENTITY_MAX, SETTLED_RANGES_MAX,
 };
 use crate::spec::{Ends, Model, Subject};
 
@@ -127,8 +128,12 @@ impl Model {
             if !operation.opened_ms.is_some_and(is_recent) {
                 return Err(Refusal::ClientExpired);
             }
-            self.open_client(client);
+            self.open_client(client)?;
         }
+        let operations = self.clients.iter();
+        let operations = operations.map(|(key, record)| (&key.identity, record.operations.len()));
+        let operations = usage(&client.identity, operations);
+        let is_full = self.is_used_up(operations, CLIENT_OPERATIONS_IN_ALL_MAX);
         let Some(record) = self.clients.get_mut(client) else {
             return Err(Refusal::ClientExpired);
         };
@@ -144,14 +149,19 @@ impl Model {
         }
         let waiting = record.waiting();
         let decided = record.operations.len() - waiting;
-        if decided >= CLIENT_OPERATIONS_MAX || waiting >= CLIENT_WAITS_MAX {
+        if is_full || decided >= CLIENT_OPERATIONS_MAX || waiting >= CLIENT_WAITS_MAX {
             return Err(Refusal::LimitReached(Limit::ClientOperations));
         }
         Ok(None)
     }
 
-    fn open_client(&mut self, client: &ClientKey) {
+    fn open_client(&mut self, client: &ClientKey) -> Result<(), Refusal> {
         self.forget_client(client);
+        let clients = self.clients.keys().map(|key| (&key.identity, 1));
+        let clients = usage(&client.identity, clients);
+        if clients.0 >= CLIENTS_PER_IDENTITY_MAX || self.is_used_up(clients, CLIENTS_MAX) {
+            return Err(Refusal::LimitReached(Limit::Clients));
+        }
         self.clients_opened += 1;
         let record = ClientRecord {
             number: self.clients_opened,
@@ -163,6 +173,7 @@ impl Model {
         };
         self.clients.insert(client.clone(), record);
         self.check_client_after(client, self.now_ms);
+        Ok(())
     }
 
     fn forget_client(&mut self, client: &ClientKey) {

@@ -7,6 +7,7 @@ use evermind_lock::names::{IdentityId, LicenceName};
 use evermind_lock::outcome::{Limit, Outcome, Refusal, RevokeReason};
 
 use crate::records::{ApiKeyRecord, LicenceRecord, UsageRecord};
+use crate::spec::limits::shares::has_room;
 use crate::spec::limits::{API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, DELETED_KEYS_REMEMBERED};
 use crate::spec::{Model, no};
 
@@ -63,6 +64,10 @@ impl Model {
             Ok(licence) => licence,
             Err(refusal) => return no(refusal),
         };
+        let used = (self.keys_of(licence).len(), self.keys.len());
+        if self.level >= 2 && !has_room(used, 1, API_KEYS_MAX) && !self.hashes.contains_key(&hash) {
+            return no(Refusal::LimitReached(Limit::ApiKeys));
+        }
         let date = terms.as_ref().and_then(|terms| terms.expires_ms);
         if date.is_some_and(|date| date <= self.wall_ms) {
             return no(Refusal::KeyExpired);

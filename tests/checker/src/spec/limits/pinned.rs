@@ -6,11 +6,10 @@ use evermind_lock::lock_event::{LockChange, WaitEnd};
 use evermind_lock::names::Resource;
 use evermind_lock::outcome::{Limit, Outcome, Refusal};
 
-use super::limits::{
-    PERMITS_MAX, PINNED_LIMIT_MS, PINNED_LIMITS_MAX, PINNED_LIMITS_PER_IDENTITY_MAX,
-};
-use super::{Ends, Model, Subject, no};
+use super::shares::has_room;
+use super::{PERMITS_MAX, PINNED_LIMIT_MS, PINNED_LIMITS_MAX, PINNED_LIMITS_PER_IDENTITY_MAX};
 use crate::records::WaiterRecord;
+use crate::spec::{Ends, Model, Subject, no};
 
 /// The mode with its semaphore limit replaced by `limit`.
 fn with_limit(mode: LockMode, limit: u32) -> LockMode {
@@ -22,7 +21,7 @@ fn with_limit(mode: LockMode, limit: u32) -> LockMode {
 
 impl WaiterRecord {
     /// Returns `true` if the waiter requests more permits than the semaphore's limit.
-    pub(super) fn wants_too_much(&self) -> bool {
+    pub(in crate::spec) fn wants_too_much(&self) -> bool {
         matches!(self.terms.mode, LockMode::Permits { permits, limit } if permits > limit)
     }
 }
@@ -33,7 +32,11 @@ impl Model {
     }
 
     /// Applies the pinned limit to a requested mode, and keeps the pin for another day.
-    pub(super) fn with_pinned_limit(&mut self, resource: &Resource, mode: LockMode) -> LockMode {
+    pub(in crate::spec) fn with_pinned_limit(
+        &mut self,
+        resource: &Resource,
+        mode: LockMode,
+    ) -> LockMode {
         let is_in_use = self.is_in_use(resource);
         match (self.pinned.get_mut(resource), mode) {
             (Some((limit, until_ms)), LockMode::Permits { .. })
@@ -47,7 +50,7 @@ impl Model {
     }
 
     /// The first pinned limit that has been unused for a day.
-    pub(super) fn first_unpinned(&self) -> Option<Resource> {
+    pub(in crate::spec) fn first_unpinned(&self) -> Option<Resource> {
         let over = self.pinned.iter();
         let over = over.filter(|(_, (_, until_ms))| *until_ms < self.now_ms);
         let first = over.min_by_key(|(resource, (_, until_ms))| (*until_ms, *resource));
@@ -55,7 +58,7 @@ impl Model {
     }
 
     /// Drops a pinned limit, unless the semaphore still has holders or waiters.
-    pub(super) fn unpin(&mut self, resource: &Resource) {
+    pub(in crate::spec) fn unpin(&mut self, resource: &Resource) {
         if !self.is_in_use(resource) {
             self.pinned.remove(resource);
         } else if let Some((_, until_ms)) = self.pinned.get_mut(resource) {
@@ -63,7 +66,7 @@ impl Model {
         }
     }
 
-    pub(super) fn set_limit(&mut self, set: &SetLimit) -> Outcome {
+    pub(in crate::spec) fn set_limit(&mut self, set: &SetLimit) -> Outcome {
         let resource = match self.allowed(set.caller, &set.resource) {
             Ok((resource, _)) => resource,
             Err(refusal) => return no(refusal),
@@ -77,9 +80,13 @@ impl Model {
         if present == Some(None) {
             return no(Refusal::KindMismatch);
         }
-        let others = self.pinned.keys().filter(|other| **other != resource);
-        let own = others.filter(|other| other.identity == resource.identity);
-        if own.count() >= PINNED_LIMITS_PER_IDENTITY_MAX || self.pinned.len() >= PINNED_LIMITS_MAX {
+        let all = self.pinned.keys().map(|lock| &lock.identity);
+        let own = all
+            .filter(|identity| **identity == resource.identity)
+            .count();
+        let is_full = own >= PINNED_LIMITS_PER_IDENTITY_MAX
+            || !has_room((own, self.pinned.len()), 1, PINNED_LIMITS_MAX);
+        if is_full && !self.pinned.contains_key(&resource) {
             return no(Refusal::LimitReached(Limit::PinnedLimits));
         }
         let limit = set.limit.clamp(1, PERMITS_MAX);
@@ -139,7 +146,7 @@ impl Model {
     }
 
     /// Ends a wait for more permits than the lowered limit allows.
-    pub(super) fn end_wait_for_too_much(&mut self, resource: &Resource, ticket: u64) {
+    pub(in crate::spec) fn end_wait_for_too_much(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.give_up(resource, ticket, WaitEnd::LimitLowered) else {
             return;
         };

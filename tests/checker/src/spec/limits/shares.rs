@@ -1,0 +1,196 @@
+//! The share that one identity may take of each pool.
+
+use std::collections::BTreeMap;
+
+use evermind_lock::claim::LockMode;
+use evermind_lock::command::Description;
+use evermind_lock::names::{Holder, IdentityId, Resource};
+use evermind_lock::outcome::Limit;
+
+use super::{
+    CLAIM_BYTES_MAX, DESCRIPTION_BYTES_MAX, DESCRIPTION_BYTES_PER_IDENTITY_MAX,
+    DESCRIPTION_OVERHEAD_BYTES, GRANT_WITH_OPTIONS_BYTES, HOLDER_BYTES_MAX, LEASE_BYTES, LOCKS_MAX,
+    LOCKS_PER_IDENTITY_MAX, WAITER_BYTES, WAITERS_MAX, WAITERS_PER_IDENTITY_MAX,
+    WAITERS_PER_RESOURCE_MAX,
+};
+use crate::records::OptionsRecord;
+use crate::spec::Model;
+
+/// No key of a claim, and no description, counts with more bytes. A pool that would be at most half
+/// full at this size has room for everybody, so it need not be scanned.
+const ITEM_BYTES_MAX: usize = 8_192;
+
+/// The bytes that a text of this length counts with.
+fn allocated(length: usize) -> usize {
+    length * 5 / 4
+}
+
+/// What one identity uses of a pool, and what all identities use.
+pub(in crate::spec) type Usage = (usize, usize);
+
+pub(in crate::spec) fn usage<'a>(
+    identity: &IdentityId,
+    uses: impl Iterator<Item = (&'a IdentityId, usize)>,
+) -> Usage {
+    uses.fold((0, 0), |(own, all), (user, units)| {
+        (own + if user == identity { units } else { 0 }, all + units)
+    })
+}
+
+/// An identity may have at most as much as is free. The last 1/16 of a pool is for identities that
+/// have at most 1/16,384 of it.
+pub(in crate::spec) fn has_room((own, all): Usage, new: usize, capacity: usize) -> bool {
+    let free = capacity.saturating_sub(all);
+    own + new <= free && (free - new >= capacity / 16 || own + new <= capacity / 16_384)
+}
+
+/// The length of the owner label and the metadata.
+pub(in crate::spec) fn text_bytes(says: &Description) -> usize {
+    let owner = says.owner.as_ref().map_or(0, |text| text.as_str().len());
+    owner + says.metadata.as_ref().map_or(0, |text| text.as_str().len())
+}
+
+fn count_of(counts: &BTreeMap<IdentityId, usize>, identity: &IdentityId) -> Usage {
+    usage(identity, counts.iter().map(|(user, count)| (user, *count)))
+}
+
+/// A UUID takes no extra bytes.
+fn holder_bytes(holder: &Holder) -> usize {
+    let text = holder.text();
+    let is_hex = |part: &str| part.bytes().all(|byte| b"0123456789abcdef".contains(&byte));
+    let is_uuid = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && text.split('-').all(is_hex);
+    if is_uuid { 0 } else { text.len() }
+}
+
+impl Model {
+    /// Returns `true` if one more deduplication record exceeds a share. Cluster version 1 keeps no
+    /// reserve.
+    pub(in crate::spec) fn is_used_up(&self, (own, all): Usage, capacity: usize) -> bool {
+        own + all >= capacity || self.level >= 2 && !has_room((own, all), 1, capacity)
+    }
+
+    pub(in crate::spec) fn lease_limit(
+        &self,
+        resource: &Resource,
+        key_count: u32,
+    ) -> Option<Limit> {
+        // Free locks with waiters count as held, and so does every waiter for a shared grant.
+        let leases = count_of(&self.leases_of, &resource.identity);
+        let sharing = count_of(&self.sharing_of, &resource.identity);
+        let (own, all) = (leases.0 + sharing.0, leases.1 + sharing.1);
+        let new = key_count as usize;
+        if all + self.to_grant.len() + new > LOCKS_MAX {
+            Some(Limit::Locks)
+        } else if own + self.to_grant.len() + new > LOCKS_PER_IDENTITY_MAX {
+            Some(Limit::LocksPerIdentity)
+        } else {
+            (self.level >= 2 && !has_room((own, all), new, LOCKS_MAX)).then_some(Limit::Locks)
+        }
+    }
+
+    /// The limit that granting a new claim at once would exceed.
+    pub(in crate::spec) fn grant_limit(
+        &self,
+        locks: &[Resource],
+        wanted: &OptionsRecord,
+        says: &Description,
+    ) -> Option<Limit> {
+        let bytes = if *wanted == OptionsRecord::default() {
+            LEASE_BYTES + allocated(HOLDER_BYTES_MAX)
+        } else {
+            GRANT_WITH_OPTIONS_BYTES
+        };
+        (self.lease_limit(&locks[0], wanted.key_count()))
+            .or_else(|| self.byte_limit(locks, bytes))
+            .or_else(|| self.description_limit(&locks[0], says))
+    }
+
+    pub(in crate::spec) fn downgrade_limit(&self, resource: &Resource) -> Option<Limit> {
+        self.byte_limit(std::slice::from_ref(resource), GRANT_WITH_OPTIONS_BYTES)
+    }
+
+    /// The limit that a new waiter would exceed.
+    pub(in crate::spec) fn wait_limit(
+        &self,
+        locks: &[Resource],
+        wanted: &OptionsRecord,
+        says: &Description,
+    ) -> Option<Limit> {
+        if (wanted.mode != LockMode::Exclusive || locks.len() > 1)
+            && let Some(limit) = self.lease_limit(&locks[0], wanted.key_count())
+        {
+            return Some(limit);
+        }
+        let mut queues = locks.iter().map(|lock| self.queue_length(lock));
+        let waiters = count_of(&self.waiters_of, &locks[0].identity);
+        if queues.any(|length| length >= WAITERS_PER_RESOURCE_MAX) {
+            Some(Limit::WaitersPerResource)
+        } else if waiters.0 + locks.len() > WAITERS_PER_IDENTITY_MAX {
+            Some(Limit::WaitersPerIdentity)
+        } else if self.level >= 2 && !has_room(waiters, locks.len(), WAITERS_MAX) {
+            Some(Limit::Waiters)
+        } else {
+            (self.byte_limit(locks, WAITER_BYTES))
+                .or_else(|| self.description_limit(&locks[0], says))
+        }
+    }
+
+    fn byte_limit(&self, locks: &[Resource], bytes_per_key: usize) -> Option<Limit> {
+        let claims: usize = self
+            .leases_of
+            .values()
+            .chain(self.waiters_of.values())
+            .sum();
+        if self.level < 2 || (claims + locks.len()) * ITEM_BYTES_MAX <= CLAIM_BYTES_MAX / 2 {
+            return None;
+        }
+        let new = locks
+            .iter()
+            .map(|lock| bytes_per_key + allocated(lock.key.as_str().len()));
+        let all = self.locks_in_use();
+        let uses = all.iter().map(|lock| (&lock.identity, self.bytes_of(lock)));
+        let used = usage(&locks[0].identity, uses);
+        (!has_room(used, new.sum(), CLAIM_BYTES_MAX)).then_some(Limit::ClaimBytes)
+    }
+
+    /// The bytes of a lock's grants and waiters.
+    fn bytes_of(&self, lock: &Resource) -> usize {
+        let holding = self.holding(lock);
+        let held = holding
+            .into_iter()
+            .flat_map(|holding| holding.held.values());
+        // Grants with options pay for one more copy of the key.
+        let has_options = (held.clone()).any(|held| held.terms != OptionsRecord::default());
+        let grants = held.map(|held| {
+            if held.terms == OptionsRecord::default() {
+                LEASE_BYTES + allocated(holder_bytes(&held.grant.holder))
+            } else {
+                GRANT_WITH_OPTIONS_BYTES
+            }
+        });
+        let delay = holding
+            .and_then(|holding| holding.closed)
+            .map(|_| LEASE_BYTES);
+        let waiters = std::iter::repeat_n(WAITER_BYTES, self.queue_length(lock));
+        let all = grants.chain(delay).chain(waiters);
+        let all = all.chain(has_options.then_some(0));
+        let key_bytes = allocated(lock.key.as_str().len());
+        all.map(|bytes| bytes + key_bytes).sum()
+    }
+
+    fn description_limit(&self, first: &Resource, says: &Description) -> Option<Limit> {
+        let most = (self.descriptions.len() + 1) * ITEM_BYTES_MAX;
+        if says.is_empty() || most <= DESCRIPTION_BYTES_PER_IDENTITY_MAX {
+            return None;
+        }
+        let bytes = |lock: &Resource, says| {
+            DESCRIPTION_OVERHEAD_BYTES + lock.key.as_str().len() + text_bytes(says)
+        };
+        let all = self.descriptions.iter();
+        let uses = all.map(|((lock, _), says)| (&lock.identity, bytes(lock, says)));
+        let (used, new) = (usage(&first.identity, uses), bytes(first, says));
+        let is_full = used.0 + new > DESCRIPTION_BYTES_PER_IDENTITY_MAX
+            || !has_room(used, new, DESCRIPTION_BYTES_MAX);
+        is_full.then_some(Limit::Descriptions)
+    }
+}
