@@ -87,20 +87,25 @@ impl Transition<'_> {
     pub(crate) fn expire_all_due(&mut self) {
         // Otherwise each command of a batch would grant that many from the backlog.
         self.free_readers = 0;
-        let (mut urgent, mut sessions, mut copied) = Default::default();
+        let (mut urgent, mut sessions, mut copied): (Round, _, _) = Default::default();
+        let mut is_round_over = false;
         while self.budget > 0 {
             self.state.index_contentions();
-            let (state, now_ms) = (&*self.state, self.now_ms());
-            // The first four grant a lock or end a wait. The others change no outcome.
+            // Cancelled requests get one turn after each round, and all turns if nothing is urgent.
+            if std::mem::take(&mut is_round_over) && self.end_cancelled_request() {
+                continue;
+            }
             if let Some(due) = self.next_urgent(&mut urgent) {
+                is_round_over = urgent.0.is_empty() && self.state.level() >= LEVEL_2;
                 self.process(due, &mut copied);
-            } else if let Some((resource, ticket)) = state.attachments.first_stale().cloned() {
-                self.expire_due_wait(&resource, ticket);
-            } else if let Some(key) = state.revocations.first() {
-                self.end_wait_of_key(key);
-            } else if state.has_settled_waits() {
-                self.end_settled_wait();
-            } else if let Some(id) = self.next_over_session(&mut sessions) {
+                continue;
+            }
+            if self.end_cancelled_request() {
+                continue;
+            }
+            // The remaining work changes no outcome.
+            let (state, now_ms) = (&*self.state, self.now_ms());
+            if let Some(id) = self.next_over_session(&mut sessions) {
                 if let Some(due) = state.sessions.next_claim(id) {
                     self.process(due, &mut copied);
                 } else {
@@ -118,6 +123,29 @@ impl Transition<'_> {
                 return;
             }
         }
+    }
+
+    /// Processes one waiter with a request whose node has failed, whose API key is no longer valid,
+    /// or whose client has abandoned it. Returns `false` if there is none.
+    #[inline]
+    fn end_cancelled_request(&mut self) -> bool {
+        let state = &*self.state;
+        // From cluster version 2, the invalid API keys take turns from one entry to the next.
+        let turn = if state.level() < LEVEL_2 {
+            0
+        } else {
+            self.log_index
+        };
+        if let Some((resource, ticket)) = state.attachments.first_stale().cloned() {
+            self.expire_due_wait(&resource, ticket);
+        } else if let Some(key) = state.revocations.in_turn(turn) {
+            self.end_wait_of_key(key);
+        } else if state.has_settled_waits() {
+            self.end_settled_wait();
+        } else {
+            return false;
+        }
+        true
     }
 
     #[inline]

@@ -189,3 +189,27 @@ fn a_wait_that_is_renewed_for_a_week_keeps_its_position_and_has_a_bounded_cost()
         ("first", 2 * 1_001)
     );
 }
+
+#[test]
+fn the_waits_of_a_deleted_key_are_answered_during_the_backlog_of_another_tenant() {
+    let mut log = Log::of_three();
+    log.run("acquire k holder lease=60000");
+    log.run("acquire k holder lease=60000 caller=2");
+    log.run("acquire k holder lease=60000 caller=3");
+    for number in 0..1_000 {
+        log.run(&format!("acquire k w{number} window=1000"));
+        log.run(&format!("acquire k w{number} window=60000 caller=2"));
+    }
+    log.run("acquire k victim window=60000 caller=3");
+    log.now_ms = 1_001;
+    let entries = [
+        "delete-key-by-id 2 2",
+        "delete-key-by-id 3 3",
+        "expire",
+        "expire",
+    ];
+    let mut events = entries.into_iter().flat_map(|entry| log.own(entry).1);
+    assert!(events.any(|event| {
+        matches!(event, Event::WaitEnded { resource, .. } if resource.identity.as_str() == "gamma")
+    }));
+}

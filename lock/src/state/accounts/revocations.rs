@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::KeyId;
+use crate::limits::TURNS_PER_ROUND_MAX;
 use crate::outcome::RevokeReason;
 
 /// The time and the reason of an API key's invalidation.
@@ -28,8 +29,11 @@ impl Revocations {
         self.0.get(&key).copied()
     }
 
-    pub(crate) fn first(&self) -> Option<KeyId> {
-        self.0.keys().next().copied()
+    /// Returns one of the first [`TURNS_PER_ROUND_MAX`] keys: the first for turn 0, and so on.
+    #[inline]
+    pub(crate) fn in_turn(&self, turn: u64) -> Option<KeyId> {
+        let at = turn.checked_rem(self.0.len().min(TURNS_PER_ROUND_MAX) as u64)?;
+        self.0.keys().nth(usize::try_from(at).ok()?).copied()
     }
 
     /// Records a key's invalidation, unless one is already recorded.

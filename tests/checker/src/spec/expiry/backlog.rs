@@ -43,16 +43,14 @@ fn first_of<'a>(queue: &'a Queue<'_>, wanted: Option<&IdentityId>) -> Option<(u6
 impl Model {
     /// Processes what is due, as far as the budget goes.
     pub(in crate::spec) fn end_due(&mut self) {
-        let (mut urgent, mut sessions, mut copied) = Default::default();
+        let (mut urgent, mut sessions, mut copied): (Round, _, _) = Default::default();
         while self.left > 0 {
             if let Some(work) = self.next_urgent(&mut urgent) {
                 self.work(work, &mut copied);
-            } else if let Some((resource, ticket)) = self.first_unprocessed() {
-                self.process_waiter(&resource, ticket);
-            } else if let Some((key, _)) = self.revoked.first_key_value() {
-                self.process_revoked_key(*key);
-            } else if let Some((resource, ticket)) = self.first_settled_wait() {
-                self.process_waiter(&resource, ticket);
+                if self.level >= 2 && urgent.is_empty() && self.left > 0 {
+                    self.process_cancelled();
+                }
+            } else if self.process_cancelled() {
             } else if let Some(work) = self.next_of_sessions(&mut sessions) {
                 self.work(work, &mut copied);
             } else if let Some((ticket, Subject::Lock(resource))) = self.due(Ends::Position) {
@@ -74,6 +72,23 @@ impl Model {
                 return;
             }
         }
+    }
+
+    /// Processes one waiter that has a detached, revoked or settled request, if there is one.
+    fn process_cancelled(&mut self) -> bool {
+        let keys: Vec<_> = self.revoked.keys().copied().take(TURNS_MAX).collect();
+        if let Some((resource, ticket)) = self.first_unprocessed() {
+            self.process_waiter(&resource, ticket);
+        } else if !keys.is_empty() {
+            let turn = if self.level < 2 { 0 } else { self.log_index };
+            let at = usize::try_from(turn % keys.len() as u64).expect("below the number of keys");
+            self.process_revoked_key(keys[at]);
+        } else if let Some((resource, ticket)) = self.first_settled_wait() {
+            self.process_waiter(&resource, ticket);
+        } else {
+            return false;
+        }
+        true
     }
 
     /// `copied`: the locks whose number of holders this batch has been charged for.
