@@ -37,7 +37,7 @@ const FORCED_MAX: u32 = 16;
 #[derive(Clone, Copy)]
 enum Lane {
     Acquire,
-    /// Extends and releases, and opening and closing sessions.
+    /// Extends, releases and cancelled acquires, and opening and closing sessions.
     Keep,
     KeepAlive,
     /// Forced changes with an API key.
@@ -62,6 +62,8 @@ pub(crate) struct Lanes {
 #[derive(Clone)]
 pub(crate) struct Gate {
     lane: Arc<Semaphore>,
+    /// The identity's lane for releases.
+    keep: Arc<Semaphore>,
     weight: u32,
 }
 
@@ -106,6 +108,7 @@ impl Lanes {
     fn gate(&self, identity: &IdentityId, lane: Lane, weight: u32) -> Gate {
         let gate = |lanes: &[Arc<Semaphore>; 4]| Gate {
             lane: Arc::clone(&lanes[lane as usize]),
+            keep: Arc::clone(&lanes[Lane::Keep as usize]),
             weight,
         };
         let mut by_identity = self.by_identity.lock();
@@ -132,6 +135,13 @@ pub(crate) fn forcing_tenant(action: &Action) -> Option<&IdentityId> {
 }
 
 impl Gate {
+    /// Returns the gate for cancelling this acquire. It is in the lane for releases, so that a later
+    /// release cannot grant the lock to a client that has already disconnected.
+    pub(crate) fn for_cancelling(self) -> Self {
+        let lane = Arc::clone(&self.keep);
+        Self { lane, ..self }
+    }
+
     /// Returns a permit if the lane has room, and no other operation waits for it.
     pub(crate) fn try_enter(&self) -> Option<Permit> {
         let room = Arc::clone(&self.lane).try_acquire_many_owned(self.weight);

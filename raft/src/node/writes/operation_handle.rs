@@ -142,7 +142,7 @@ impl OperationHandle {
 
     fn abandon(&mut self, attachment: Attachment) {
         let (operations, abandon) = (&self.state.operations, Action::Abandon(attachment));
-        let Some(gate) = self.gate.take() else {
+        let Some(gate) = self.gate.take().map(Gate::for_cancelling) else {
             return operations.submit_internal(abandon);
         };
         if let Some(permit) = gate.try_enter() {
