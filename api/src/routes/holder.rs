@@ -98,11 +98,7 @@ pub(super) fn show_terms_in_force<B: Backend>(
             config.owner = description.and_then(|description| description.owner);
         }
         if claims_order {
-            let grants = table.lock(&resource)?.grants;
-            config.fifo = grants
-                .iter()
-                .find(|grant| grant.fencing_token == token)?
-                .fifo;
+            config.fifo = table.is_fifo(&resource, token)?;
         }
         Some(())
     });

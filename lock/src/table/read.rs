@@ -191,6 +191,12 @@ impl LockTable {
         lock.grants.fence_from()
     }
 
+    /// Returns `true` if the acquire of a grant required FIFO order; `None` if the grant has ended.
+    pub fn is_fifo(&self, resource: &Resource, fencing_token: u64) -> Option<bool> {
+        let lock = self.state.locks.get(resource)?;
+        Some(lock.grants.with_token(fencing_token)?.fifo)
+    }
+
     /// Returns a grant's status: exclusive, shared, or expired and in its lock delay.
     pub fn grant_status(&self, resource: &Resource, fencing_token: u64) -> GrantStatus {
         match self.state.locks.get(resource) {
