@@ -8,7 +8,7 @@ use crate::request::DedupId;
 use crate::state::changed::Changed;
 
 /// The keys of the records that were added, changed or deleted since the last checkpoint. A lock
-/// that was both added and deleted is omitted.
+/// that was added and then deleted within that interval is omitted.
 #[derive(Debug, Clone, Default)]
 pub struct Changes {
     pub(crate) meta: bool,

@@ -39,7 +39,6 @@ pub(crate) mod locks;
 pub(crate) mod sessions;
 mod shares;
 
-/// All stores of the lock table, and the current time.
 #[derive(Debug)]
 pub(crate) struct State {
     /// Cluster time, in ms. Never decreases.
@@ -63,15 +62,13 @@ pub(crate) struct State {
     pub(crate) lock_events: Vec<LockEvent>,
 }
 
-/// The holder or waiter that an event concerns.
 #[derive(Clone, Copy)]
 pub(crate) struct Subject<'a> {
     pub(crate) holder: &'a Holder,
     pub(crate) mode: LockMode,
     pub(crate) keys: Option<&'a KeySet>,
-    /// The acquire, if the event is about one.
+    /// The queue entry of the acquire request, if the event concerns an acquire.
     pub(crate) waiter: Option<&'a Waiter>,
-    /// See [`LockEvent::held_ms`].
     pub(crate) held_ms: Option<u64>,
 }
 
@@ -116,7 +113,6 @@ impl State {
         }
     }
 
-    /// Returns the cluster version.
     #[inline]
     pub(crate) fn level(&self) -> ClusterVersion {
         self.cluster.settings().level
@@ -157,7 +153,8 @@ impl State {
         });
     }
 
-    /// Passes the changes of contention from the locks to the session index.
+    /// Updates the session index with the session-held locks that have become contended or
+    /// uncontended.
     #[inline]
     pub(crate) fn index_contentions(&mut self) {
         if !self.locks.contentions.is_empty() {
@@ -182,7 +179,7 @@ impl State {
         });
     }
 
-    /// Emits a statistics event if an extend or release was refused because its grant is gone.
+    /// Emits a statistics event if `refusal` means that an extend or a release came too late.
     pub(crate) fn note_if_late(&mut self, resource: &Resource, refusal: &Refusal) {
         if matches!(refusal, Refusal::LockNotFound | Refusal::NotOwner) {
             let change = LockChange::Used(LockUse::CameTooLate);
@@ -239,7 +236,7 @@ impl State {
         })
     }
 
-    /// Returns the keys of the multi-key claim with which a uuid holds or waits for a lock.
+    /// Returns all keys of `holder`'s multi-key grant or wait on a lock; `None` for a single key.
     pub(crate) fn keys_of(&self, resource: &Resource, holder: &Holder) -> Option<&KeySet> {
         let lock = self.locks.get(resource)?;
         match lock.grants.of(holder) {
@@ -248,15 +245,16 @@ impl State {
         }
     }
 
-    /// Returns `true` if waiting requests of a node prevent its removal from the cluster. From
-    /// cluster version 2, disconnected requests do not: a client could keep them listed for ever.
+    /// Returns `true` if a node has waiting requests that prevent its removal from the cluster.
+    /// From cluster version 2, disconnected requests are ignored, because a client could otherwise
+    /// block the removal indefinitely.
     pub(crate) fn has_requests_of(&self, node: NodeId) -> bool {
         self.attachments.has_attached_of(node)
             || self.level() < LEVEL_2 && self.attachments.has_detached_of(node)
     }
 
-    /// Returns `true` if a numbered acquire waits although its client has abandoned it. Cluster
-    /// version 1 lets such an acquire wait.
+    /// Returns `true` if an acquire is still queued although its client has abandoned its sequence
+    /// number. Always `false` in cluster version 1, which leaves such acquires in the queue.
     #[inline]
     pub(crate) fn has_settled_waits(&self) -> bool {
         crate::mutant!(SettledWaitGranted: return false);
@@ -284,7 +282,8 @@ impl State {
         Some((token, end_ms - self.now_ms))
     }
 
-    /// Returns `true` if grants or cleanup are pending that do not depend on a deadline.
+    /// Returns `true` if a lock can be granted now, or if a disconnect, a revoked API key, an
+    /// abandoned acquire or an ended session still needs cleanup.
     pub(crate) fn has_follow_ups(&self) -> bool {
         !self.locks.index.grantable.is_empty()
             || self.attachments.has_stale()
@@ -301,7 +300,8 @@ impl State {
         first_ms.into_iter().chain(session_ms).min()
     }
 
-    /// Returns `true` if an expired or closed session is still stored: of this identity, or of any.
+    /// Returns `true` if `identity` (any tenant if `None`) has an expired or closed session that is
+    /// not yet removed.
     pub(crate) fn has_over_session(&self, identity: Option<&IdentityId>) -> bool {
         self.sessions
             .index

@@ -42,7 +42,8 @@ pub struct EntryContext {
 pub struct ApplyBudget {
     /// The units of work allowed in one [`Action::Expire`] entry.
     pub expire: u32,
-    /// The work allowed for any entry but `Expire`: once for prior cleanup, once for its command.
+    /// The units of work allowed in an entry other than [`Action::Expire`]. The cleanup before the
+    /// command and the command itself each get this budget.
     pub command: u32,
 }
 
@@ -55,19 +56,19 @@ impl Default for ApplyBudget {
     }
 }
 
-/// The lock table: pure, deterministic, the same on every node that applied the same log.
+/// The lock table: a deterministic state machine, identical on nodes that applied the same log.
 ///
 /// Invariants, all checked by [`LockTable::check_invariants`]:
 /// - a resource has one exclusive holder, or only shared holders, or only semaphore holders;
 /// - every grant has a unique fencing token, lower than the next token;
-/// - no free resource has a connected waiter, and no expired lease or wait is left, unless the
-///   entry used up its budget: see [`ApplyBudget`];
-/// - every lease, wait, expiring ticket and decided idempotency record has its deadline, and there
-///   are no other deadlines;
-/// - an open idempotency record belongs to exactly one waiter, which lists its key;
-/// - every API key and every wait has its licence, which is charged once for each attempt: for the
-///   first when the wait begins, for the rest when it ends;
-/// - every bound of [`crate::limits`] holds.
+/// - no free resource has a connected waiter, and no expired lease or wait is left, unless the last
+///   log entry used up its work budget: see [`ApplyBudget`];
+/// - the deadline indexes contain exactly the leases, waits, disconnected waiters and completed
+///   idempotency records;
+/// - the idempotency record of a waiting acquire belongs to exactly one waiter, which refers to it;
+/// - every API key and every wait has a licence. The licence's quota is charged for the first
+///   attempt when a wait begins, and for the remaining attempts when the wait ends;
+/// - no limit in [`crate::limits`] is exceeded.
 #[derive(Debug)]
 pub struct LockTable {
     state: State,

@@ -31,12 +31,12 @@ pub(crate) struct Transition<'a> {
     pub(crate) events: &'a mut Vec<Event>,
     /// The units of work (expiries, grants and disconnects) that this log entry may still perform.
     pub(crate) budget: u32,
-    /// The number of shared-lock grants that this entry may make outside its work budget, so that
-    /// one release can wake all readers of a typical queue.
+    /// The number of shared-lock grants that this log entry may make in addition to its work
+    /// budget, so that one release can wake all readers in a typical queue.
     pub(crate) free_readers: u32,
     /// The expired grants and waits that the command may still remove to decide its own outcome.
     pub(crate) cleanup_budget: u32,
-    /// True if the command found more expired grants or waits than `cleanup_budget` allows.
+    /// True if the command could not remove all expired grants and waits within `cleanup_budget`.
     pub(crate) is_cleanup_pending: bool,
 }
 
@@ -86,7 +86,6 @@ impl Transition<'_> {
         self.state.accounts.charge(bill.licence, due, wall_ms);
     }
 
-    /// Charges the first try of an acquire to the licence's quota.
     pub(crate) fn charge_first(&mut self, bill: Bill) {
         self.charge(bill, bill.attempts(0));
     }

@@ -16,7 +16,8 @@ const ROOM: usize = 4;
 /// A map ordered by deadline. An insert or a removal costs a search and a shift within one chunk.
 #[derive(Debug)]
 pub(crate) struct ChunkedMap<V> {
-    /// Non-empty chunks. Each key is at most its chunk's first entry, and above all earlier chunks.
+    /// The chunks, none of them empty. A chunk's key is a lower bound for its own entries, and is
+    /// greater than every entry in the preceding chunks.
     chunks: BTreeMap<At, Vec<(At, V)>>,
 }
 

@@ -30,7 +30,7 @@ pub struct HashKey(pub [u8; 16]);
 impl HashKey {
     pub(crate) fn hash(self, parts: [&[u8]; 2]) -> u64 {
         let key = u128::from_le_bytes(self.0);
-        #[allow(clippy::cast_possible_truncation, reason = "splits a u128 in two")]
+        #[allow(clippy::cast_possible_truncation, reason = "splits the key in half")]
         let state = RandomState::with_seeds(key as u64, (key >> 64) as u64, 0, 0);
         let mut hasher = state.build_hasher();
         for part in parts {
@@ -206,7 +206,6 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         self.shards().map(AdaptiveMap::len).max().unwrap_or(0)
     }
 
-    /// The number of shards that the two maps do not share.
     #[cfg(test)]
     pub(crate) fn unshared_with(&self, other: &Self) -> usize {
         let groups = self.groups.iter().zip(&other.groups);

@@ -6,9 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// group, and of all groups, is found in logarithmic time.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct FairQueue<G, T> {
-    /// The items of each group that has any.
     groups: BTreeMap<G, BTreeSet<(u64, T)>>,
-    /// The earliest item of each group.
     firsts: BTreeSet<((u64, T), G)>,
     len: usize,
 }
@@ -51,7 +49,6 @@ impl<G: Ord + Clone, T: Ord + Clone> FairQueue<G, T> {
         self.len += usize::from(items.insert(new));
     }
 
-    /// Removes an item. Returns `true` if it was in the queue.
     pub(crate) fn remove(&mut self, group: &G, deadline_ms: u64, item: T) -> bool {
         let old = (deadline_ms, item);
         let Some(items) = self.groups.get_mut(group) else {

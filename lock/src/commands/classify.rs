@@ -8,7 +8,8 @@ use crate::state::locks::grant::Grant;
 use crate::state::locks::lock::Lock;
 
 pub(super) enum Case {
-    /// The requester already holds the lock. `downgrades` is true if exclusive becomes shared.
+    /// The client already holds the lock. If `downgrades` is true, it holds the lock exclusively
+    /// and now requests shared mode.
     AlreadyHolds { granted: Granted, downgrades: bool },
     /// The holder id is already queued for the lock, with the same mode, keys and session.
     AlreadyWaits,
@@ -105,7 +106,8 @@ fn availability(lock: Option<&Lock>, mode: LockMode) -> Result<(bool, usize), Re
     Ok((is_free, lock.queue.len()))
 }
 
-/// Seeded bug: reports a multi-key grant to another client that requests one of its later keys.
+/// Seeded bug: tells a client that it holds a key, although that key is the second or a later key
+/// of another client's multi-key grant.
 #[cfg(evermind_mutants)]
 fn as_if_free(
     state: &State,

@@ -24,7 +24,6 @@ pub(super) fn authorize(
     Ok(caller)
 }
 
-/// Looks up a request in the deduplication stores.
 #[inline]
 pub(super) fn look_up(
     t: &mut Transition<'_>,

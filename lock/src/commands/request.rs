@@ -55,7 +55,8 @@ impl Request<'_> {
         }
     }
 
-    /// Refuses a request that does not wait for a held lock, and charges the quota for all retries.
+    /// Refuses a request because the lock is held and the request cannot wait. Charges the quota
+    /// for the first try and for all requested retries.
     pub(super) fn refuse(&self, t: &mut Transition<'_>) -> Refusal {
         let attempts = self.bill.attempts(self.acquire.retry_attempts);
         t.charge(self.bill, attempts);
@@ -78,7 +79,7 @@ impl Request<'_> {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Progress {
     pub(super) waited_ms: u64,
-    /// Quota attempts charged so far: at least 1 for a resumed acquire.
+    /// The attempts already charged to the quota: at least 1 for a resumed acquire.
     pub(super) attempts: u32,
 }
 

@@ -88,7 +88,8 @@ pub(super) fn force_close(t: &mut Transition<'_>, command: CloseSession) -> Resu
     Ok(())
 }
 
-/// Frees a session's locks from now on, although removing them may take several entries.
+/// Closes a session. Its locks count as free at once, although removing its grants may take several
+/// log entries.
 fn close(t: &mut Transition<'_>, id: SessionId, is_forced: bool) {
     // A session's last ms precedes its end, so it cannot end at cluster time 0.
     let closed = Some((t.now_ms().max(1), is_forced));
@@ -118,7 +119,8 @@ fn open(
     Ok(opened(t, expires_in_ms))
 }
 
-/// Returns the outcome for an open session, and records its lifetime for a later restore.
+/// Returns the outcome for an open session. Also records the session's remaining time as a lease,
+/// because recent lease lengths determine how long to pause grants after a restore.
 fn opened(t: &mut Transition<'_>, expires_in_ms: u64) -> Outcome {
     t.state.hold_off.note_lease(t.state.now_ms, expires_in_ms);
     Outcome::SessionOpen { expires_in_ms }

@@ -106,8 +106,8 @@ pub enum Record {
 }
 
 impl Record {
-    /// Returns the cluster version that the record is stored with: 2 for a lock that the layout of
-    /// version 1 cannot hold, and for the kinds of record that version 1 lacks.
+    /// Returns the cluster version whose format is used to store this record. This is 2 for record
+    /// types and lock features that version 2 introduced, and otherwise 1.
     pub fn level(&self) -> ClusterVersion {
         match self {
             Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => LEVEL_2,

@@ -33,7 +33,8 @@ impl LockMode {
         }
     }
 
-    /// Returns `true` if more permits are requested than the semaphore's (since lowered) limit.
+    /// Returns `true` if this mode requests more permits than the semaphore's limit, which can
+    /// happen after the limit is lowered.
     pub(crate) fn is_above_limit(self) -> bool {
         self.limit().is_some_and(|limit| self.permits() > limit)
     }
@@ -185,7 +186,6 @@ pub(crate) struct ClaimOptions {
     pub(crate) max_hold_ms: Option<u64>,
     pub(crate) lock_delay_ms: u64,
     pub(crate) session: Option<SessionId>,
-    /// All keys of a multi-key request; `None` for a single key.
     pub(crate) keys: Option<KeySet>,
 }
 
@@ -198,7 +198,7 @@ pub(crate) static NO_OPTIONS: ClaimOptions = ClaimOptions {
 };
 
 impl ClaimOptions {
-    /// Returns `true` if a claim has the same keys, session and maximum hold time.
+    /// Returns `true` if `claim` has the same keys, session and maximum hold time as these options.
     pub(crate) fn has_scope_of(&self, claim: &Claim) -> bool {
         self.keys.as_ref() == claim.keys.set()
             && self.session == claim.lifetime.session()

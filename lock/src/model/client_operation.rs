@@ -15,8 +15,9 @@ pub struct ClientOperation {
     /// The operations that the client has acknowledged or abandoned. They are never applied again,
     /// and their outcomes are deleted.
     pub settled: Settled,
-    /// The receiving node's cluster time when the request arrived, in ms. Set only if the request
-    /// may register a new client, which is refused after [`crate::limits::CLIENT_OPENING_MS`].
+    /// The cluster time at which a node received the request, in ms. Set only if the request may
+    /// register a new client. Registration is refused if the request is older than
+    /// [`crate::limits::CLIENT_OPENING_MS`].
     pub opened_ms: Option<u64>,
     /// True if this is the client's last operation.
     pub closes: bool,

@@ -246,7 +246,7 @@ pub struct Resume {
     pub acquire: Acquire,
     /// The time already spent waiting, in ms.
     pub waited_ms: u64,
-    /// The attempts charged to the quota before the wait was interrupted: at least 1 per lock key.
+    /// The quota units charged before the wait was interrupted: at least 1 for each lock key.
     pub attempts: u32,
 }
 
@@ -274,8 +274,8 @@ pub struct Release {
     pub keys: LockKeys,
     /// The id of the holder or waiter (`uuid` in the API).
     pub holder: Holder,
-    /// The time for which the lock stays closed to all clients, in ms: up to
-    /// [`crate::limits::LEASE_MS_MAX`], and never beyond the lease. 0 frees the lock at once.
+    /// The delay before the released lock can be granted again, in ms; 0 frees it at once. At most
+    /// [`crate::limits::LEASE_MS_MAX`], and capped at the remaining lease.
     pub after_ms: u64,
     /// Identifies retries of this request; `None` disables deduplication.
     pub idempotency: Option<Idempotency>,
@@ -340,7 +340,7 @@ pub struct CreateLicence {
 
 /// A request to update a licence. A field that is `None` is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(clippy::option_option, reason = "a field is kept, cleared or set")]
+#[allow(clippy::option_option, reason = "`Some(None)` clears a field")]
 pub struct UpdateLicence {
     /// The id of the licence to update, which may be a built-in licence.
     pub licence: LicenceId,

@@ -62,7 +62,6 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Returns zero usage for the period that contains `wall_ms`.
     pub(crate) fn new(period: Period, wall_ms: u64) -> Self {
         let (start_ms, end_ms) = match period {
             Period::None => (wall_ms, None),
@@ -145,7 +144,8 @@ pub struct Licence {
     pub(crate) name: LicenceName,
     /// The tenant identity (lock namespace) of the licence's API keys. Licences may share one.
     pub(crate) identity: IdentityId,
-    /// The hash of the licence key; `None` if the API keys come from the node configuration.
+    /// The hash of the licence key. `None` for a built-in licence, which owns the API keys from the
+    /// node configuration.
     pub(crate) key: Option<KeyHash>,
     /// The quota in acquire attempts per period; `None` is unlimited.
     pub(crate) limit: Option<u64>,
@@ -170,7 +170,6 @@ impl Licence {
         }
     }
 
-    /// Returns `true` if the remaining quota at `wall_ms` covers `attempts`.
     pub(crate) fn has_quota_left(&self, attempts: u32, wall_ms: u64) -> bool {
         let attempts = u64::from(attempts);
         self.limit.is_none_or(|limit| {

@@ -9,7 +9,8 @@ pub const KEYS_PER_REQUEST_MAX: usize = 64;
 /// Maximum bytes in all keys of one request, if it has several. Keeps the record of a full queue
 /// below 128 MiB.
 pub const KEY_SET_BYTES_MAX: usize = 4_096;
-/// Maximum wait of a multi-key request, in ms. Short, because the wait reserves its free keys.
+/// Maximum wait of a multi-key request, in ms. The limit is short because, while the request waits
+/// for some of its keys, other clients cannot acquire the rest.
 pub const SEVERAL_WINDOW_MS_MAX: u64 = 60_000;
 /// Maximum bytes in a holder's uuid or an idempotency key.
 pub const HOLDER_BYTES_MAX: usize = 128;
@@ -45,8 +46,8 @@ pub const CLIENT_OPERATIONS_MAX: usize = 1_024;
 pub const CLIENT_WAITS_MAX: usize = 8_192;
 /// Maximum operations stored for deduplication, summed over all clients that use sequence numbers.
 pub const CLIENT_OPERATIONS_IN_ALL_MAX: usize = 4_194_304;
-/// Minimum gap between log entries, in ms, that counts as idle time. A client's first request does
-/// not age during idle time (see [`CLIENT_OPENING_MS`]).
+/// The log counts as idle if its entries are more than this many ms apart. Idle time does not count
+/// towards [`CLIENT_OPENING_MS`], the time limit for applying a client's first request.
 pub const LOG_GAP_MS: u64 = 3_000;
 /// Maximum operations that one node has proposed and not yet responded to.
 pub const OPEN_OPERATIONS_MAX: u64 = 65_536;
@@ -60,7 +61,8 @@ pub const WAITERS_MAX: usize = 262_144;
 /// as the [`text_bytes`] of its key plus [`LEASE_BYTES`], [`HOLDING_BYTES`] or [`WAITER_BYTES`].
 /// `cargo xtask bounds memory` checks these numbers.
 pub const CLAIM_BYTES_MAX: usize = 2 << 30;
-/// Bytes counted for an exclusive lease without options. A holder id that is not a UUID is extra.
+/// Bytes counted towards [`CLAIM_BYTES_MAX`] for an exclusive lease without options. If the holder
+/// id is not a UUID, its length is added.
 pub const LEASE_BYTES: usize = 384;
 /// Bytes counted for each key of a grant with options, such as a session or a shared mode.
 pub const HOLDING_BYTES: usize = 1_536;
@@ -68,7 +70,8 @@ pub const HOLDING_BYTES: usize = 1_536;
 pub const WAITER_BYTES: usize = 5_120;
 /// The last 1/16 of every pool that tenants share is reserved for tenants with little usage.
 pub const POOL_RESERVE_DIVISOR: usize = 16;
-/// A tenant may use the reserve of a pool while its usage is at most 1/16,384 of the pool.
+/// Defines a small tenant: one that uses at most 1/16,384 of a cluster-wide limit. Only small
+/// tenants may use that limit's reserve (see [`POOL_RESERVE_DIVISOR`]).
 pub const SMALL_TENANT_DIVISOR: usize = 16_384;
 /// Minimum session TTL, in ms.
 pub const SESSION_MS_MIN: u64 = 1_000;
@@ -97,7 +100,8 @@ pub const LOCK_DELAY_MS_MAX: u64 = 60_000;
 /// The time for which a reader can hold a shared lock while a writer waits, in multiples of the
 /// reader's lease. Never less than [`MAX_HOLD_MS_MIN`].
 pub const MAX_HOLD_LEASES: u64 = 10;
-/// Minimum time, in ms, for which [`MAX_HOLD_LEASES`] lets a holder extend while others wait.
+/// Lower bound, in ms, on the time for which a reader can hold a shared lock while a writer waits.
+/// See [`MAX_HOLD_LEASES`].
 pub const MAX_HOLD_MS_MIN: u64 = 60_000;
 /// Maximum locks held per tenant identity.
 pub const LOCKS_PER_IDENTITY_MAX: usize = 2_097_152;
@@ -161,26 +165,27 @@ pub const FENCING_TOKEN_MAX: u64 = (1 << 53) - 1;
 /// Maximum units of work (an expiry, a grant or a disconnect) in one
 /// [`crate::command::Action::Expire`] entry. Limits the delay for other commands to a few ms.
 pub const EXPIRE_BUDGET: u32 = 1_000;
-/// The cost of responding to one waiting request, in units of a log entry's work budget. When
-/// 20,000 waits are cancelled on two CPU cores, a cost of 11 keeps other clients' p99 latency below
-/// 50 ms (a cost of 3 gave 100 ms), and the last response takes 2.3 s.
+/// The cost of responding to one waiting request, in units of a log entry's work budget. The value
+/// was measured by cancelling 20,000 waits on two CPU cores. With a cost of 11, other clients' p99
+/// latency stayed below 50 ms (100 ms with a cost of 3), and the last response took 2.3 s.
 pub const ANSWER_COST: u32 = 11;
-/// The work budget of a log entry other than [`crate::command::Action::Expire`], in expiries,
-/// grants and disconnects. It applies once to the cleanup before the command, and once to the
-/// command. A batch of entries then costs no more than one `Expire`.
+/// Maximum units of work (expiries, grants and disconnects) for a log entry other than
+/// [`crate::command::Action::Expire`]. The cleanup before the command and the command itself each
+/// get this budget. It is small, so that a batch of entries costs no more than one `Expire` entry.
 ///
-/// In addition, the command may grant a shared lock to twice this number of waiters.
+/// Outside this budget, a command may grant a shared lock to `2 * COMMAND_BUDGET` waiters.
 pub const COMMAND_BUDGET: u32 = 16;
 
 /// Maximum keep-alives in one log entry.
 pub const KEEP_ALIVES_PER_ENTRY_MAX: usize = 1_000;
-/// Maximum expired grants and waits that one command removes to decide its own outcome. A multi-key
-/// claim counts once for each key. Beyond it, see [`crate::outcome::Limit::Cleanup`].
+/// Maximum expired grants and waits that a command may remove before it runs, counted per lock key.
+/// If more would have to be removed, the command is refused with
+/// [`crate::outcome::Limit::Cleanup`].
 pub const CLEANUP_BUDGET: u32 = 64;
 /// Number of holders for which one unit of work is charged when a batch first changes their lock,
 /// because that change may copy some of the holders for a snapshot in progress.
 pub const HOLDERS_PER_COPY_UNIT: usize = 64;
-/// Maximum identities from each queue of overdue work that take turns in one round.
+/// Maximum tenants taken from each queue of overdue work for one round of round-robin cleanup.
 pub const TURNS_PER_ROUND_MAX: usize = 64;
 /// Maximum forced releases in the response to one keep-alive.
 pub const FORCED_RELEASES_REPORTED_MAX: usize = 64;

@@ -30,9 +30,10 @@ pub struct AcquireParams {
     pub since_ms: u64,
     /// The lease in ms; 0 if the lock lasts as long as a session.
     pub lease_ms: u32,
-    /// The maximum wait in ms, from joining the queue to the timeout of the newest request.
+    /// The maximum wait in ms. If several requests share the queue entry, this is the time from the
+    /// entry's creation to the newest request's timeout.
     pub window_ms: u32,
-    /// The retry count in the request, by which time spent waiting is billed.
+    /// The request's retry count. A wait is billed as if the client had retried instead of waiting.
     pub retry_attempts: u32,
     /// True if the request requires strict FIFO order.
     pub fifo: bool,
@@ -40,8 +41,8 @@ pub struct AcquireParams {
     pub is_shared: bool,
     /// True for a multi-key request.
     pub is_several: bool,
-    /// A hash of the owner label (or of the holder id if there is none), used to recognise a
-    /// client's retries. Not comparable between nodes.
+    /// A hash of the owner label (or of the holder id if there is no label), used to recognise a
+    /// client's retries. Hashes computed on different nodes cannot be compared.
     pub caller: u32,
 }
 
@@ -78,7 +79,7 @@ pub enum LockChange {
     Extended(u64),
     /// A session expired or was closed. Emitted after the events for all its locks and waits.
     SessionEnded(SessionEnd),
-    /// The lock delay after the grant with this fencing token has ended.
+    /// A lock delay has ended. Contains the fencing token of the expired grant that caused it.
     DelayEnded(u64),
     /// The exclusive grant with this fencing token became a shared one.
     Downgraded(u64),

@@ -33,7 +33,8 @@ pub fn retries(waited_ms: u64, retry_attempts: u32, window_ms: u64) -> u32 {
     u32::try_from(retries).expect("the retry count is capped at retry_attempts, a u32")
 }
 
-/// Returns the fewest retries that span a wait of `window_ms`, at [`RETRY_STEP_MS_MAX`] per retry.
+/// Returns the minimum retry count for a wait of `window_ms`, given that retries are at most
+/// [`RETRY_STEP_MS_MAX`] apart.
 pub fn fewest_retries(window_ms: u64) -> u32 {
     let retries = window_ms.div_ceil(RETRY_STEP_MS_MAX);
     u32::try_from(retries).expect("a wait needs at most RETRY_ATTEMPTS_MAX retries")

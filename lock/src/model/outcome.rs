@@ -51,7 +51,7 @@ pub enum Outcome {
     NodeReserved(NodeId),
     /// The session is open.
     SessionOpen {
-        /// The time until the session expires without another keep-alive, in ms from this entry.
+        /// The session's remaining time to live as of this log entry, in ms.
         expires_in_ms: u64,
     },
     /// The semaphore's limit was set.
@@ -65,7 +65,7 @@ pub enum Outcome {
     SessionOpenedBefore {
         /// The id of the original session.
         id: SessionId,
-        /// The time until the session expires without another keep-alive, in ms from this entry.
+        /// The session's remaining time to live as of this log entry, in ms.
         expires_in_ms: u64,
     },
 }
@@ -160,14 +160,15 @@ pub enum Refusal {
     Forbidden(Missing),
     /// The caller's lock was force-released. Contains the reason that was given.
     ForceReleased(Reason),
-    /// The grant to force-release no longer exists. The lock's current grant has this fencing
-    /// token.
+    /// The grant to force-release no longer exists, and the lock has another grant. Contains the
+    /// fencing token of that other grant.
     TokenMismatch(u64),
     /// No waiter in the lock's queue has the requested ticket (queue sequence number).
     WaiterNotFound,
     /// The request treats a lock as a semaphore, or a semaphore as a lock.
     KindMismatch,
-    /// The request states a different semaphore limit than the current one, or needs more permits.
+    /// The request's semaphore limit differs from the current limit, or the request needs more
+    /// permits than the current limit allows.
     LimitMismatch {
         /// The semaphore's limit.
         limit: u32,
@@ -298,8 +299,9 @@ pub enum Limit {
     /// Too many clients use sequence numbers, in the cluster or in one identity:
     /// [`crate::limits::CLIENTS_MAX`] and [`crate::limits::CLIENTS_PER_IDENTITY_MAX`].
     Clients,
-    /// Too many operations are stored for deduplication: [`crate::limits::CLIENT_OPERATIONS_MAX`],
-    /// [`crate::limits::CLIENT_WAITS_MAX`] or [`crate::limits::CLIENT_OPERATIONS_IN_ALL_MAX`].
+    /// A limit on the operations stored for deduplication was reached:
+    /// [`crate::limits::CLIENT_OPERATIONS_MAX`], [`crate::limits::CLIENT_WAITS_MAX`] or
+    /// [`crate::limits::CLIENT_OPERATIONS_IN_ALL_MAX`].
     ClientOperations,
     /// Owner labels and metadata use too much memory: [`crate::limits::DESCRIPTION_BYTES_MAX`] and
     /// [`crate::limits::DESCRIPTION_BYTES_PER_IDENTITY_MAX`].
@@ -312,14 +314,16 @@ pub enum Limit {
     /// The cluster or the identity has too many semaphore limit overrides:
     /// [`crate::limits::PINNED_LIMITS_MAX`] and [`crate::limits::PINNED_LIMITS_PER_IDENTITY_MAX`].
     PinnedLimits,
-    /// The identity has used its share of [`crate::limits::WAITERS_MAX`].
+    /// The tenant has used its share of the cluster's waiter limit, [`crate::limits::WAITERS_MAX`].
     Waiters,
-    /// The identity has used its share of [`crate::limits::CLAIM_BYTES_MAX`].
+    /// The tenant's grants and waiters have used its share of the memory limit,
+    /// [`crate::limits::CLAIM_BYTES_MAX`].
     ClaimBytes,
     /// The outcome depends on more than [`crate::limits::CLEANUP_BUDGET`] expired grants or waits.
     /// The next log entries remove them, so a retry succeeds shortly.
     Cleanup,
-    /// An API key with a prefix has as many sessions as its identity has left.
+    /// An API key that is restricted to a prefix has too many sessions. Such a key cannot open
+    /// another once its session count reaches the number that its tenant can still open.
     SessionsPerApiKey,
 }
 

@@ -66,8 +66,8 @@ pub(crate) enum RequestId {
     Digest(KeyDigest),
 }
 
-/// A client's sequence number, which is below 2^53. Takes 7 bytes, because every lease has room for
-/// one [`RequestId`].
+/// A client's sequence number, which is below 2^53. Stored in 7 bytes to keep [`RequestId`] small,
+/// because every lease stores a [`RequestId`] inline.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "u64", into = "u64")]
 pub(crate) struct Sequence([u8; 7]);
@@ -130,7 +130,7 @@ pub struct DigestId {
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DedupId {
-    /// Keyed by the idempotency key's text, as in cluster version 1.
+    /// The text of the idempotency key. Cluster version 1 identifies records this way.
     Text(IdempotencyId),
     Digest(DigestId),
 }

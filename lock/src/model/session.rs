@@ -41,8 +41,8 @@ pub enum SessionStep {
 /// A request to close another client's session without knowing its secret id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CloseSession {
-    /// The API key, which needs the `force` permission and no prefix, and is confined to its
-    /// identity. `None` for an operator.
+    /// The caller's API key; `None` for an operator. The key must have the `force` permission, must
+    /// not be restricted to a prefix, and can close only its own tenant's sessions.
     pub caller: Option<KeyId>,
     /// The tenant that owns the session.
     pub identity: IdentityId,
@@ -56,18 +56,16 @@ pub struct Session {
     pub(crate) identity: IdentityId,
     /// The public number that listings show instead of the secret id.
     pub(crate) number: u64,
-    /// The API key that opened the session.
     pub(crate) api_key: KeyId,
     pub(crate) opened_ms: u64,
     pub(crate) ttl_ms: u64,
     /// The session expires once cluster time exceeds this.
     pub(crate) ends_ms: u64,
-    /// The cluster time at which the session was closed, in ms, and whether by force.
+    /// If the session is closed: the cluster time of the close in ms, and `true` if it was forced.
     pub(crate) closed: Option<(u64, bool)>,
     pub(crate) description: Description,
     /// True if the session was restored from a backup, so that keep-alives are refused.
     pub(crate) runs_out: bool,
-    /// The number of the session's grants that were force-released.
     pub(crate) forced_count: u64,
 }
 

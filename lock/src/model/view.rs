@@ -12,7 +12,6 @@ pub const GRANTS_SHOWN_MAX: usize = 100;
 /// Approximate size limit of a page, in bytes. The last item may exceed it.
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
 
-/// Estimates the response bytes of a holder or a waiter.
 pub(crate) fn shown_bytes(description: &Description, keys: Option<&KeySet>) -> usize {
     let keys = keys.into_iter().flat_map(KeySet::iter);
     100 + description.text_bytes() + keys.map(|key| key.as_str().len()).sum::<usize>()

@@ -36,7 +36,6 @@ pub(crate) struct Accounts {
     pub(crate) changed_key_terms: Changed<KeyId>,
 }
 
-/// The authenticated sender of a command.
 pub(crate) struct Caller {
     pub(crate) licence: LicenceId,
     pub(crate) identity: IdentityId,
@@ -45,7 +44,6 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// Checks that all keys of a multi-key claim have the API key's prefix.
     #[inline]
     pub(crate) fn check_keys(&self, keys: Option<&KeySet>) -> Result<(), Refusal> {
         match (&self.prefix, keys) {
@@ -149,7 +147,6 @@ impl Accounts {
         Ok(caller)
     }
 
-    /// Returns the identity of an API key; `None` if the key is unknown.
     pub(crate) fn identity_of(&self, key: KeyId) -> Option<&IdentityId> {
         let known = self.index.keys.get(&key)?;
         let licence = self.licences.get(&known.licence)?;
@@ -251,7 +248,6 @@ impl Accounts {
         })
     }
 
-    /// The API keys of a licence, in the order in which they were created.
     pub(crate) fn key_views(&self, id: LicenceId) -> Vec<ApiKeyView> {
         let keys = self.index.keys_of.get(&id).into_iter().flatten();
         let hashes = keys.filter_map(|key| Some(self.index.keys.get(key)?.hash));
@@ -269,7 +265,8 @@ impl Accounts {
         Index::of(&self.licences, &self.api_keys, &self.key_terms, wall_ms) == self.index
     }
 
-    /// Checks that every API key has a licence, that ids are complete and unique, and all limits.
+    /// Checks that every API key has a licence, that licence ids have no gaps, that API key ids are
+    /// unique, and that no limit is exceeded.
     pub(crate) fn check(&self) -> Result<(), String> {
         let index = &self.index;
         let built_in = index.built_in.len();

@@ -34,7 +34,6 @@ impl AuditLog {
         &self.events
     }
 
-    /// Adds an event, and drops the oldest if there are too many.
     pub(crate) fn add(&mut self, entry: AuditEntry, at_ms: u64) -> AuditId {
         let id = AuditId(self.next);
         self.next += 1;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// Marks whether the last checkpoint may contain a record.
+/// The possible presence of a record in the last checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum InCopy {
     Maybe,
@@ -26,7 +26,6 @@ impl<K: Ord> Changed<K> {
         self.0.entry(key).or_insert(InCopy::Maybe);
     }
 
-    /// Marks a record as newly created.
     pub(crate) fn added(&mut self, key: K) {
         // If it was deleted since the last checkpoint, that checkpoint still contains it.
         self.0.entry(key).or_insert(InCopy::No);

@@ -174,7 +174,8 @@ impl Cluster {
         Some(node)
     }
 
-    /// Adds a member and returns its node id. A repeat with the same data directory gets that id.
+    /// Adds a member and returns its node id. If a member already has the same data directory id,
+    /// returns that member's node id instead.
     pub(crate) fn add(&mut self, add: AddMember) -> Result<NodeId, Refusal> {
         let mut members = self.members.values();
         if let Some(known) = members.find(|member| member.disk == Some(add.disk)) {
@@ -206,7 +207,6 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Sets a member's desired role.
     pub(crate) fn change(&mut self, change: ChangeMember) -> Result<(), Refusal> {
         let ChangeMember {
             node,
@@ -257,7 +257,6 @@ impl Cluster {
         Ok(())
     }
 
-    /// Raises the cluster version, if every member supports it.
     pub(crate) fn raise_level(&mut self, level: u8) -> Result<(), Refusal> {
         let mut members = self.members.values();
         if let Some(old) = members.find(|member| member.info.level < level) {

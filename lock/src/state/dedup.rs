@@ -65,7 +65,6 @@ impl Requests {
         self.clients.is_settled_wait(&client, sequence)
     }
 
-    /// Stores the outcome of an acquire.
     pub(crate) fn keep_acquire(
         &mut self,
         slot: RequestSlot,
@@ -114,7 +113,6 @@ impl Requests {
         }
     }
 
-    /// Stores the response of an acquire that waited for `resource`.
     pub(crate) fn resolve(
         &mut self,
         resource: &Resource,
@@ -140,9 +138,9 @@ impl Requests {
         }
     }
 
-    /// Resets the deduplication records of a grant that was released before its client received it,
-    /// so that a retry acquires the lock again. The first record in `ids` remembers the quota
-    /// already charged, so that the retry is not charged twice. The others are deleted.
+    /// Resets the deduplication records `ids` after a grant was released before its client received
+    /// it, so that a retry acquires the lock again. The first record keeps the quota already
+    /// charged, so that the retry is not charged twice. The other records are deleted.
     pub(crate) fn free<'a>(
         &mut self,
         resource: &Resource,

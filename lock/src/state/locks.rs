@@ -37,7 +37,6 @@ use usage::Usage;
 #[derive(Debug)]
 pub(crate) struct Contention {
     pub(crate) session: SessionId,
-    /// The holder's fencing token, and the lock.
     pub(crate) grant: (u64, Resource),
     pub(crate) is_contended: bool,
 }
@@ -49,7 +48,7 @@ pub(crate) struct Locks {
     next_ticket: u64,
     pub(crate) index: Index,
     pub(crate) changed: Changed<Resource>,
-    /// Changes that the session index has not received yet. Empty between log entries.
+    /// Changes in lock contention, pending for the session index. Empty between log entries.
     pub(crate) contentions: Vec<Contention>,
 }
 
@@ -112,7 +111,7 @@ impl Locks {
         token
     }
 
-    /// Issues the next number of the sequence from which waiters and sessions are numbered.
+    /// Issues a new queue ticket or session number. Both come from the same counter.
     pub(crate) fn mint_ticket(&mut self) -> u64 {
         self.next_ticket += 1;
         self.next_ticket - 1
@@ -153,7 +152,8 @@ impl Locks {
         self.change(resource, |lock| lock.grants.downgrade(origin, next_ticket));
     }
 
-    /// Gives a grant to an anonymous holder, and shortens its lease to at most `after_ms` from now.
+    /// Releases a lock with a delay: transfers the grant to a placeholder holder, and shortens its
+    /// lease to at most `after_ms` from now.
     pub(crate) fn release_after(
         &mut self,
         resource: &Resource,
@@ -169,14 +169,15 @@ impl Locks {
         });
     }
 
-    /// Ends the delay that blocks a lock after this token's lease expired. Returns `false` if none.
+    /// Ends the lock delay that followed the expiry of the grant with `fencing_token`. Returns
+    /// `false` if there is no such delay.
     pub(crate) fn end_delay(&mut self, resource: &Resource, fencing_token: u64) -> bool {
         self.change(resource, |lock| lock.grants.end_delay(fencing_token))
     }
 
-    /// Removes a grant from all its `keys`, of which `resource` is the first. Returns its holder,
-    /// mode and origin, or `None` if no grant has this token. For `expired_ms`, see
-    /// [`grants::Grants::remove`].
+    /// Removes the grant with fencing token `token` from all its `keys`; `resource` is the first
+    /// key. Returns the grant's holder, mode and [`Origin`], or `None` if there is no such grant.
+    /// `expired_ms` is the current cluster time if the lease expired, and otherwise `None`.
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,
@@ -216,7 +217,7 @@ impl Locks {
         }
     }
 
-    /// Keeps a grant even if its first request disconnects, because another request received it.
+    /// Prevents a disconnect from releasing a grant. Used once a second request has received it.
     pub(crate) fn keep_on_disconnect(&mut self, resource: &Resource, holder: &Holder) {
         self.change_grant(resource, holder, |grant| grant.release_on_disconnect = None);
     }
@@ -308,7 +309,8 @@ impl Locks {
         changed
     }
 
-    /// Records the result of [`Lock::contended_session`] before and after a change.
+    /// Queues an update of the session index after a lock has changed. `sessions` holds the results
+    /// of [`Lock::contended_session`] before and after that change.
     #[cold]
     fn note_contention(&mut self, resource: &Resource, sessions: [Option<(SessionId, u64)>; 2]) {
         for (held, is_contended) in sessions.into_iter().zip([false, true]) {

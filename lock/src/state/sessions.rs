@@ -32,15 +32,13 @@ pub(crate) struct Sessions {
     pub(crate) index: Index,
 }
 
-/// Indexes that are derived from the sessions and the locks.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
-    /// Every session, by the last ms in which it is open.
+    /// All sessions, ordered by the last cluster time (in ms) at which each is still open.
     pub(crate) ends: FairQueue<IdentityId, SessionId>,
-    /// The part of `ends` whose removal other clients may be waiting for.
+    /// The subset of `ends` with the sessions whose cleanup may unblock a waiting client.
     pub(crate) urgent: FairQueue<IdentityId, SessionId>,
     by_number: BTreeMap<(IdentityId, u64), SessionId>,
-    /// The claims of each session that has any.
     claims: BTreeMap<SessionId, Claims>,
     of_identity: Shares,
     of_api_key: Shares<KeyId>,
@@ -133,13 +131,12 @@ impl Sessions {
         session.ok_or(Refusal::SessionNotFound { attempts: 0 })
     }
 
-    /// Returns the id of the session with this public number.
     pub(crate) fn with_number(&self, identity: IdentityId, number: u64) -> Option<SessionId> {
         self.index.by_number.get(&(identity, number)).copied()
     }
 
-    /// Returns the sessions after `after` in the order of identity and number, each with the number
-    /// of its claims.
+    /// Returns the sessions that follow the cursor `after`, ordered by identity and session number.
+    /// Each comes with its count of grants and waits.
     pub(crate) fn after(
         &self,
         after: Option<(IdentityId, u64)>,
@@ -162,8 +159,8 @@ impl Sessions {
         }
     }
 
-    /// Returns the limit that a new session would exceed, if any. An API key with a prefix cannot
-    /// use up its identity's sessions, which the other API keys need too.
+    /// Returns the limit that a new session would exceed, if any. An API key that is restricted to
+    /// a prefix gets only part of its tenant's session limit, to leave room for other API keys.
     pub(crate) fn limit(&self, new: &Session, has_prefix: bool) -> Option<Limit> {
         let (index, identity) = (&self.index, &new.identity);
         let left = SESSIONS_PER_IDENTITY_MAX.saturating_sub(index.of_identity.own(identity));
@@ -210,7 +207,6 @@ impl Sessions {
         self.index.claims.get(&id)?.next()
     }
 
-    /// Returns the number of a session's grants and waits.
     pub(crate) fn claim_count(&self, id: SessionId) -> usize {
         let claims = self.index.claims.get(&id);
         claims.map_or(0, |claims| claims.all.len())

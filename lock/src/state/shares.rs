@@ -6,12 +6,13 @@ use crate::level::{ClusterVersion, LEVEL_2};
 use crate::limits::{POOL_RESERVE_DIVISOR, SMALL_TENANT_DIVISOR};
 use crate::names::IdentityId;
 
-/// Returns `true` if a tenant that uses `own` units of a pool may take `new` more. All tenants
-/// together use `total` of its `capacity`.
+/// Returns `true` if a tenant that uses `own` units of a pool may take `new` more. The pool has
+/// `capacity` units, and all tenants together use `total`.
 ///
-/// A tenant may use as much as is still free, and so at most half (Choudhury and Hahne 1998,
-/// "Dynamic queue length thresholds for shared-memory packet switches"). Twenty tenants could
-/// still fill the pool that way, so its last part is reserved for tenants with little usage.
+/// A tenant's usage may not exceed the pool's free space, so one tenant gets at most half of the
+/// pool (Choudhury and Hahne 1998, "Dynamic queue length thresholds for shared-memory packet
+/// switches"). Twenty tenants together could still fill the pool, so the last part of it is
+/// reserved for tenants with little usage.
 #[inline]
 pub(super) fn has_room(own: usize, total: usize, new: usize, capacity: usize) -> bool {
     own + new + total <= capacity
@@ -69,8 +70,8 @@ impl<K: Ord + Clone> Shares<K> {
         self.all + new <= capacity / 2 || has_room(self.own(user), self.all, new, capacity)
     }
 
-    /// Returns `true` if `user` may not take one more unit of a pool that exists in cluster version
-    /// 1. That version has no reserve.
+    /// Returns `true` if `user` may not take one more unit of a pool. Unlike [`Self::has_room`],
+    /// this supports cluster version 1, which reserves no part of a pool for small tenants.
     pub(super) fn is_used_up(&self, user: &K, capacity: usize, level: ClusterVersion) -> bool {
         !self.has_room(user, 1, capacity)
             && (level >= LEVEL_2 || self.own(user) + self.all >= capacity)

@@ -37,7 +37,7 @@ impl LockTable {
             self.check_invariants();
             assert!(
                 !(has_budget && state.is_behind()),
-                "broken invariant: expirations are overdue despite unused apply budget"
+                "broken invariant: work is overdue, but the log entry's budget was not used up"
             );
         }
     }

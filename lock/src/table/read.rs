@@ -24,7 +24,7 @@ pub enum AttachmentState {
     /// The request was marked as disconnected because its node was considered dead.
     /// [`crate::command::Action::Reattach`] reconnects it to its queue entry.
     Detached,
-    /// The request's holder id holds the lock. Contains the response that a retry would get now.
+    /// The request was granted, and the lock is still held. Contains the response for a retry.
     Holds(Granted),
     /// The request neither waits nor holds the lock: it was never applied, or has finished.
     Gone,

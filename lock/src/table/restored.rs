@@ -62,13 +62,13 @@ impl Frozen {
 
     /// Converts a backup into the initial records of a new cluster, in unspecified order.
     ///
-    /// - The node [`Frozen::restored_node`] is its only member.
-    /// - Every lease and every session starts again with its full length: its client may have
-    ///   extended it since.
-    /// - Waits are gone, with the connections of their clients, and so are the unanswered
-    ///   operations of the old nodes.
-    /// - Decided operations with an idempotency key are kept. Clients that number their operations
-    ///   are unknown, so that none is applied twice: see `docs/clients.md`.
+    /// - The node [`Frozen::restored_node`] is the only member.
+    /// - Every lease and session restarts with its full duration, because its client may have
+    ///   extended it after the backup.
+    /// - Waiters and the old nodes' unacknowledged operations are dropped.
+    /// - Results stored under an idempotency key are kept.
+    /// - The records of clients that use sequence numbers are dropped. Their retries are then
+    ///   refused rather than applied twice: see `docs/clients.md`.
     pub fn into_restored(
         self,
         restoration: Restoration,
@@ -81,6 +81,7 @@ impl Frozen {
         let (locks, sessions) = (self.locks.clone(), self.sessions.clone());
         let all = sessions.clone();
         let holds = move |id: &ClaimId| {
+            crate::mutant!(RestoreDropsLocks: return None);
             let grants = &locks.get(&id.resource)?.grants;
             let grant = grants.of(&id.holder)?;
             (end_ms(&all, grants, grant) >= now_ms).then_some(())

@@ -40,7 +40,7 @@ pub enum RestoreError {
     #[error("the record of cluster time and counters is missing")]
     NoMeta,
     /// A record's type or node id does not match its key.
-    #[error("a record does not fit its key: {0:?}")]
+    #[error("a record's type or node id does not match its key: {0:?}")]
     Misnamed(Box<RecordKey>),
     /// Two records have the same key.
     #[error("duplicate record: {0:?}")]

@@ -44,7 +44,7 @@ impl State {
         next.map(|(_, due)| due)
     }
 
-    /// Returns identities that have urgent work, possibly several times.
+    /// Returns the tenants with overdue work that a client is waiting for. May contain duplicates.
     fn urgent_identities(&self) -> Vec<IdentityId> {
         let (index, now_ms, max) = (&self.locks.index, self.now_ms, TURNS_PER_ROUND_MAX);
         (index.grantable.due_groups(u64::MAX, max))
@@ -56,13 +56,13 @@ impl State {
     }
 }
 
-/// The identities whose turn is still to come in the current round, last first.
+/// The tenants not yet served in the current round of round-robin cleanup, in reverse order.
 #[derive(Default)]
 struct Round(Vec<IdentityId>);
 
 impl Round {
-    /// Returns the work of the next identity that has any. When the round is over, starts another
-    /// with `identities`, ordered by name from a position that changes with each log entry.
+    /// Returns the next piece of work, taking tenants in round-robin order. When a round ends, the
+    /// next is built from `identities`, sorted by name. `log_index` selects its first tenant.
     fn next<T>(
         &mut self,
         log_index: u64,
@@ -169,8 +169,8 @@ impl Transition<'_> {
         })
     }
 
-    /// Does one piece of work. `copied` lists the locks with many holders that this batch has
-    /// already changed: the first change of each is charged for copying its holders.
+    /// Performs one overdue grant or expiry. The first change to a lock with many holders may copy
+    /// them all, which costs extra budget. `copied` lists the locks already charged for that copy.
     fn process(&mut self, due: Due, copied: &mut Vec<Resource>) {
         match due {
             Due::Grant(resource) => drop(self.grant_next(&resource, None)),
@@ -194,7 +194,7 @@ impl Transition<'_> {
             let waiter = self.state.locks.get(resource)?.queue.of(holder)?;
             Some((resource.clone(), waiter.ticket))
         });
-        let (resource, ticket) = wait.expect("a numbered acquire that waits has a queue entry");
+        let (resource, ticket) = wait.expect("a waiting acquire has a queue entry");
         self.expire_due_wait(&resource, ticket);
     }
 }

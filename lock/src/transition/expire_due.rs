@@ -21,8 +21,8 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Deducts the removal of a claim on `key_count` keys from the command's cleanup budget. Returns
-    /// `false` if the budget is used up, and the claim must stay for a later entry.
+    /// Charges the command's cleanup budget for removing a grant or wait with `key_count` keys.
+    /// Returns `false` if the budget is used up; a later log entry must then do the removal.
     pub(super) fn may_clean(&mut self, key_count: u32) -> bool {
         self.is_cleanup_pending |= self.cleanup_budget == 0;
         self.cleanup_budget = self.cleanup_budget.saturating_sub(key_count);
@@ -91,7 +91,7 @@ impl Transition<'_> {
         });
     }
 
-    /// Applies overdue expiries to a lock's grants and, with `expire_wait`, to one of its waits.
+    /// Removes a lock's expired grants, and calls `expire_wait` to expire one of the lock's waits.
     fn expire_due_lock(&mut self, resource: &Resource, expire_wait: impl FnOnce(&mut Self)) {
         // From cluster version 2 the grants come first, so that a wait is not refused a free lock.
         if self.state.level() >= LEVEL_2 {
@@ -114,8 +114,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes a lock's expired leases, and its oldest grants as long as their sessions have ended.
-    /// Then grants the lock if it is free.
+    /// Removes a lock's expired leases. Also removes grants whose sessions have ended, oldest
+    /// first, stopping at the first live grant. Then grants the lock if it is free.
     pub(crate) fn expire_due_grants(&mut self, resource: &Resource) {
         while let Some(token) = self.first_over(resource)
             && self.clean_grant(resource, token)
@@ -123,8 +123,8 @@ impl Transition<'_> {
         self.grant_next(resource, None);
     }
 
-    /// Removes all grants of a lock whose sessions have ended. Reads every holder, so only commands
-    /// on one shared lock or semaphore may call this.
+    /// Removes a lock's grants whose sessions have ended. This scans every holder, so call it only
+    /// from a command that targets a single shared lock or semaphore.
     pub(crate) fn expire_due_sharers(&mut self, resource: &Resource) {
         let state = &*self.state;
         let lock = state.locks.get(resource);
@@ -140,7 +140,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Returns the fencing token of an expired lease, or of the oldest grant if its session ended.
+    /// Returns the fencing token of a grant to remove: the first expired lease, or else the oldest
+    /// grant if its session has ended.
     fn first_over(&self, resource: &Resource) -> Option<u64> {
         let (lock, now_ms) = (self.state.locks.get(resource)?, self.now_ms());
         match lock.grants.first_end() {
@@ -206,7 +207,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Marks all waiting requests of an API key as cancelled. They are removed from queues later.
+    /// Cancels an API key's waiting requests. Their removal from the queues happens later.
     pub(crate) fn revoke(&mut self, key: KeyId, reason: RevokeReason) {
         if self.state.attachments.first_of_key(key).is_some() {
             let at_ms = self.now_ms();
@@ -228,7 +229,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes one wait of an invalidated API key. Drops the revocation after the last wait.
+    /// Removes one wait of an invalid API key. If no wait is left, deletes the revocation record.
     pub(super) fn end_wait_of_key(&mut self, key: KeyId) {
         let wait = self.state.attachments.first_of_key(key).cloned();
         if let Some((resource, ticket)) = wait {

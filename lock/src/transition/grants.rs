@@ -66,8 +66,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Grants each key to its next waiter, oldest first, as long as the budget lasts. The oldest is
-    /// served even if removing the multi-key grant has used up the budget.
+    /// After a multi-key grant ends, grants each of its keys to the next waiter, oldest waiter
+    /// first, within the work budget. The oldest waiter is served even if the budget is used up.
     fn grant_each(&mut self, lead: &Resource, keys: &KeySet) {
         let locks = &self.state.locks;
         let next = lead.each(Some(keys)).filter_map(|resource| {
@@ -107,7 +107,7 @@ impl Transition<'_> {
     }
 
     /// Grants a lock to successive compatible waiters until the log entry's work budget is used up.
-    /// Returns the response for the request `answering`; other requests are notified by events.
+    /// If the request with the id `answering` gets a grant, returns it. Other requests get events.
     pub(crate) fn grant_next(
         &mut self,
         resource: &Resource,

@@ -25,10 +25,11 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Returns `true` if a wait can be granted as it is: its session and its requests are valid.
+    /// Returns `true` if a waiter can be granted without cleanup first: its session is open, and
+    /// none of its requests has a pending disconnect or cancellation.
     ///
-    /// From cluster version 2 its timeout does not matter. Timeouts are processed in the order of
-    /// time, so a waiter that is still queued is granted rather than refused a free lock.
+    /// From cluster version 2, an overdue timeout is ignored. Timeouts are processed in time order,
+    /// so a waiter that is still queued when the lock becomes free gets the lock.
     pub(super) fn is_current(&self, resource: &Resource, ticket: u64) -> bool {
         let waiter = self.state.locks.waiter(resource, ticket);
         waiter.is_some_and(|waiter| self.is_waiter_current(resource, waiter))
@@ -84,8 +85,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Refuses the numbered requests of a wait that their clients have abandoned. As after a
-    /// disconnect, the queue position is kept for a new request with the same uuid.
+    /// Refuses a waiter's requests whose sequence numbers the client has abandoned. As after a
+    /// disconnect, the queue position is kept for a new request with the same holder id.
     fn end_settled_requests(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return;
@@ -121,8 +122,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes a waiter that timed out, lost its session or stayed disconnected for too long,
-    /// unless one of its API keys became invalid first. Returns `true` if the waiter is gone.
+    /// Removes a waiter that timed out, lost its session or stayed disconnected for too long. Does
+    /// nothing if one of its API keys became invalid before that. Returns `true` if it is gone.
     fn end_if_due(&mut self, resource: &Resource, ticket: u64) -> bool {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return true;
@@ -183,7 +184,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Sends a refusal to a disconnected request that was evicted from a full queue entry.
+    /// Refuses a disconnected request that was dropped because its queue entry had too many.
     fn refuse_displaced(&mut self, resource: &Resource, ticket: u64, operation: OpId) {
         let waiter = self.state.locks.waiter(resource, ticket);
         let attempts = waiter.map_or(1, |waiter| waiter.attempts(self.now_ms()));

@@ -39,7 +39,7 @@ pub enum NameError {
     #[error("must be 1 to {OWNER_BYTES_MAX} bytes of UTF-8 without control characters")]
     Owner,
     /// Metadata is a JSON object of up to 1024 bytes.
-    #[error("must be a JSON object of at most {METADATA_BYTES_MAX} bytes without spaces")]
+    #[error("must be a JSON object of at most {METADATA_BYTES_MAX} bytes when minified")]
     Metadata,
     /// A reason is 1 to 256 bytes of UTF-8 without control characters.
     #[error("must be 1 to {REASON_BYTES_MAX} bytes of UTF-8 without control characters")]

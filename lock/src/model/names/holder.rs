@@ -26,8 +26,8 @@ enum Form {
 
 const UUID_CHARS: usize = 36;
 
-/// The start of the id that replaces a holder's after a delayed release. It contains a space, so no
-/// client can send it.
+/// The prefix of the placeholder id that holds a lock during a delayed release. The prefix contains
+/// a space, which is invalid in a holder id, so no client can send such an id.
 const RELEASED: &str = "released ";
 
 impl Holder {

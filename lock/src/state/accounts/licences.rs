@@ -135,7 +135,6 @@ impl Accounts {
         Ok(self.keys_of(id))
     }
 
-    /// Pops the next expired API key from the expiry index.
     pub(crate) fn next_expired_key(&mut self, wall_ms: u64) -> Option<KeyId> {
         let (expires_ms, key) = *self.index.key_expiries.first()?;
         if expires_ms > wall_ms {

@@ -8,7 +8,6 @@ use crate::ids::KeyId;
 use crate::limits::TURNS_PER_ROUND_MAX;
 use crate::outcome::RevokeReason;
 
-/// The time and the reason of an API key's invalidation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Revocation {
     pub(crate) at_ms: u64,

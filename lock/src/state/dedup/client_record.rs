@@ -22,7 +22,7 @@ pub struct ClientRecord {
     pub(super) number: u64,
     /// The cluster time at which this record is next checked for expiry, in ms.
     pub(super) check_ms: u64,
-    /// The cluster time of this client's last activity, from which the record expires, in ms.
+    /// The cluster time of the client's last activity, in ms. The record's retention starts here.
     last_ms: u64,
     settled: Settled,
     /// The sequence number of the client's final operation, or the maximum if it has not sent one.
@@ -76,8 +76,8 @@ impl ClientRecord {
         sequence > self.last_sequence || self.settled.contains(sequence)
     }
 
-    /// Returns the lock and holder id of an acquire that still waits although the client has
-    /// abandoned it. Other abandoned operations are deleted at once, so any that is stored waits.
+    /// Returns the lock and holder id of an acquire that is still queued although the client has
+    /// abandoned it. Only queued acquires stay stored after they are abandoned.
     #[inline]
     pub(super) fn settled_wait(&self) -> Option<(&Resource, &Holder)> {
         let all = &self.operations;
@@ -135,7 +135,7 @@ impl ClientRecord {
         }
     }
 
-    /// Stores the state of an operation. `closes` marks the client's last operation.
+    /// Stores the state of an operation. `closes` is true if this is the client's last operation.
     pub(super) fn keep(&mut self, sequence: u64, closes: bool, kept: DedupRecord, now_ms: u64) {
         self.last_ms = now_ms;
         if closes {
@@ -168,8 +168,8 @@ impl ClientRecord {
         }
     }
 
-    /// Records the quota charged for a grant that the client never received, so a retry is not
-    /// charged twice.
+    /// Marks an acquire as already charged `attempts`, so that a retry is not charged again. Used
+    /// when the client never received its grant.
     pub(super) fn give_credit(&mut self, sequence: u64, attempts: u32) {
         if let Some(kept) = self.operation_mut(sequence) {
             kept.state = RequestState::Paid { attempts };

@@ -32,7 +32,8 @@ pub(crate) struct LogGap {
 
 impl LogGap {
     /// Returns the latest time at which a request with the timestamp `stamped_ms` can have arrived.
-    /// A node's cluster time advances only with log entries, so the timestamp lags in an idle log.
+    /// Cluster time advances only with log entries, so a request that arrives while the log is idle
+    /// gets the timestamp of the last entry.
     fn arrival_ms(self, stamped_ms: u64) -> u64 {
         if stamped_ms == self.from_ms {
             self.until_ms.max(stamped_ms)
@@ -191,8 +192,8 @@ impl Clients {
         })))
     }
 
-    /// Registers a client. `opened_ms` is when a node received the request. An old request is
-    /// refused, because it may come from a client whose record has since expired.
+    /// Registers a client. `opened_ms` is the time at which a node received the request. An old
+    /// request is refused, because it may be a late duplicate from a client whose record expired.
     fn open(
         &mut self,
         client: &ClientKey,
@@ -219,7 +220,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Stores the state of an operation. `closes` marks the client's last operation.
+    /// Stores the state of an operation. `closes` is true if this is the client's last operation.
     pub(super) fn keep(
         &mut self,
         client: &ClientKey,
@@ -247,7 +248,7 @@ impl Clients {
         self.change(client, |record| record.remove(sequence, now_ms));
     }
 
-    /// Returns the quota attempts charged to an acquire, if it was granted with this fencing token.
+    /// If an acquire was granted with fencing token `token`, returns the attempts charged for it.
     pub(super) fn granted_with(
         &self,
         client: &ClientKey,
@@ -258,8 +259,8 @@ impl Clients {
         record.operation(sequence)?.granted_with(token)
     }
 
-    /// Records the quota charged for a grant that the client never received, so a retry is not
-    /// charged twice.
+    /// Marks an acquire as already charged `attempts`, so that a retry is not charged again. Used
+    /// when the client never received its grant.
     pub(super) fn give_credit(&mut self, client: &ClientKey, sequence: u64, attempts: u32) {
         self.change(client, |record| record.give_credit(sequence, attempts));
     }
@@ -326,7 +327,7 @@ impl Clients {
             let client = key.client;
             ensure!(
                 record.number < self.next_number,
-                "the record of client {client} has a number that was not issued yet"
+                "client {client} has a record number that was not issued yet"
             );
             record.check().map_err(|why| format!("{client}: {why}"))?;
         }

@@ -85,7 +85,9 @@ impl IdempotencyRecords {
         self.next_sequence
     }
 
-    /// Returns an idempotency key's record id: its text, or its digest if `level` is 2 or higher.
+    /// Returns the record id for an idempotency key. The id holds the key's text in cluster version
+    /// 1 or if such a record exists, and otherwise its digest. A `prefix` always selects the
+    /// digest.
     pub(super) fn id_of(&self, id: IdempotencyId, prefix: Option<&Key>, level: u8) -> DedupId {
         // Expired records count too: a disconnect can renew one, which would leave two records for
         // a key.
@@ -171,13 +173,13 @@ impl IdempotencyRecords {
         self.changed.insert(id.clone());
     }
 
-    /// Returns the quota attempts charged to an acquire, if it was granted with this fencing token.
+    /// If an acquire was granted with fencing token `token`, returns the attempts charged for it.
     pub(super) fn granted_with(&self, id: &DedupId, token: u64) -> Option<u32> {
         self.records.get(id)?.request.granted_with(token)
     }
 
-    /// Records the quota charged for a grant that the client never received, so a retry is not
-    /// charged twice.
+    /// Marks an acquire as already charged `attempts`, so that a retry is not charged again. Used
+    /// when the client never received its grant.
     pub(super) fn give_credit(&mut self, id: &DedupId, attempts: u32, now_ms: u64) {
         self.change(id, RequestState::Paid { attempts }, now_ms);
     }

@@ -48,7 +48,8 @@ pub(crate) enum Answer {
 }
 
 impl Answer {
-    /// Returns `false` for a transient refusal, which is not stored because a retry may succeed.
+    /// Returns `true` if this response is stored for retries. Transient refusals are not stored,
+    /// because a retry may succeed.
     pub(super) fn is_final(&self) -> bool {
         !matches!(
             self,
@@ -131,7 +132,6 @@ impl DedupRecord {
         }
     }
 
-    /// Returns the stored state for a retry, if the fingerprint matches.
     pub(super) fn look_up(&self, fingerprint: [u8; 16]) -> Result<Found, Refusal> {
         if self.fingerprint != fingerprint {
             return Err(Refusal::IdempotencyMismatch);
@@ -157,7 +157,7 @@ impl DedupRecord {
         }
     }
 
-    /// Returns the quota attempts charged to an acquire, if it was granted with this fencing token.
+    /// If the acquire was granted with fencing token `token`, returns the attempts charged for it.
     pub(super) fn granted_with(&self, token: u64) -> Option<u32> {
         match self.state {
             RequestState::Done(Answer::Granted {

@@ -14,8 +14,8 @@ use crate::state::dedup::node_records::NodeRecord;
 /// Identifies a queue entry: the lock, and the entry's queue sequence number (ticket).
 pub(crate) type Wait = (Resource, u64);
 
-/// The queue entries of the requests that one node added between two of its failures or restarts,
-/// keyed by the node's start count and the request's sequence number.
+/// The queue entries of one node's requests since a given failure or restart of that node, and
+/// until the next. The map key is the node's start count and the request's sequence number.
 type Generation = BTreeMap<(u64, u64), Wait>;
 
 /// An index from HTTP requests to their queue entries. A request is attached to its entry while its
@@ -27,8 +27,8 @@ type Generation = BTreeMap<(u64, u64), Wait>;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attachments {
     attached: BTreeMap<(NodeId, u64), Generation>,
-    /// The `(node id, failure count)` groups whose requests count as disconnected, but whose queue
-    /// entries have not been updated yet.
+    /// The `(node id, generation)` pairs whose requests count as disconnected, but are still listed
+    /// as connected in their queue entries. A node's generation counts its failures and restarts.
     stale: BTreeSet<(NodeId, u64)>,
     /// Requests whose node was considered dead, and that may still return to their queue entries.
     detached: BTreeMap<OpId, Wait>,

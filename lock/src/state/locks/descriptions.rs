@@ -36,7 +36,6 @@ impl Descriptions {
         &self.records
     }
 
-    /// Returns the limit that storing a description would exceed, if any.
     pub(crate) fn limit(&self, resource: &Resource, new: &Description) -> Option<Limit> {
         if new.is_empty() {
             return None;

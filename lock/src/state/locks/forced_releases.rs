@@ -21,14 +21,13 @@ use crate::view::ForcedView;
 /// The record of a forced release, kept so that the former holder can be told the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForcedRelease {
-    /// The fencing token of the grant that ended.
     pub(crate) fencing_token: u64,
-    /// The former holder's owner label.
     pub(crate) owner: Option<Owner>,
     pub(crate) reason: Reason,
     /// The cluster time after which this record expires, in ms.
     pub(crate) until_ms: u64,
-    /// The session whose keep-alives report this record. Set only for the first key of a grant.
+    /// The session to notify of this forced release in keep-alive responses. For a multi-key grant,
+    /// set only in the first key's record.
     pub(crate) session: Option<SessionId>,
 }
 
@@ -36,9 +35,9 @@ pub struct ForcedRelease {
 #[derive(Debug, Default)]
 pub(crate) struct ForcedReleases {
     records: Arc<BTreeMap<ClaimId, ForcedRelease>>,
-    /// Derived: the records by identity, expiry and fencing token.
+    /// An index of the forced releases by tenant identity, expiry and fencing token.
     ends: FairQueue<IdentityId, (u64, ClaimId)>,
-    /// Derived: the records of sessions, by fencing token.
+    /// An index of the forced releases of session-held locks, by session and fencing token.
     of_session: BTreeMap<(SessionId, u64), ClaimId>,
     shares: Shares,
     pub(crate) changed: Changed<ClaimId>,

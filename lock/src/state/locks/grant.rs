@@ -17,8 +17,8 @@ pub(crate) struct SoleRequest {
     node: NodeId,
     incarnation: u64,
     sequence: NonZeroU64,
-    /// The deduplication keys of all requests that waited for this grant, starting with this
-    /// request's. If a disconnect releases the lock, retries with these keys acquire it again.
+    /// The deduplication ids of all requests that waited for this grant, this request's id first.
+    /// If a disconnect releases the lock, a retry with one of these ids acquires the lock again.
     pub(crate) names: WaitNames,
 }
 
@@ -98,15 +98,15 @@ pub(crate) struct Grant {
     pub(crate) fifo: bool,
     /// The acquisition attempts charged to the licence's quota for the acquire.
     pub(crate) attempts: u16,
-    /// The lease duration as of the grant or the last extension, in ms. A restore restarts from it.
+    /// The lease duration as of the grant or the last extension, in ms. After a restore from a
+    /// backup, the lease starts again with this duration.
     pub(crate) length_ms: u32,
-    /// `None` for a grant from cluster version 1, whose layout has no room for it. `format/` stores
-    /// the origin apart from the other fields.
+    /// The API key and the time of the grant; `None` if it was made in cluster version 1, which
+    /// does not store them. The `format` module serialises this field separately.
     #[serde(skip)]
     pub(crate) origin: Option<Origin>,
 }
 
-/// The API key that acquired a lock, and the time of the grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Origin {
     api_key: NonZeroU64,
@@ -115,7 +115,7 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// Returns `None` for the key id 0, which is never issued.
+    /// Returns `None` if `api_key` is 0, an id that is never issued.
     pub(crate) fn new(api_key: KeyId, granted_ms: u64) -> Option<Self> {
         Some(Self {
             api_key: NonZeroU64::new(api_key.0)?,

@@ -11,17 +11,16 @@ use crate::key_set::KeySet;
 use crate::limits::{HOLDING_BYTES, LEASE_BYTES, text_bytes};
 use crate::names::Holder;
 
-/// Maximum holders that a refusal examines to name a live one. More can have expired only while
-/// their removal is overdue.
+/// Maximum holders examined when searching for an unexpired grant to report in a refusal. A lock
+/// has more expired holders than this only while cleanup is behind.
 const SEARCHED_MAX: usize = 16;
 
-/// The grants of one lock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Grants {
     #[default]
     None,
-    /// The common case: one exclusive holder with a plain lease. Takes no more memory than
-    /// `Option`.
+    /// The common case: one exclusive holder without acquire options. The enum is no larger than
+    /// `Option<Grant>`.
     One(Grant),
     /// One or more holders that used acquire options, such as shared mode, permits or a session.
     Many(Arc<Holders>),
@@ -51,7 +50,7 @@ impl Grants {
         }
     }
 
-    /// Returns `false` if the lock certainly cannot have an additional holder.
+    /// Returns `true` if the holders used acquire options, without which a lock cannot be shared.
     #[inline]
     pub(super) fn may_be_shared(&self) -> bool {
         self.holders().is_some()
@@ -91,17 +90,16 @@ impl Grants {
         }
     }
 
-    /// Returns the grant with this fencing token; `None` for a plain exclusive lease.
+    /// Returns the grant with this fencing token and its acquire options; `None` if it has none.
     pub(super) fn holding(&self, fencing_token: u64) -> Option<&Holding> {
         self.holders()?.with_token(fencing_token)
     }
 
-    /// Returns the oldest grant; `None` for a plain exclusive lease.
+    /// Returns the oldest grant and its acquire options; `None` for a lease without options.
     pub(super) fn first(&self) -> Option<&Holding> {
         self.holders()?.iter().next()
     }
 
-    /// Returns all keys of a multi-key holder; `None` for a single key.
     #[inline]
     pub(crate) fn keys(&self) -> Option<&KeySet> {
         self.first()?.options.keys.as_ref()
@@ -113,7 +111,6 @@ impl Grants {
         held.map_or(&NO_OPTIONS, |held| &held.options)
     }
 
-    /// Returns the lock mode of the oldest holder; `None` if the lock is free.
     pub(crate) fn mode(&self) -> Option<LockMode> {
         match self {
             Self::None => None,
@@ -135,8 +132,8 @@ impl Grants {
         }
     }
 
-    /// Returns the fencing token and expiry of the oldest unexpired grant, or of a running lock
-    /// delay. The callback `end_ms` computes a grant's expiry.
+    /// Returns the fencing token and expiry of the oldest unexpired grant. During a lock delay,
+    /// returns the expired grant's token and the delay's end. `end_ms` computes a grant's expiry.
     pub(crate) fn shown(&self, now_ms: u64, end_ms: impl Fn(&Grant) -> u64) -> Option<(u64, u64)> {
         if let Self::Delayed(until_ms, token) = self {
             return (*until_ms >= now_ms).then_some((*token, *until_ms));
@@ -148,7 +145,7 @@ impl Grants {
         ends.find(|(_, end_ms)| *end_ms >= now_ms)
     }
 
-    /// Returns `true` if the shared request at this queue position may overtake exclusive requests.
+    /// Returns `true` if the shared waiter with this ticket may overtake exclusive waiters.
     pub(super) fn is_in_phase(&self, ticket: u64) -> bool {
         (self.holders()).is_some_and(|holders| holders.is_in_phase(ticket))
     }
@@ -271,7 +268,6 @@ impl Grants {
         }
     }
 
-    /// Creates the grants of a previously free lock, with its first holder.
     fn starting_with(held: Holding, next_ticket: u64) -> Self {
         let fence_from = held.grant.fencing_token;
         Self::Many(Arc::new(Holders::new([held], next_ticket, fence_from)))
@@ -299,8 +295,8 @@ impl Grants {
         }
     }
 
-    /// Removes a grant and returns its holder. `expired_ms` is the cluster time if the lease
-    /// expired, in which case a lock delay may start.
+    /// Removes a grant and returns its holder. If the lease expired, pass the current cluster time
+    /// as `expired_ms`, so that the grant's lock delay (if any) starts.
     pub(super) fn remove(
         &mut self,
         fencing_token: u64,
@@ -333,7 +329,8 @@ impl Grants {
         }
     }
 
-    /// Ends the delay that blocks a lock after this token's lease expired. Returns `false` if none.
+    /// Ends the lock delay that followed the expiry of the grant with `fencing_token`. Returns
+    /// `false` if there is no such delay.
     pub(super) fn end_delay(&mut self, fencing_token: u64) -> bool {
         let is_it = matches!(self, Self::Delayed(_, token) if *token == fencing_token);
         if is_it {

@@ -44,7 +44,6 @@ pub(crate) struct Holders {
     pub(crate) phase_below: u64,
     /// The fencing token of the first grant since the resource was free.
     pub(crate) fence_from: u64,
-    /// An index from holder id to fencing token.
     tokens: AdaptiveMap<Holder, u64>,
     /// An index of lease expiries, with their fencing tokens.
     ends: AdaptiveMap<(u64, u64), ()>,
@@ -81,13 +80,12 @@ impl Holders {
         fits && self.by_token.len() < HOLDERS_PER_RESOURCE_MAX
     }
 
-    /// Returns the lock mode of the oldest holder.
     pub(super) fn mode(&self) -> LockMode {
         let first = self.by_token.first();
         first.map_or(LockMode::Exclusive, |(_, held)| held.options.mode)
     }
 
-    /// Returns `true` if the shared request at this queue position may overtake exclusive requests.
+    /// Returns `true` if the shared waiter with this ticket may overtake exclusive waiters.
     pub(super) fn is_in_phase(&self, ticket: u64) -> bool {
         ticket < self.phase_below && self.admits(LockMode::Shared)
     }

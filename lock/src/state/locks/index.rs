@@ -7,26 +7,25 @@ use super::usage::{Usage, Usages};
 use crate::collections::{ChunkedMap, CowMap, FairQueue};
 use crate::names::{IdentityId, Key, Resource};
 
-/// Work that a client waits for, by identity. Each item is a fencing token or a queue ticket, with
-/// the key of its lock.
+/// A per-tenant queue of pending grants or expiries that a client is waiting for. Each item is a
+/// lock key with a fencing token (for a grant) or a queue ticket (for a waiter).
 pub(crate) type LockQueue = FairQueue<IdentityId, (u64, Key)>;
 
 /// Indexes over all locks. A deadline is inclusive: it passes when cluster time exceeds it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
-    /// The earliest lease of each lock with a connected waiter.
+    /// For each lock that has a connected waiter, the first lease to expire.
     pub(crate) contended: LockQueue,
     /// The timeout of each waiter.
     pub(crate) waits: LockQueue,
-    /// The waiter that each lock can be granted to now. All deadlines are 0.
+    /// The waiters that can be granted their locks now. They are due at once, so deadlines are 0.
     pub(crate) grantable: LockQueue,
-    /// The earliest lease of each lock without a connected waiter.
+    /// For each lock that has no connected waiter, the first lease to expire.
     uncontended: ChunkedMap<Resource>,
     /// Disconnected waiters, ordered by the time at which they lose their queue position.
     tickets: ChunkedMap<Resource>,
-    /// For each multi-key waiter's ticket, the free locks on which it is first in the queue.
+    /// The free keys for which each multi-key waiter is first in the queue, by the waiter's ticket.
     ready: BTreeMap<u64, BTreeSet<Key>>,
-    /// The number of multi-key grants and waits.
     pub(super) multi_key: usize,
     pub(super) usages: Usages,
 }
@@ -34,9 +33,9 @@ pub(crate) struct Index {
 /// The entries that one lock has in the [`Index`], apart from its waiters' deadlines.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Indexed {
-    /// Expiry and fencing token of the first lease to expire, and whether it is contended.
+    /// `((expiry, fencing token), has_connected_waiter)` for the lock's first lease to expire.
     lease: Option<((u64, u64), bool)>,
-    /// The ticket to grant to, and the number of keys that it waits for.
+    /// The queue ticket of the waiter that can be granted now, and that waiter's number of keys.
     grantable: Option<(u64, u32)>,
 }
 
@@ -66,7 +65,8 @@ pub(crate) enum Due {
     Grant(Resource),
     /// The lease or the session of the grant with this fencing token has ended.
     Lease(Resource, u64),
-    /// The waiter with this queue ticket has timed out, or has lost requests or its session.
+    /// The waiter with this queue ticket has timed out, its session has ended, or one of its
+    /// requests was disconnected or cancelled.
     Wait(Resource, u64),
 }
 

@@ -78,7 +78,7 @@ impl Locks {
                 );
                 ensure!(
                     waiter.attached.is_empty() == waiter.ticket_expires_ms.is_some(),
-                    "{holder} must have either a ticket expiry or an attached request"
+                    "waiter {holder} must have a removal deadline if and only if it is disconnected"
                 );
                 ensure!(
                     waiter.attached.len() <= ATTACHMENTS_PER_WAITER_MAX

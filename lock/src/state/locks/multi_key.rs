@@ -17,8 +17,8 @@ use crate::key_set::KeySet;
 use crate::names::{Holder, Resource};
 
 impl Lock {
-    /// Returns the part of this lock that its record stores: all but the copies of multi-key claims
-    /// whose first key is another one.
+    /// Returns this lock as it is stored on disk. A multi-key grant or waiter is stored only under
+    /// its first key, so it is omitted unless `resource` is that key.
     pub(crate) fn without_copies(mut self, resource: &Resource) -> Self {
         if (self.grants.keys()).is_some_and(|keys| !keys.is_led_by(resource)) {
             self.grants = Grants::None;
@@ -107,7 +107,8 @@ impl Locks {
         self.waiter(resource, ticket).map_or(1, Waiter::key_count)
     }
 
-    /// Returns `true` if a waiter that can be granted its first lock can be granted all of them.
+    /// Returns `true` if all locks that a waiter needs can be granted now. The caller must already
+    /// have checked the first lock, `lead`.
     pub(crate) fn is_ready(&self, lead: &Resource, ticket: u64) -> bool {
         self.index.multi_key == 0
             || (self.index.grantable).contains(&lead.identity, 0, (ticket, lead.key.clone()))

@@ -12,7 +12,7 @@ use crate::outcome::Limit;
 use crate::state::changed::Changed;
 use crate::state::shares::Shares;
 
-/// A semaphore's total permits as set by an administrative request. Overrides acquire requests.
+/// A semaphore limit set by an administrative request. It overrides the limit in acquire requests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinnedLimit {
     pub(crate) limit: u32,
@@ -105,7 +105,7 @@ impl PinnedLimits {
     pub(crate) fn check(&self) -> Result<(), String> {
         ensure!(
             self.ends.len() <= PINNED_LIMITS_MAX,
-            "too many semaphore limits are pinned"
+            "too many semaphore limit overrides are stored"
         );
         Ok(())
     }

@@ -8,11 +8,11 @@ use crate::claim::LockMode;
 use crate::collections::AdaptiveMap;
 use crate::names::Holder;
 
-/// The wait queue of one lock. Cheap to clone, because copy-on-write clones every queue in a shard.
+/// The wait queue of one lock. Cloning must be cheap, because copying a shard of the lock table
+/// clones every queue in that shard.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Queue(Option<Arc<Waiters>>);
 
-/// The entries of a non-empty wait queue, with their indexes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Waiters {
     by_ticket: AdaptiveMap<u64, Arc<Waiter>>,
@@ -51,7 +51,7 @@ impl From<&Waiter> for Kind {
 }
 
 impl Waiters {
-    /// Adds a waiter, or replaces the waiter with its ticket.
+    /// Adds a waiter, replacing any waiter that has the same ticket.
     fn put(&mut self, waiter: Arc<Waiter>) {
         self.attach(
             waiter.ticket,
@@ -66,7 +66,6 @@ impl Waiters {
         self.by_ticket.insert(waiter.ticket, waiter);
     }
 
-    /// Records whether a waiter has a connected request.
     fn attach(&mut self, ticket: u64, is_attached: bool, kind: Kind) {
         if is_attached && self.attached.get(&ticket).is_none() {
             self.attached.insert(ticket, ());
@@ -171,8 +170,8 @@ impl Queue {
         self.0.as_ref().map_or(0, |queue| queue.adding_leases)
     }
 
-    /// Returns the waiters in their shared allocations. The queues of all keys of a multi-key claim
-    /// share one.
+    /// Returns the `Arc` of each waiter. A multi-key waiter has the same `Arc` in the queue of each
+    /// of its keys.
     pub(super) fn shared(&self) -> impl Iterator<Item = &Arc<Waiter>> {
         let entries = self.0.iter().flat_map(|queue| queue.by_ticket.iter());
         entries.map(|(_, waiter)| waiter)
@@ -182,7 +181,7 @@ impl Queue {
         self.0.as_ref()?.by_ticket.get(&ticket)
     }
 
-    /// Adds a waiter, or replaces the waiter with its ticket.
+    /// Adds a waiter, replacing any waiter that has the same ticket.
     pub(super) fn put(&mut self, waiter: Arc<Waiter>) {
         Arc::make_mut(self.0.get_or_insert_default()).put(waiter);
     }

@@ -20,10 +20,9 @@ use crate::state::shares::has_room;
 pub(super) struct Usage {
     pub(super) leases: usize,
     pub(super) waiters: usize,
-    /// The number of shared, semaphore and multi-key waiters. Granting these can add leases,
-    /// whereas other grants only replace one.
+    /// The number of shared, semaphore and multi-key waiters. Granting such a waiter can raise the
+    /// lease count, whereas granting any other waiter only replaces the previous holder's lease.
     sharing: usize,
-    /// The bytes counted towards [`CLAIM_BYTES_MAX`].
     bytes: usize,
 }
 
@@ -80,7 +79,6 @@ impl Usages {
 }
 
 impl Locks {
-    /// Returns the limit that `key_count` more leases would exceed, if any.
     pub(crate) fn lease_limit(
         &self,
         resource: &Resource,
@@ -104,7 +102,6 @@ impl Locks {
         }
     }
 
-    /// Returns the limit that granting a new claim at once would exceed, if any.
     pub(crate) fn grant_limit(
         &self,
         resource: &Resource,

@@ -12,7 +12,6 @@ use crate::metering::{Bill, retries};
 use crate::names::{Holder, Resource, text_digest};
 use crate::request::RequestId;
 
-/// An acquire request that is waiting in a lock's queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WaitingRequest {
     pub(crate) operation: OpId,
@@ -30,7 +29,8 @@ pub(crate) struct WaitingRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Waiter {
     pub(crate) holder: Holder,
-    /// The licence whose quota pays for the wait: the first try on joining, the rest on leaving.
+    /// The licence whose quota is charged. The first try is charged when the waiter joins the
+    /// queue, and the retries when it leaves.
     pub(crate) licence: LicenceId,
     /// The queue sequence number: unique in the cluster, and increasing in order of arrival.
     pub(crate) ticket: u64,
@@ -38,9 +38,9 @@ pub(crate) struct Waiter {
     pub(crate) joined_ms: u64,
     /// The time from `joined_ms` to the newest request's timeout, in ms.
     pub(crate) window_ms: u64,
-    /// The retry count in the newest request, by which time spent waiting is billed.
+    /// The newest request's retry count. The wait is billed as if the client had retried instead.
     pub(crate) retry_attempts: u32,
-    /// The retries to bill for the time before the newest request joined this queue entry.
+    /// The billable retries that had accrued when the newest request joined this queue entry.
     pub(crate) polled: u32,
     /// The retry attempts paid for before the waiter joined the queue, which are not charged again.
     pub(crate) credit: u32,
@@ -56,7 +56,8 @@ pub(crate) struct Waiter {
     pub(crate) ticket_expires_ms: Option<u64>,
     /// The deduplication keys of this entry's requests, including disconnected ones.
     pub(crate) names: Vec<RequestId>,
-    /// The acquire options; `None` for a plain exclusive lease. Serialised separately by `format/`.
+    /// The acquire options; `None` for a plain exclusive lease. The `format` module serialises this
+    /// field separately.
     #[serde(skip)]
     pub(crate) options: Option<Box<ClaimOptions>>,
 }
@@ -75,7 +76,6 @@ impl Waiter {
         self.options.as_ref()?.session
     }
 
-    /// Returns all keys of a multi-key waiter; `None` for a single key.
     pub(crate) fn keys(&self) -> Option<&KeySet> {
         self.options.as_ref()?.keys.as_ref()
     }
@@ -84,7 +84,7 @@ impl Waiter {
         self.keys().map_or(1, KeySet::count)
     }
 
-    /// Returns the billing state. The first try was charged when the wait began.
+    /// Returns the billing state, in which the acquire's first try counts as already charged.
     pub(crate) fn bill(&self) -> Bill {
         Bill {
             licence: self.licence,
@@ -98,8 +98,8 @@ impl Waiter {
         self.keys().is_none_or(|keys| keys.is_led_by(resource))
     }
 
-    /// Returns `true` for a shared, semaphore or multi-key waiter, which can add to the lease
-    /// count.
+    /// Returns `true` if granting this waiter can raise the number of leases. This is the case for
+    /// shared, semaphore and multi-key waiters.
     pub(crate) fn adds_lease(&self) -> bool {
         self.mode() != LockMode::Exclusive || self.keys().is_some()
     }

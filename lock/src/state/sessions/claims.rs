@@ -9,7 +9,7 @@ use crate::names::Resource;
 use crate::state::locks::Due;
 use crate::state::locks::lock::SharedLock;
 
-/// A grant or a wait that belongs to a session, with its first lock.
+/// A session's grant or wait. A multi-key grant or wait is identified by its first lock.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SessionClaim {
     /// The wait with this ticket.
@@ -32,8 +32,9 @@ impl SessionClaim {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Claims {
     pub(super) all: BTreeSet<SessionClaim>,
-    /// The fencing token and lock of each grant that is the oldest of a lock with a connected
-    /// waiter. A multi-key grant is listed for each such key.
+    /// The session's grants that block a connected waiter, as fencing token and lock. Only a lock's
+    /// oldest grant is listed. A multi-key grant is listed once for each key that has such a
+    /// waiter.
     pub(super) contended: BTreeSet<(u64, Resource)>,
 }
 
@@ -69,14 +70,15 @@ impl Claims {
         self.all.is_empty() && self.contended.is_empty()
     }
 
-    /// Returns `true` if a client may be waiting for the removal of one of these claims. All permits
-    /// count, because tracking the waiters of a semaphore for each holder would be too expensive.
+    /// Returns `true` if removing one of these grants or waits may unblock a client. Semaphore
+    /// grants always qualify, because tracking which of them have waiters would be too expensive.
     pub(super) fn are_urgent(&self) -> bool {
         !self.contended.is_empty()
             || (self.all.first()).is_some_and(|first| !matches!(first, SessionClaim::Lock(..)))
     }
 
-    /// Returns the next claim to remove: contended grants, then waits, permits and other grants.
+    /// Returns the next grant or wait to remove. The order is: grants that have waiters, waits,
+    /// semaphore grants, and all other grants.
     pub(super) fn next(&self) -> Option<Due> {
         if let Some((token, resource)) = self.contended.first() {
             return Some(Due::Lease(resource.clone(), *token));
