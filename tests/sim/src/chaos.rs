@@ -5,6 +5,7 @@ mod changed_disks;
 mod churn;
 mod fault;
 mod observed;
+mod spare;
 
 use std::collections::BTreeMap;
 
@@ -13,12 +14,14 @@ use self::churn::Churn;
 pub use self::churn::is_whole;
 pub use self::fault::{Fault, Kind};
 use self::observed::{Observed, Watch};
+use self::spare::Spare;
 use crate::host::Pause;
 use crate::net::HostId;
-use crate::node::{Ended, NODES};
+use crate::node::Ended;
 use crate::rng::Rng;
 use crate::trace;
 use crate::world::World;
+use crate::world::layout::Layout;
 
 /// Share of seeds without faults, in parts per thousand.
 const PEACE_PER_MILLE: u64 = 120;
@@ -45,6 +48,7 @@ pub struct Chaos {
     starts: BTreeMap<HostId, u64>,
     disks: ChangedDisks,
     churn: Churn,
+    spare: Spare,
     injected: BTreeMap<Kind, u64>,
     observed: Observed,
     stopped: u64,
@@ -53,7 +57,7 @@ pub struct Chaos {
 
 impl Chaos {
     /// Creates the fault schedule of a seed.
-    pub fn new(rng: Rng) -> Self {
+    pub fn new(rng: Rng, layout: Layout) -> Self {
         // Seeds without faults check the latency limits throughout.
         let peace = rng.chance(PEACE_PER_MILLE);
         let mut kinds: Vec<Kind> = Kind::ALL.to_vec();
@@ -61,6 +65,7 @@ impl Chaos {
         if kinds.is_empty() {
             kinds.push(rng.pick(Kind::ALL));
         }
+        kinds.retain(|kind| !layout.has_spare || !spare::EXCLUDED.contains(kind));
         if peace {
             kinds.clear();
         }
@@ -79,11 +84,22 @@ impl Chaos {
             starts: BTreeMap::new(),
             disks: ChangedDisks::default(),
             churn: Churn::default(),
+            spare: Spare::default(),
             injected: BTreeMap::new(),
             observed: Observed::default(),
             stopped: 0,
             killed_while_joint: 0,
         }
+    }
+
+    /// Returns `true` if the seed has no random faults.
+    pub fn is_peaceful(&self) -> bool {
+        self.kinds.is_empty()
+    }
+
+    /// The number of dead voters that a spare node replaced.
+    pub fn replaced(&self) -> u64 {
+        self.spare.replaced
     }
 
     /// The number of injected faults, by kind.
@@ -180,7 +196,7 @@ impl Chaos {
         let (kind, fault) = if self.rng.chance(500) {
             (Kind::Stop, Fault::Pause(id, Pause::Process))
         } else {
-            (Kind::Isolate, Fault::isolate(id))
+            (Kind::Isolate, Fault::isolate(world, &[id]))
         };
         let lasts_us = self.rng.between(AWAY_US.0, AWAY_US.1);
         self.start(world, kind, fault, lasts_us);
@@ -192,14 +208,44 @@ impl Chaos {
         let Some(id) = self.follower(world) else {
             return false;
         };
-        self.start(world, Kind::Isolate, Fault::isolate(id), lasts_us);
+        let fault = Fault::isolate(world, &[id]);
+        self.start(world, Kind::Isolate, fault, lasts_us);
         true
+    }
+
+    /// Copies the disks, and kills a follower for a moment, so that its copy is of an earlier start.
+    /// Returns its machine; `None` without a leader or in a faultless seed.
+    pub fn restart_follower(&mut self, world: &mut World) -> Option<HostId> {
+        let id = self.follower(world)?;
+        self.disks.copy(world);
+        self.start(world, Kind::Kill, Fault::Kill(vec![id]), 0);
+        self.heal(world);
+        Some(id)
+    }
+
+    /// Starts a node on an older copy of its disk. Returns `false` if its peers cannot detect that
+    /// yet, or a fault is active.
+    pub fn roll_back(&mut self, world: &mut World, id: HostId) -> bool {
+        self.is_quiet(world) && self.disks.change(world, id, Kind::OldDisk)
+    }
+
+    /// Kills a voter until [`Self::heal`], and returns its machine; `None` if no voter runs.
+    pub fn kill_voter(&mut self, world: &mut World) -> Option<HostId> {
+        let machines = world.layout.machines();
+        let voters: Vec<HostId> = machines.filter(|id| world.is_voter(*id)).collect();
+        let id = (!voters.is_empty()).then(|| self.rng.pick(&voters))?;
+        self.start(
+            world,
+            Kind::Kill,
+            Fault::Kill(vec![id]),
+            u64::from(u32::MAX),
+        );
+        Some(id)
     }
 
     fn follower(&self, world: &World) -> Option<HostId> {
         let leader = world.leader().filter(|_| !self.kinds.is_empty())?;
-        let followers: Vec<HostId> = NODES.into_iter().filter(|id| *id != leader).collect();
-        Some(self.rng.pick(&followers))
+        Some(self.rng.pick(&world.others(leader)))
     }
 
     fn start(&mut self, world: &mut World, kind: Kind, fault: Fault, lasts_us: u64) {
@@ -214,7 +260,11 @@ impl Chaos {
 
     /// Returns `true` if all nodes run, with no fault or membership change active or pending.
     pub fn is_quiet(&self, world: &World) -> bool {
-        !self.churn.is_under_way() && self.is_healthy(world)
+        !self.members_change() && self.is_healthy(world)
+    }
+
+    fn members_change(&self) -> bool {
+        self.churn.is_under_way() || self.spare.is_changing
     }
 
     /// Like [`Self::is_quiet`], but allows a membership change.
@@ -238,9 +288,7 @@ impl Chaos {
             let seen = place.process.seen();
             !place.host.is_running() || seen.ended.is_some() || seen.node.is_none()
         };
-        cut || self.churn.is_under_way()
-            || !self.disks.is_empty()
-            || world.places.values().any(is_down)
+        cut || self.members_change() || !self.disks.is_empty() || world.places.values().any(is_down)
     }
 
     /// Returns `true` if a fault affects node `a`, node `b`, or the network between them.
@@ -259,7 +307,7 @@ impl Chaos {
                 && !self.disks.has(id)
                 && !place.disk.now().is_about_to_fail()
         };
-        by_fault || self.churn.is_under_way() || !is_well(a) || !is_well(b)
+        by_fault || self.members_change() || !is_well(a) || !is_well(b)
     }
 
     /// Ends all faults at once.
@@ -269,7 +317,7 @@ impl Chaos {
         for (_, fault) in std::mem::take(&mut self.under_way) {
             self.end(world, &fault);
         }
-        for id in NODES {
+        for id in world.layout.machines() {
             if !world.places[&id].host.is_running() {
                 self.starts.insert(id, world.now_us());
             }
@@ -278,7 +326,7 @@ impl Chaos {
 
     /// Powers off machines whose disk lost power during a call, or whose deadline has passed.
     fn cut_power(&mut self, world: &mut World) {
-        for id in NODES {
+        for id in world.layout.machines() {
             if !world.places[&id].host.is_running() {
                 self.cuts.remove(&id);
                 continue;
@@ -303,6 +351,9 @@ impl Chaos {
         // Observe first: restarting a process resets its disk's counters.
         self.observed.look(world);
         self.cut_power(world);
+        if world.layout.has_spare {
+            self.spare.look(world, self.is_healthy(world))?;
+        }
         // Joint consensus lasts for one commit, so random faults would hardly ever hit it.
         if let Some(leader) = self.churn.newly_joint(world)
             && self.is_healthy(world)
@@ -317,7 +368,7 @@ impl Chaos {
         if let Some(kind) = self.churn.tick(world) {
             self.observed.count(kind);
         }
-        for id in NODES {
+        for id in world.layout.machines() {
             if !world.places[&id].host.is_running() || world.places[&id].host.is_paused() {
                 continue;
             }
@@ -354,7 +405,8 @@ impl Chaos {
 
     fn ended(&mut self, world: &mut World, id: HostId, ended: &Ended) -> Result<(), String> {
         let (Ended::NotStarted(why) | Ended::Stopped(why)) = ended;
-        if !self.disks.has(id) && self.churn.ended(world, id, why) {
+        let is_removed = !self.disks.has(id) && self.churn.ended(world, id, why);
+        if is_removed || self.spare.ended(world, id, why) {
             self.starts.insert(id, world.now_us() + 10_000);
             return Ok(());
         }

@@ -9,6 +9,11 @@ use tokio::time::Instant;
 /// The date at which every simulation begins, in ms since 1970. It is fixed, so that traces repeat.
 const EPOCH_MS: u64 = 1_800_000_000_000;
 
+/// Returns the date `s` seconds after the start of the simulation, for less than an hour.
+pub fn date(s: u64) -> String {
+    format!("2027-01-15T08:{:02}:{:02}Z", s / 60, s % 60)
+}
+
 #[derive(Debug, Default)]
 struct Inner {
     /// The time since boot at the last start or exit of a process.

@@ -112,6 +112,13 @@ impl Net {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The machines of the nodes, in the order of their ids.
+    pub fn nodes(&self) -> Vec<HostId> {
+        let inner = self.lock();
+        let links = inner.links.keys().filter(|(from, _)| *from == CLIENTS);
+        links.map(|(_, to)| *to).collect()
+    }
+
     /// Changes a link.
     ///
     /// # Panics

@@ -19,7 +19,7 @@ use crate::disk::{DATA_DIR, HostDisk};
 use crate::net::{HostId, Net};
 use crate::rng::Rng;
 
-/// The ids of the nodes.
+/// The machines of a cluster of three nodes. Every larger cluster has them too.
 pub const NODES: [HostId; 3] = [1, 2, 3];
 /// The port for clients.
 pub const HTTP_PORT: u16 = 80;
@@ -63,8 +63,16 @@ impl Process {
 
 /// The environment of a process.
 pub struct Machine {
-    /// The id of the node.
+    /// The id of the machine.
     pub id: HostId,
+    /// The id of the node; `None` if the cluster assigns it when the node joins.
+    pub node: Option<u64>,
+    /// The peer addresses of the initial members, by node id.
+    pub initial_cluster: BTreeMap<u64, String>,
+    /// True if the node bootstraps the cluster when its disk is empty.
+    pub bootstraps: bool,
+    /// The silence after which a learner replaces a voter; `None` disables replacements.
+    pub replace_dead_after: Option<Duration>,
     /// The simulated network.
     pub net: Net,
     /// The machine's disk.
@@ -136,20 +144,17 @@ impl Machine {
         };
         let identity = IdentityId::new(IDENTITY).expect("a valid identity");
         let config = NodeConfig {
-            node_id: self.join.is_none().then_some(self.id),
+            node_id: self.node,
             data_dir: PathBuf::from(DATA_DIR),
             peer_listener: Box::new(peers),
             advertise_peer: address(self.id),
             advertise_http: format!("http://n{}", self.id),
-            initial_cluster: NODES
-                .map(|id| (id, address(id)))
-                .into_iter()
-                .collect::<BTreeMap<_, _>>(),
+            initial_cluster: self.initial_cluster.clone(),
             region: String::new(),
             leader_preference: self.leader_preference,
-            replace_dead_after: None,
+            replace_dead_after: self.replace_dead_after,
             auto_level_after: None,
-            bootstraps: self.id == NODES[0],
+            bootstraps: self.bootstraps,
             join: self.join.clone(),
             cluster_secret: Some(Secret::new(*b"a secret of the simulation")),
             peer_security: Arc::new(Plain),

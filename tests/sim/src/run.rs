@@ -1,15 +1,16 @@
 //! One seed, from the first start to the verdict.
 
 pub mod coverage;
+mod endings;
 pub mod healthy_periods;
 pub mod live_tables;
 pub mod regions;
 pub mod replacements;
+pub mod restore;
 pub mod verdict;
 
 use std::collections::BTreeMap;
 
-use evermind_lock::limits::CLIENT_OPENING_MS;
 use evermind_raft::node::Node;
 use serde::Serialize;
 
@@ -17,17 +18,18 @@ use self::healthy_periods::HealthyPeriods;
 use self::live_tables::LiveTables;
 use self::verdict::Outcome;
 use crate::chaos::{Chaos, Kind};
+use crate::clients::directed::{bystanders, hostile, rare};
 use crate::invariants::short_joint::ShortJoint;
 use crate::invariants::stable_leader::StableLeader;
 use crate::invariants::{self, ClusterView, Invariant};
 use crate::net::Effects;
-use crate::node::NODES;
 use crate::rng::Rng;
 use crate::trace;
 use crate::trace::Trace;
 use crate::world::World;
+use crate::world::layout::Layout;
 
-/// Duration of the fault phase, in simulated time.
+/// Duration of the fault phase with three nodes, in simulated time.
 const TROUBLE_US: u64 = 25_000_000;
 /// Duration of the fault phase in long seeds: longer than an `Idempotency-Key` is retained.
 const LONG_TROUBLE_US: u64 = 150_000_000;
@@ -36,18 +38,6 @@ const LONG_PER_MILLE: u64 = 40;
 const HEAL_US_MAX: u64 = 30_000_000 + SERVE_AGAIN_US + 22_000_000;
 /// A client that is not served by then never will be.
 const GIVE_UP_SERVING_US: u64 = 30_000_000;
-/// Share of seeds with faults that end with [`Run::absence`], in parts per thousand.
-const ABSENCE_PER_MILLE: u64 = 500;
-/// The delay before clients start to wait at a node, and again before that node is taken away.
-const WAIT_BEFORE_US: u64 = 500_000;
-/// Share of the other seeds with faults that end with [`Run::long_absence`], per thousand.
-const LONG_ABSENCE_PER_MILLE: u64 = 200;
-/// Partition time before new clients arrive: longer than an opening request may be in flight.
-const LONG_ABSENCE_US: u64 = CLIENT_OPENING_MS * 1_000 + 500_000;
-/// Further partition time, so that the node reads their requests before it catches up.
-const OPEN_BEFORE_US: u64 = 100_000;
-/// A cluster that does not serve after this time skips the absence.
-const SERVES_WITHIN_US: u64 = 5_000_000;
 /// Minimum time for which the clients continue after the last fault.
 const SERVE_AGAIN_US: u64 = 3_000_000;
 /// Time for which the nodes keep running after the last client. In a few seeds it is long enough
@@ -56,6 +46,11 @@ const STAY_US: [u64; 6] = [
     1_500_000, 1_500_000, 1_500_000, 1_500_000, 1_500_000, 22_000_000,
 ];
 const CHECK_EVERY_US: u64 = 10_000;
+/// Every n-th seed restores a backup: see [`restore`].
+const RESTORE_EVERY: u64 = 16;
+/// Share of seeds with a hostile tenant, in parts per thousand: without faults, and with faults.
+/// Latency is checked only while there is no fault.
+const HOSTILE_PER_MILLE: (u64, u64) = (600, 40);
 
 /// The result of one seed.
 #[derive(Debug, Serialize)]
@@ -90,6 +85,30 @@ pub struct Report {
     pub outcome: Outcome,
 }
 
+impl Report {
+    /// The report of a finished run, without any counts of faults.
+    fn new(seed: u64, world: &World, mut outcome: Outcome) -> Self {
+        let (lines, digest) = world.trace.digest();
+        let terms = world.places.keys().filter_map(|id| world.node(*id));
+        Self {
+            seed,
+            lines,
+            digest: format!("{digest:032x}"),
+            reached: std::mem::take(&mut outcome.verdict.reached),
+            injected: BTreeMap::new(),
+            stopped: 0,
+            unsynced_at_cuts: world.unsynced_at_cuts,
+            effects: world.net.effects(),
+            starts: world.places.values().map(|place| place.starts).sum(),
+            simulated_us: world.now_us(),
+            healed_us: 0,
+            healthy_us: 0,
+            terms: terms.map(|node| node.term()).max().unwrap_or_default(),
+            outcome,
+        }
+    }
+}
+
 struct Run {
     world: World,
     chaos: Chaos,
@@ -105,15 +124,19 @@ struct Run {
 
 /// Runs the simulation for one seed, and checks it.
 pub fn seed(seed: u64, trace: &Trace) -> Report {
+    if seed.is_multiple_of(RESTORE_EVERY) {
+        return restore::seed(seed, trace);
+    }
     let rng = Rng::new(seed);
-    let mut world = World::new(&rng, trace.clone());
-    for id in NODES {
+    let layout = Layout::draw(&rng.named("layout"));
+    let mut world = World::with_layout(&rng, trace.clone(), layout);
+    for id in 1..=layout.voters {
         world.start(id);
     }
     world.start_clients(rng.named("how many").between(2, 8));
     let mut run = Run {
         world,
-        chaos: Chaos::new(rng.named("chaos")),
+        chaos: Chaos::new(rng.named("chaos"), layout),
         invariants: invariants::all(),
         live: LiveTables::default(),
         periods: HealthyPeriods::default(),
@@ -124,15 +147,13 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         trouble_us: if rng.named("long").chance(LONG_PER_MILLE) {
             LONG_TROUBLE_US
         } else {
-            TROUBLE_US
+            // Each node costs CPU time.
+            TROUBLE_US * 3 / layout.machines().count() as u64
         },
     };
-    let mut finished = run.trouble();
-    if rng.named("absence").chance(ABSENCE_PER_MILLE) {
-        finished = finished.and_then(|()| run.absence());
-    } else if rng.named("long absence").chance(LONG_ABSENCE_PER_MILLE) {
-        finished = finished.and_then(|()| run.long_absence());
-    }
+    let is_hostile = run.add_directed_clients(&rng);
+    let finished = run.add_spare().and_then(|()| run.trouble());
+    let finished = finished.and_then(|()| run.ending(&rng));
     let finished = finished.and_then(|()| run.heal());
     let finished = finished.and_then(|()| run.live.at_rest(&mut run.world));
     let simulated_us = run.world.now_us();
@@ -148,33 +169,59 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     let terms = run.view().nodes.into_iter();
     let terms = terms.map(|(_, _, status)| status.term).max();
     let healthy_us = run.periods.lasted_us();
-    let mut outcome = verdict::check(
+    let outcome = verdict::check(
         &mut run.world,
         finished.err(),
         run.live.into_views(),
         run.periods,
     );
-    let reached = std::mem::take(&mut outcome.verdict.reached);
-    let (lines, digest) = trace.digest();
-    Report {
-        seed,
-        lines,
-        digest: format!("{digest:032x}"),
-        reached: coverage::table(reached, &run.chaos),
+    let mut report = Report {
         injected: run.chaos.injected().clone(),
         stopped: run.chaos.stopped(),
-        unsynced_at_cuts: run.world.unsynced_at_cuts,
-        effects: run.world.net.effects(),
-        starts: run.world.places.values().map(|place| place.starts).sum(),
-        simulated_us,
         healed_us: simulated_us - run.healed_at_us.unwrap_or(simulated_us),
         healthy_us,
         terms: terms.unwrap_or_default(),
-        outcome,
-    }
+        ..Report::new(seed, &run.world, outcome)
+    };
+    report.reached.extend([
+        ("five voters".to_owned(), u64::from(layout.voters == 5)),
+        ("hostile tenant".to_owned(), u64::from(is_hostile)),
+    ]);
+    coverage::complete(&mut report.reached, &run.chaos);
+    report
 }
 
 impl Run {
+    /// Starts the seed's scripted clients. Returns `true` if the hostile tenant is one of them.
+    fn add_directed_clients(&mut self, rng: &Rng) -> bool {
+        let per_mille = if self.chaos.is_peaceful() {
+            self.world.add_client(rare::refusals);
+            HOSTILE_PER_MILLE.0
+        } else {
+            HOSTILE_PER_MILLE.1
+        };
+        let is_hostile = rng.named("hostile").chance(per_mille);
+        if is_hostile {
+            let budget = self.world.apply_budget().expire;
+            (self.world).add_client(move |clients| hostile::work(clients, budget));
+            self.world.add_client(bystanders::hand_off);
+        }
+        is_hostile
+    }
+
+    /// Starts the spare node, if the cluster has one, once it can join.
+    fn add_spare(&mut self) -> Result<(), String> {
+        let Layout { voters, has_spare } = self.world.layout;
+        if has_spare {
+            self.steps(self.world.bootstrapped_us)?;
+            if !self.world.replace_disk(voters + 1) {
+                return Err("no node can create a join token".to_owned());
+            }
+            self.world.start(voters + 1);
+        }
+        Ok(())
+    }
+
     fn trouble(&mut self) -> Result<(), String> {
         while self.world.now_us() < self.trouble_us {
             self.world.tick();
@@ -193,49 +240,6 @@ impl Run {
         self.live.tick(&self.world);
         self.periods.tick(&self.world, &self.chaos);
         self.check_invariants()
-    }
-
-    /// Makes clients wait at every node, then takes one node away until its clients are detached.
-    /// [`Run::heal`] ends the fault. Random faults rarely produce this case in isolation.
-    fn absence(&mut self) -> Result<(), String> {
-        if !self.serves_again()? {
-            return Ok(());
-        }
-        self.steps(WAIT_BEFORE_US)?;
-        self.world.wait_everywhere();
-        self.steps(WAIT_BEFORE_US)?;
-        let lasts_us = self.chaos.take_away_follower(&mut self.world);
-        self.steps(lasts_us.unwrap_or_default())
-    }
-
-    /// One node is cut off for long, and new clients come just before it is back. It stamps their
-    /// opening requests with the time that it applied last, so they are too old when they reach the
-    /// log. No other fault lasts that long. It ends with [`Run::heal`].
-    fn long_absence(&mut self) -> Result<(), String> {
-        let lasts_us = LONG_ABSENCE_US + OPEN_BEFORE_US;
-        if !self.serves_again()? {
-            return Ok(());
-        }
-        self.steps(WAIT_BEFORE_US)?;
-        if !self.chaos.isolate_follower(&mut self.world, lasts_us) {
-            return Ok(());
-        }
-        self.steps(LONG_ABSENCE_US)?;
-        self.world.open_everywhere();
-        self.steps(OPEN_BEFORE_US)
-    }
-
-    /// Ends the faults. Returns `true` if the cluster serves requests soon after.
-    fn serves_again(&mut self) -> Result<bool, String> {
-        self.chaos.heal(&mut self.world);
-        let by_us = self.world.now_us() + SERVES_WITHIN_US;
-        while self.chaos.harms_clients(&self.world) || self.world.leader().is_none() {
-            if self.world.now_us() > by_us {
-                return Ok(false);
-            }
-            self.step()?;
-        }
-        Ok(true)
     }
 
     fn steps(&mut self, us: u64) -> Result<(), String> {

@@ -1,6 +1,7 @@
 //! The simulated machines, their network, and the processes on them.
 
 pub mod clock_rates;
+pub mod layout;
 pub mod place;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,16 +11,20 @@ use std::time::Duration;
 
 use evermind_checker::FastPeriod;
 use evermind_checker::health::is_answered;
-use evermind_checker::history::{Recorder, Reply};
+use evermind_checker::history::{Moment, Recorder, Reply};
+use evermind_lock::command::Action;
 use evermind_lock::member::Role;
+use evermind_lock::outcome::Outcome;
 use evermind_lock::table::ApplyBudget;
 use evermind_raft::node::{JoinConfig, LogKept, Node};
 use evermind_raft::peer::LEADER_PREFERENCE_DEFAULT;
 use evermind_raft::peer::Replaces;
 use evermind_storage::testing::SimDisk;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use self::clock_rates::ClockRates;
+use self::layout::{Layout, REPLACE_DEAD_AFTER};
 use self::place::Place;
 use crate::clients::{Clients, Stores};
 use crate::clock::HostClock;
@@ -27,7 +32,7 @@ use crate::disk::{Archive, HostDisk};
 use crate::host::Host;
 use crate::invariants::ClusterView;
 use crate::net::{CLIENTS, HostId, Link, Net};
-use crate::node::{Ended, Machine, NODES, Process, TIMING, address};
+use crate::node::{Ended, Machine, Process, TIMING, address};
 use crate::rng::Rng;
 use crate::trace;
 use crate::trace::Trace;
@@ -46,6 +51,8 @@ pub struct World {
     pub trace: Trace,
     /// The network.
     pub net: Net,
+    /// The number of voters and spare nodes.
+    pub layout: Layout,
     /// The machines of the nodes.
     pub places: BTreeMap<HostId, Place>,
     /// The state that the clients share.
@@ -78,10 +85,15 @@ pub fn usual_link() -> Link {
 impl World {
     /// Three machines without a process, and the machine of the clients.
     pub fn new(rng: &Rng, trace: Trace) -> Self {
-        let hosts: Vec<HostId> = std::iter::once(CLIENTS).chain(NODES).collect();
+        Self::with_layout(rng, trace, Layout::THREE)
+    }
+
+    /// The machines of `layout` without a process, and the machine of the clients.
+    pub fn with_layout(rng: &Rng, trace: Trace, layout: Layout) -> Self {
+        let hosts: Vec<HostId> = std::iter::once(CLIENTS).chain(layout.machines()).collect();
         let net = Net::new(&hosts, &usual_link(), rng.named("net"), trace.clone());
         let setup = rng.named("setup");
-        let places = NODES.map(|id| {
+        let places = layout.machines().map(|id| {
             // The clocks since boot differ.
             let up = Duration::from_millis(setup.between(0, 3_600_000));
             let place = Place {
@@ -90,6 +102,7 @@ impl World {
                 process: Process::default(),
                 node: id,
                 join: None,
+                is_restored: false,
                 timing: TIMING,
                 leader_preference: LEADER_PREFERENCE_DEFAULT,
                 starts: 0,
@@ -99,6 +112,7 @@ impl World {
             };
             (id, place)
         });
+        let places = places.collect();
         let clients = Clients {
             net: net.clone(),
             recorder: Arc::new(Recorder::default()),
@@ -119,7 +133,8 @@ impl World {
             rng: rng.clone(),
             trace,
             net,
-            places: places.into_iter().collect(),
+            layout,
+            places,
             clients,
             bootstrapped_us: 1_500_000,
             unsynced_at_cuts: 0,
@@ -149,6 +164,25 @@ impl World {
         }
     }
 
+    /// The ids of all machines except `id`.
+    pub fn others(&self, id: HostId) -> Vec<HostId> {
+        let machines = self.layout.machines();
+        machines.filter(|other| *other != id).collect()
+    }
+
+    /// The node that runs on a machine, if it has started.
+    pub fn node(&self, id: HostId) -> Option<Node> {
+        self.places[&id].process.seen().node.clone()
+    }
+
+    /// Returns `true` if a machine's node is running, and is a voter according to itself.
+    pub fn is_voter(&self, id: HostId) -> bool {
+        self.node(id).is_some_and(|node| {
+            let members = node.status().members;
+            members.iter().any(|m| m.id == node.id() && m.voter)
+        })
+    }
+
     /// The work budget of one log entry.
     pub fn apply_budget(&self) -> ApplyBudget {
         self.apply_budget
@@ -162,12 +196,37 @@ impl World {
     /// Starts this many clients.
     pub fn start_clients(&mut self, count: u64) {
         let mut clients = self.clients.clone();
-        self.clients.working.store(count, Ordering::Relaxed);
         self.clients_started = count;
+        let upgraded_by = Moment(self.bootstrapped_us * 1_000);
+        (clients.recorder).with(|history| history.upgraded_by = upgraded_by);
         self.clients_host.start(async move {
             clients.began = Instant::now();
             clients.start(count);
         });
+    }
+
+    /// Starts one more client, which must finish before the run does. Returns a receiver for its
+    /// result. The first client must start before the first step of the simulation.
+    pub fn add_client<F>(
+        &mut self,
+        work: impl FnOnce(Clients) -> F + Send + 'static,
+    ) -> oneshot::Receiver<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send,
+    {
+        if !self.clients_host.is_running() {
+            self.clients_host.start(async {});
+        }
+        let (mut clients, age) = (self.clients.clone(), Duration::from_micros(self.now_us));
+        let working = Arc::clone(&clients.working);
+        working.fetch_add(1, Ordering::Relaxed);
+        let (sender, receiver) = oneshot::channel();
+        self.clients_host.spawn(async move {
+            clients.began = Instant::now() - age;
+            let _ = sender.send(work(clients).await);
+            working.fetch_sub(1, Ordering::Relaxed);
+        });
+        receiver
     }
 
     /// Starts a waiting acquire at every node. Call at most once.
@@ -231,8 +290,18 @@ impl World {
         place.started_us = self.now_us;
         place.process = Process::default();
         let rng = self.rng.named(&format!("node {id} start {}", place.starts));
+        let (node, initial_cluster) = if place.is_restored {
+            (place.node, [(place.node, address(id))].into())
+        } else {
+            let initial = (1..=self.layout.voters).map(|id| (id, address(id)));
+            (id, initial.collect())
+        };
         let machine = Machine {
             id,
+            node: place.join.is_none().then_some(node),
+            initial_cluster,
+            bootstraps: id == 1 && !place.is_restored,
+            replace_dead_after: self.layout.has_spare.then_some(REPLACE_DEAD_AFTER),
             net: self.net.clone(),
             disk: place.disk.clone(),
             clock: place.host.clock().clone(),
@@ -247,10 +316,10 @@ impl World {
         place.host.start(machine.run(place.process.clone()));
     }
 
-    /// Gives a stopped machine a new disk, with which it joins the cluster. Returns `false` if no
-    /// other node can create a join token.
+    /// Gives a stopped machine a new disk, with which it joins the cluster: as the spare node,
+    /// if the cluster has one. Returns `false` if no other node can create a join token.
     pub fn replace_disk(&mut self, id: HostId) -> bool {
-        let others: Vec<HostId> = NODES.into_iter().filter(|other| *other != id).collect();
+        let others = self.others(id);
         let token = others.iter().find_map(|other| {
             let place = &self.places[other];
             let node = place.process.seen().node.clone()?;
@@ -273,7 +342,11 @@ impl World {
         place.join = Some(JoinConfig {
             members: others.into_iter().map(address).collect(),
             token,
-            role: Role::Voter,
+            role: if self.layout.has_spare {
+                Role::Learner
+            } else {
+                Role::Voter
+            },
         });
         true
     }
@@ -283,6 +356,19 @@ impl World {
         if let Some(leader) = self.leader() {
             self.places[&leader].host.spawn(task);
         }
+    }
+
+    /// Proposes an action at the leader. Returns a receiver for the outcome, if there is one.
+    pub fn decide(&self, action: Action) -> oneshot::Receiver<Outcome> {
+        let (sender, receiver) = oneshot::channel();
+        if let Some(leader) = self.leader().and_then(|id| self.node(id)) {
+            self.spawn_at_leader(async move {
+                if let Ok(decision) = leader.decide(action).await {
+                    let _ = sender.send(decision.outcome);
+                }
+            });
+        }
+        receiver
     }
 
     /// Kills a node's process, as SIGKILL does.

@@ -1,14 +1,17 @@
 //! Coverage counters for each action, outcome, event and client behaviour that a run reaches.
 
+pub(super) mod names;
+
 use std::collections::{BTreeMap, HashMap};
-use std::fmt::Debug;
 
 use evermind_lock::command::Action;
-use evermind_lock::outcome::{Event, Outcome, Refusal};
+use evermind_lock::outcome::{Event, Outcome};
 
+use self::names::{outcome_name, refusal_name, variant};
 use crate::history::clocks::ClockBound;
 use crate::history::grants::{Grant, grants};
-use crate::history::{History, Op, Reply};
+use crate::history::sessions::SessionOp;
+use crate::history::{History, Op, Record, Reply};
 
 #[derive(Debug, Default)]
 pub(super) struct Coverage(BTreeMap<String, u64>);
@@ -26,12 +29,18 @@ impl Coverage {
     }
 
     pub(super) fn outcome(&mut self, outcome: &Outcome) {
-        self.count(format!("outcome {}", outcome_name(outcome)));
+        self.count(outcome_name(outcome));
+        if let Outcome::SessionsKept(results) = outcome {
+            for refusal in results.iter().filter_map(|result| result.as_ref().err()) {
+                self.count(format!("refused {}", refusal_name(refusal)));
+            }
+        }
     }
 
     pub(super) fn event(&mut self, event: &Event) {
         match event {
             Event::WaitEnded { outcome, .. } => {
+                self.outcome(outcome);
                 self.count(format!("wait {}", outcome_name(outcome)));
             }
             Event::Detached { .. } => self.count("wait Detached".to_owned()),
@@ -64,6 +73,9 @@ impl Coverage {
             if matches!(&record.reply, Reply::Listed(locks) if locks.len() > 1) {
                 self.count("client list of several locks".to_owned());
             }
+            for name in features(record) {
+                self.count(format!("client {name}"));
+            }
         }
         let grants = grants(history, clocks);
         let mut tokens: HashMap<(&str, &str), u64> = HashMap::new();
@@ -89,27 +101,39 @@ impl Coverage {
     }
 }
 
-fn outcome_name(outcome: &Outcome) -> String {
-    match outcome {
-        Outcome::Refused(refusal) => format!("refused {}", refusal_name(refusal)),
-        other => variant(other),
-    }
-}
-
-pub(super) fn refusal_name(refusal: &Refusal) -> String {
-    let name = variant(refusal);
-    match refusal {
-        Refusal::LockHeld { reason, .. } => format!("{name} {reason:?}"),
-        Refusal::KeyRevoked { reason, .. } => format!("{name} {reason:?}"),
-        Refusal::LimitReached(limit) => format!("{name} {limit:?}"),
-        Refusal::Forbidden(missing) => format!("{name} {missing:?}"),
-        Refusal::Member(reason) => format!("{name} {}", variant(reason)),
-        _ => name,
-    }
-}
-
-/// The name of an enum's variant, from its `Debug` text.
-fn variant(value: &impl Debug) -> String {
-    let text = format!("{value:?}");
-    text.chars().take_while(|c| c.is_alphanumeric()).collect()
+/// The features whose success a reply reports.
+fn features(record: &Record) -> impl Iterator<Item = &'static str> {
+    let (options, reply) = (&record.details.options, &record.reply);
+    let is_granted = matches!(reply, Reply::Granted { .. });
+    let holder = record.details.holder.as_ref();
+    let is_forced = matches!(record.op, Op::Session(SessionOp::ForceClose { .. }));
+    let features = [
+        ("multi-key grant", is_granted && !options.keys.is_empty()),
+        ("session lock", is_granted && options.session.is_some()),
+        ("maxHold", is_granted && options.max_hold_ms.is_some()),
+        ("read of a lock delay", holder.is_some_and(|h| h.is_delayed)),
+        (
+            "read of a released lock",
+            holder.is_some_and(|h| h.is_released),
+        ),
+        (
+            "session closed by force",
+            is_forced && *reply == Reply::SessionClosed,
+        ),
+        (
+            "list of sessions",
+            matches!(reply, Reply::Sessions(all) if !all.is_empty()),
+        ),
+        (
+            "forced release reported",
+            matches!(reply, Reply::SessionOpen(open) if !open.forced.is_empty()),
+        ),
+        (
+            "wait abandoned",
+            !record.details.settles.is_empty() && matches!(reply, Reply::Extended { .. }),
+        ),
+    ];
+    features
+        .into_iter()
+        .filter_map(|(name, is)| is.then_some(name))
 }

@@ -4,7 +4,6 @@ use evermind_storage::testing;
 
 use super::{Chaos, Fault};
 use crate::net::{CLIENTS, HostId, Link};
-use crate::node::NODES;
 use crate::trace;
 use crate::world::{World, usual_link};
 
@@ -12,7 +11,8 @@ use crate::world::{World, usual_link};
 const CUT_WITHIN_US: u64 = 30_000;
 
 fn on_every_link(world: &World, change: impl Fn(&mut Link)) {
-    let hosts: Vec<HostId> = std::iter::once(CLIENTS).chain(NODES).collect();
+    let machines = world.layout.machines();
+    let hosts: Vec<HostId> = std::iter::once(CLIENTS).chain(machines).collect();
     for from in &hosts {
         for to in hosts.iter().filter(|to| *to != from) {
             world.net.change(*from, *to, &change);

@@ -9,11 +9,13 @@ use evermind_raft::node::Node;
 
 use super::Kind;
 use crate::net::HostId;
-use crate::node::NODES;
 use crate::trace;
 use crate::world::World;
 
 const ASK_EVERY_US: u64 = 1_000_000;
+
+/// A part of the message with which a removed node exits.
+pub(super) const REMOVED: &str = "was removed from the cluster";
 
 struct Change {
     kind: Kind,
@@ -75,7 +77,7 @@ impl Churn {
         world.leader().filter(|_| change.was_joint)
     }
 
-    /// Advances the change. Returns its kind once all three nodes are voters again.
+    /// Advances the change. Returns its kind once all nodes are voters again.
     pub(super) fn tick(&mut self, world: &World) -> Option<Kind> {
         let change = self.0.as_mut()?;
         let now_us = world.now_us();
@@ -98,7 +100,7 @@ impl Churn {
             let is_new = member.is_none() && world.places[&change.id].node != change.node;
             (Role::Leaving, is_new)
         };
-        let is_done = is_done && is_settled(&status);
+        let is_done = is_done && is_settled(world, &status);
         if is_done {
             return self.0.take().map(|change| change.kind);
         }
@@ -119,7 +121,7 @@ impl Churn {
     /// Handles a process exit. Returns `true` if the node was removed from the cluster; its machine
     /// then rejoins with a new disk.
     pub(super) fn ended(&self, world: &mut World, id: HostId, why: &str) -> bool {
-        let is_removed = why.contains("was removed from the cluster");
+        let is_removed = why.contains(REMOVED);
         let is_expected = self.0.as_ref().is_some_and(|change| change.id == id);
         if !is_removed || !is_expected {
             return false;
@@ -130,26 +132,29 @@ impl Churn {
 }
 
 fn leader(world: &World) -> Option<Node> {
-    let id = world.leader()?;
-    let seen = world.places[&id].process.seen();
-    seen.node.clone()
+    world.node(world.leader()?)
 }
 
-/// Returns `true` if every member has its requested role.
-fn is_settled(status: &ClusterStatus) -> bool {
-    let mut members = status.members.iter();
+/// Returns `true` if the cluster has the members of its layout, each in its requested role.
+fn is_settled(world: &World, status: &ClusterStatus) -> bool {
+    let count = |voter: bool, wanted: WantedRole| {
+        let members = status.members.iter();
+        let members = members.filter(|m| m.voter == voter && m.wanted == Some(wanted));
+        members.count() as u64
+    };
     !status.joint
-        && status.members.len() == NODES.len()
-        && members.all(|member| member.voter && member.wanted == Some(WantedRole::Voter))
+        && status.members.len() == world.places.len()
+        && count(true, WantedRole::Voter) == world.layout.voters
+        && count(false, WantedRole::Learner) == u64::from(world.layout.has_spare)
 }
 
-/// Returns `true` if every node reports that all machines are voters. Until then, losing a disk can
-/// cost the previous configuration its majority.
+/// Returns `true` if every node reports that all machines have their roles. Until then, losing a
+/// disk can cost the previous configuration its majority.
 pub fn is_whole(world: &World) -> bool {
     world.places.values().all(|place| {
         let seen = place.process.seen();
         seen.node
             .as_ref()
-            .is_some_and(|node| is_settled(&node.status()))
+            .is_some_and(|node| is_settled(world, &node.status()))
     })
 }

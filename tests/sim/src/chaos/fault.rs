@@ -5,7 +5,6 @@ use serde::Serialize;
 use crate::disk::Part;
 use crate::host::Pause;
 use crate::net::{CLIENTS, HostId};
-use crate::node::NODES;
 use crate::rng::Rng;
 use crate::world::World;
 
@@ -26,11 +25,11 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// One node is cut off from the others.
+    /// A minority of the voters is cut off from the other nodes.
     Isolate,
     /// One node receives nothing from the others, or they receive nothing from it.
     OneWay,
-    /// Two nodes cannot reach each other, and both reach the third.
+    /// Two nodes cannot reach each other, and both reach the others.
     Bridge,
     /// One node is cut off from the clients, in one direction or both.
     Clients,
@@ -132,22 +131,27 @@ fn both_ways(a: HostId, b: HostId) -> [(HostId, HostId); 2] {
 }
 
 impl Fault {
-    pub(super) fn isolate(id: HostId) -> Self {
-        let others = NODES.into_iter().filter(|other| *other != id);
-        Self::Cut(others.flat_map(|other| both_ways(id, other)).collect())
+    /// Cuts the links between the machines `ids` and all other nodes.
+    pub(super) fn isolate(world: &World, ids: &[HostId]) -> Self {
+        let others = world.layout.machines().filter(|other| !ids.contains(other));
+        let links = others.flat_map(|other| ids.iter().flat_map(move |id| both_ways(*id, other)));
+        Self::Cut(links.collect())
     }
 
     /// Generates a fault of `kind` and its duration in microseconds; `None` if impossible now.
     pub(super) fn draw(kind: Kind, rng: &Rng, world: &World) -> Option<(Self, u64)> {
         // Prefer the leader, where a fault has the greatest effect.
         let leader = world.leader().filter(|_| rng.chance(600));
-        let one = leader.unwrap_or_else(|| rng.pick(&NODES));
-        let others: Vec<HostId> = NODES.into_iter().filter(|id| *id != one).collect();
+        let one = leader.unwrap_or_else(|| rng.pick(&world.net.nodes()));
+        let others = world.others(one);
         let short_us = rng.between(20_000, 600_000);
         let long_us = rng.between(600_000, 6_000_000);
         let lasts_us = rng.pick(&[short_us, long_us]);
         let fault = match kind {
-            Kind::Isolate => Self::isolate(one),
+            Kind::Isolate if world.layout.voters >= 5 && rng.chance(600) => {
+                Self::isolate(world, &[one, rng.pick(&others)])
+            }
+            Kind::Isolate => Self::isolate(world, &[one]),
             Kind::OneWay => {
                 let inwards = rng.chance(500);
                 let some = if rng.chance(500) {
@@ -282,7 +286,7 @@ impl Fault {
 
 fn some_of(rng: &Rng, one: HostId, others: &[HostId]) -> Vec<HostId> {
     match rng.between(0, 3) {
-        0 => NODES.into(),
+        0 => [&[one], others].concat(),
         1 => vec![one, rng.pick(others)],
         _ => vec![one],
     }

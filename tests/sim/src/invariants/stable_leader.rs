@@ -1,4 +1,4 @@
-//! A leader that can reach one follower stays the leader: the pre-vote of the third node, which
+//! A leader that can reach a majority of the voters stays the leader: the pre-vote of a node that
 //! cannot reach the leader, is rejected.
 
 use std::collections::BTreeMap;
@@ -7,10 +7,9 @@ use evermind_raft::node::Node;
 
 use crate::chaos::Chaos;
 use crate::net::HostId;
-use crate::node::NODES;
 use crate::world::World;
 
-/// The leader and the follower must have been without faults for this long.
+/// The leader and its followers must have been without faults for this long.
 const SETTLED_US: u64 = 3_000_000;
 
 /// Checks that no term ends without a fault.
@@ -26,11 +25,11 @@ impl StableLeader {
     /// Checks the current term.
     ///
     /// # Errors
-    /// If there is a new term although the leader and a follower could reach each other.
+    /// If there is a new term although the leader could reach a majority of the voters.
     pub fn check(&mut self, world: &World, chaos: &Chaos) -> Result<(), String> {
         let now_us = world.now_us();
-        for a in NODES {
-            for b in NODES.into_iter().filter(|b| *b > a) {
+        for a in world.layout.machines() {
+            for b in world.layout.machines().filter(|b| *b > a) {
                 if chaos.harms_pair(world, a, b) {
                     self.unharmed.remove(&(a, b));
                 } else {
@@ -48,11 +47,11 @@ impl StableLeader {
         if let Some((leader, its_term, since_us)) = self.leads
             && term > its_term
             && since_us + SETTLED_US <= now_us
-            && let Some(follower) = self.follower_of(leader, now_us)
+            && let Some(followers) = self.quorum_of(world, leader)
         {
             return Err(format!(
                 "stable leader: term {its_term} became {term}, although leader {leader} and \
-                 follower {follower} had no fault for {} s",
+                 followers {followers:?} had no fault for {} s",
                 SETTLED_US / 1_000_000
             ));
         }
@@ -68,12 +67,15 @@ impl StableLeader {
         Ok(())
     }
 
-    fn follower_of(&self, leader: HostId, now_us: u64) -> Option<HostId> {
-        let mut others = NODES.into_iter().filter(|id| *id != leader);
-        others.find(|other| {
+    /// The voters that have had no fault, if they form a majority with the leader.
+    fn quorum_of(&self, world: &World, leader: HostId) -> Option<Vec<HostId>> {
+        let mut followers = world.others(leader);
+        followers.retain(|other| {
             let pair = (leader.min(*other), leader.max(*other));
             let since_us = self.unharmed.get(&pair);
-            since_us.is_some_and(|since_us| since_us + SETTLED_US <= now_us)
-        })
+            since_us.is_some_and(|since_us| since_us + SETTLED_US <= world.now_us())
+                && world.is_voter(*other)
+        });
+        (followers.len() + 1 >= world.layout.majority()).then_some(followers)
     }
 }

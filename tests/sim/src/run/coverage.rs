@@ -1,106 +1,102 @@
-//! The coverage that a run of many seeds must reach.
+//! The coverage that a run of many seeds must reach: every action, outcome and refusal that is not
+//! [exempt](EXEMPT), every kind of fault, and the situations in [`SITUATIONS`].
 
 use std::collections::BTreeMap;
 
+use evermind_checker::log_checker::coverage_names;
+
 use crate::chaos::{Chaos, Kind};
 
-/// Actions, outcomes, ends of waits and client behaviours, under the checker's names.
-///
-/// `Resume` is omitted: only 1 % of seeds reach it, so a run of 200 would often have to continue
-/// for it alone. The lock table's scripts and the `resumed` test cover it. Waits that end because a
-/// limit was lowered are as rare; the reference model's random histories cover them.
-const EXPECTED: &[&str] = &[
-    "action Abandon",
-    "action Acquire",
+/// Record layouts, client behaviours, events and ends of waits, under the checker's names.
+const SITUATIONS: &[&str] = &[
     "action Acquire with options",
-    "action AddMember",
-    "action BeginAudit",
-    "action ChangeMember",
-    "action AddApiKey",
-    "action CreateApiKey",
-    "action CreateLicence",
     "action CreateApiKey with options",
-    "action DeleteApiKey",
-    "action DeleteApiKeyById",
-    "action DetachNode",
-    "action EndAudit",
-    "action EvictWaiter",
-    "action Expire",
-    "action Extend",
-    "action ForceRelease",
-    "action KeepSessions",
-    "action Bootstrap",
-    "action Reattach",
-    "action RecordMember",
-    "action RemoveMember",
-    "action Release",
-    "action ReserveNode",
-    "action RevokeLicence",
-    "action SetLimit",
-    "action UpdateLicence",
-    "client downgrade",
-    "client jitter",
-    "client readers at once",
-    "client list of several locks",
-    "client one key of two identities",
+    "action Extend with options",
+    "action Release with options",
+    "client acquire in the hold-off",
     "client attached again after an absence",
+    "client downgrade",
+    "client extend of a restored lease",
+    "client forced release reported",
+    "client jitter",
+    "client keep-alive after a restore",
+    "client list of sessions",
+    "client list of several locks",
+    "client maxHold",
+    "client multi-key grant",
+    "client one key of two identities",
+    "client read of a lock delay",
+    "client read of a released lock",
+    "client readers at once",
     "client server-made uuid",
+    "client session closed by force",
+    "client session lock",
     "client uuid used again",
+    "client wait abandoned",
     "events after a cursor",
     "events after a snapshot",
     "events extended",
     "events lagged",
+    "events refused CursorGone",
     "events session_ended",
     "events with heldMs",
-    "events refused CursorGone",
-    "outcome ApiKeyCreated",
-    "outcome Audited",
-    "outcome Done",
-    "outcome Extended",
-    "outcome ForceReleased",
-    "outcome Granted",
-    "outcome LicenceCreated",
-    "outcome LimitSet",
-    "outcome MemberAdded",
-    "outcome NodeReserved",
-    "outcome Queued",
-    "outcome Released",
-    "outcome Stale",
-    "outcome refused ApiKeyNotFound",
-    "outcome refused ClientExpired",
-    "outcome refused ExtendPastLimit",
-    "outcome refused ForceReleased",
-    "outcome refused Forbidden Acquire",
-    "outcome refused Forbidden Prefix",
-    "outcome refused GrantEnded",
-    "outcome refused IdempotencyMismatch",
-    "outcome refused LicenceInactive",
-    "outcome refused LicenceNotFound",
-    "outcome refused LimitReached AttachmentsPerWaiter",
-    "outcome refused LimitReached IdempotencyKeysPerWaiter",
-    "outcome refused LockHeld NoWait",
-    "outcome refused LockNotFound",
-    "outcome refused NotOwner",
-    "outcome refused OperationStale",
-    "outcome refused QuotaExceeded",
-    "outcome refused TokenMismatch",
-    "outcome refused Unauthorized",
     "wait Detached",
-    "wait Granted",
-    "wait refused KeyRevoked KeyDeleted",
-    "wait refused KeyRevoked KeyExpired",
-    "wait refused KeyRevoked LicenceInactive",
-    "wait refused LockHeld Detached",
-    "wait refused LockHeld Evicted",
-    "wait refused LockHeld ReleasedWhileWaiting",
+    "wait outcome Granted",
+    "wait refused LimitMismatch",
     "wait refused LockHeld WindowPassed",
+    "wait refused OperationStale",
+    "wait refused SessionNotFound",
 ];
+
+const BOUNDS: &str = "lock/tests/rules/bounds.rs";
+const POOLS: &str = "lock/tests/rules/pools.rs";
+const TENANTS: &str = "lock/tests/rules/tenants.rs";
+const SHARES: &str = "lock/src/state/shares.rs";
+
+/// The refusals that cannot occur in a simulated log, each with the file of its test.
+const EXEMPT: &[(&str, &str)] = &[
+    // Reads have no log entry.
+    ("Forbidden Read", "tests/sim/src/clients/directed/rare.rs"),
+    // All simulated nodes run one binary.
+    ("Member TooOld", "lock/tests/scripts/cluster/members"),
+    // The network has at most six machines.
+    ("LimitReached Members", BOUNDS),
+    // Each needs over 1,000 objects, and most over 10,000. A seed has about 2,000 requests.
+    ("LimitReached ApiKeys", BOUNDS),
+    ("LimitReached ApiKeysPerLicence", BOUNDS),
+    ("LimitReached ClaimsPerSession", BOUNDS),
+    ("LimitReached ClientOperations", POOLS),
+    ("LimitReached Descriptions", BOUNDS),
+    ("LimitReached Licences", POOLS),
+    (
+        "LimitReached OpenOperations",
+        "lock/tests/scripts/dedup/operations",
+    ),
+    ("LimitReached PinnedLimits", BOUNDS),
+    ("LimitReached Sessions", BOUNDS),
+    ("LimitReached SessionsPerApiKey", TENANTS),
+    ("LimitReached Waiters", POOLS),
+    ("LimitReached WaitersPerIdentity", BOUNDS),
+    ("LimitReached WaitersPerResource", BOUNDS),
+    // Each needs over 500,000 objects. No test fills these pools; one tests the rule of their shares.
+    ("LimitReached ClaimBytes", SHARES),
+    ("LimitReached Clients", SHARES),
+    ("LimitReached IdempotencyKeys", SHARES),
+    ("LimitReached Locks", SHARES),
+    ("LimitReached LocksPerIdentity", SHARES),
+];
+
+fn is_exempt(name: &str) -> bool {
+    let refusal = name.strip_prefix("refused ");
+    EXEMPT.iter().any(|(exempt, _)| refusal == Some(exempt))
+}
 
 /// Adds the observed faults to the checker's coverage counters. Required items that were not
 /// reached get a count of 0.
-pub fn table(mut reached: BTreeMap<String, u64>, chaos: &Chaos) -> BTreeMap<String, u64> {
-    for name in EXPECTED {
-        reached.entry((*name).to_owned()).or_default();
+pub fn complete(reached: &mut BTreeMap<String, u64>, chaos: &Chaos) {
+    let names = coverage_names().into_iter().filter(|name| !is_exempt(name));
+    for name in names.chain(SITUATIONS.iter().copied()) {
+        reached.entry(name.to_owned()).or_default();
     }
     for kind in Kind::ALL {
         let count = chaos.observed().get(kind).copied().unwrap_or_default();
@@ -110,5 +106,22 @@ pub fn table(mut reached: BTreeMap<String, u64>, chaos: &Chaos) -> BTreeMap<Stri
         "leader killed in joint consensus".to_owned(),
         chaos.killed_while_joint(),
     );
-    reached
+    reached.insert("dead voter replaced".to_owned(), chaos.replaced());
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn each_exemption_names_a_refusal_and_an_existing_test() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        for (refusal, test) in EXEMPT {
+            let name = format!("refused {refusal}");
+            assert!(coverage_names().contains(&name.as_str()), "{name}");
+            assert!(root.join(test).is_file(), "{test}");
+        }
+    }
 }

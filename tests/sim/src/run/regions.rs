@@ -95,33 +95,16 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     };
     let finished = run.all(if is_long { QUIET_US.1 } else { QUIET_US.0 });
     let Run {
-        mut world,
-        mut reached,
-        ..
+        mut world, reached, ..
     } = run;
-    let simulated_us = world.now_us();
     let terms = world.view(None).nodes.into_iter();
     let terms = terms.map(|(_, _, status)| status.term).max();
     let periods = HealthyPeriods::default();
-    let mut outcome = verdict::check(&mut world, finished.err(), Vec::new(), periods);
-    reached.append(&mut outcome.verdict.reached);
-    let (lines, digest) = trace.digest();
-    Report {
-        seed,
-        lines,
-        digest: format!("{digest:032x}"),
-        reached,
-        injected: BTreeMap::new(),
-        stopped: 0,
-        unsynced_at_cuts: world.unsynced_at_cuts,
-        effects: world.net.effects(),
-        starts: world.places.values().map(|place| place.starts).sum(),
-        simulated_us,
-        healed_us: 0,
-        healthy_us: 0,
-        terms: terms.unwrap_or_default(),
-        outcome,
-    }
+    let outcome = verdict::check(&mut world, finished.err(), Vec::new(), periods);
+    let mut report = Report::new(seed, &world, outcome);
+    report.reached.extend(reached);
+    report.terms = terms.unwrap_or_default();
+    report
 }
 
 impl Run {

@@ -16,9 +16,9 @@ use evermind_storage::testing::{InlineExecutor, SimDisk};
 use serde::Serialize;
 
 use crate::clients::TENANT;
+use crate::clients::directed::bystanders::FIRST;
 use crate::disk::{Archive, DATA_DIR};
 use crate::net::HostId;
-use crate::node::NODES;
 use crate::run::healthy_periods::HealthyPeriods;
 use crate::world::World;
 
@@ -70,7 +70,7 @@ pub fn check(
     periods: HealthyPeriods,
 ) -> Outcome {
     let applied = world.applied();
-    for id in NODES {
+    for id in world.layout.machines() {
         // Unsynced writes are lost, so that every run tests durability.
         if world.places[&id].host.is_running() {
             world.power_off(id);
@@ -126,15 +126,19 @@ pub fn check(
     outcome
 }
 
-/// Finds a refusal that has no log entry and that no fault explains.
+/// Finds the refusal of an unused lock, or a refusal that has no log entry and that no fault
+/// explains.
 fn unreasonable(history: &History, bootstrapped_us: u64) -> Option<String> {
     let refused = history.records.iter().find(|record| match &record.reply {
+        Reply::Refused {
+            status: 423 | 429, ..
+        } if record.uuid.starts_with(FIRST) => true,
         Reply::Refused { status, .. } if record.log_index.is_none() => match status {
             503 | 429 => false,
             // The operator may have revoked the key.
             401 | 403 if record.key.starts_with(TENANT) => false,
-            // The cluster had not applied its first API key yet.
-            401 => record.invoked.0 / 1_000 > bootstrapped_us,
+            // The cluster had not applied its first API key, or its version, yet.
+            401 | 409 => record.invoked.0 / 1_000 > bootstrapped_us,
             _ => true,
         },
         _ => false,
@@ -148,7 +152,7 @@ fn committed(world: &World, applied: u64) -> Result<(Committed, FinalState), Vio
     };
     let mut logs = Vec::new();
     let mut disks = Vec::new();
-    for id in NODES {
+    for id in world.layout.machines() {
         let place = &world.places[&id].disk;
         let disk = place.now().fork();
         unpack(&disk, &place.archive());
@@ -168,7 +172,7 @@ fn committed(world: &World, applied: u64) -> Result<(Committed, FinalState), Vio
     }
     // An applied entry was synced by a majority, and must survive the power cut.
     let have = logs.iter().filter(|log| log.last_index() >= Some(applied));
-    if have.count() < 2 {
+    if have.count() < world.layout.majority() {
         let what = format!("entry {applied} was applied, but is not on a majority of the disks");
         return Err(Violation::new(Check::ReplicaAgreement, what));
     }

@@ -18,6 +18,8 @@ pub struct Place {
     pub node: u64,
     /// The settings with which the node joined; `None` for an initial member.
     pub join: Option<JoinConfig>,
+    /// True if the node is the initial member of a cluster that was restored from a backup.
+    pub is_restored: bool,
     /// The timing profile of the next process.
     pub timing: Timing,
     /// The node's leader priority.

@@ -1,0 +1,76 @@
+//! The coverage names of all actions, outcomes and refusals.
+
+use std::fmt::Debug;
+
+use evermind_lock::command::Action;
+use evermind_lock::outcome::{
+    HeldReason, Limit, MemberRefusal, Missing, Outcome, Refusal, RevokeReason,
+};
+
+/// Evaluates to the names of an enum's variants, each after the prefix. Does not compile if a
+/// variant is missing. Variants after a semicolon are named elsewhere.
+macro_rules! names {
+    ($prefix:literal, $enum:ident: $($variant:ident)* $(; $($skipped:ident)*)?) => {{
+        let _exhaustive = |value: &$enum| match value {
+            $($enum::$variant { .. })|* $($(| $enum::$skipped { .. })*)? => {}
+        };
+        [$(concat!($prefix, " ", stringify!($variant))),*].as_slice()
+    }};
+}
+
+/// Returns the coverage name of every action, outcome and refusal of the lock table.
+pub fn coverage_names() -> Vec<&'static str> {
+    [
+        names!("action", Action:
+            Abandon Acquire AddApiKey AddMember BeginAudit Bootstrap ChangeMember CloseSession
+            CreateApiKey CreateLicence DeleteApiKey DeleteApiKeyById DetachNode EndAudit EvictWaiter
+            Expire Extend ForceRelease KeepSessions RaiseLevel Reattach RecordMember Release
+            RemoveMember ReserveNode Resume RevokeLicence Session SetLimit UpdateLicence),
+        names!("outcome", Outcome:
+            ApiKeyCreated Audited Done Extended ForceReleased Granted LicenceCreated LimitSet
+            MemberAdded NodeReserved Queued Released SessionOpen SessionOpenedBefore SessionsKept
+            Stale; Refused),
+        names!("refused", Refusal:
+            ApiKeyNotFound ClientExpired ExtendPastLimit ForceReleased GrantEnded
+            IdempotencyMismatch KeyExpired KindMismatch LicenceInactive LicenceNotFound
+            LicenceUnknown LimitMismatch LockNotFound MaxHold NotOwner OperationStale QuotaExceeded
+            Restoring SessionLock SessionNotFound TokenMismatch Unauthorized UuidInUse
+            WaiterNotFound WouldDeadlock; Forbidden KeyRevoked LimitReached LockHeld Member),
+        names!("refused Forbidden", Missing: Acquire Force Prefix Read),
+        names!("refused KeyRevoked", RevokeReason: KeyDeleted KeyExpired LicenceInactive),
+        names!("refused LimitReached", Limit:
+            ApiKeys ApiKeysPerLicence AttachmentsPerWaiter ClaimBytes ClaimsPerSession Cleanup
+            ClientOperations Clients Descriptions IdempotencyKeys IdempotencyKeysPerWaiter Licences
+            Locks LocksPerIdentity Members OpenOperations PinnedLimits Sessions SessionsPerApiKey
+            Waiters WaitersPerIdentity WaitersPerResource),
+        names!("refused LockHeld", HeldReason:
+            Detached Evicted NoWait ReleasedWhileWaiting WindowPassed),
+        names!("refused Member", MemberRefusal: HasWaits LastVoter TokenUsed TooOld Unknown),
+    ]
+    .concat()
+}
+
+pub(super) fn outcome_name(outcome: &Outcome) -> String {
+    match outcome {
+        Outcome::Refused(refusal) => format!("refused {}", refusal_name(refusal)),
+        other => format!("outcome {}", variant(other)),
+    }
+}
+
+pub(in crate::log_checker) fn refusal_name(refusal: &Refusal) -> String {
+    let name = variant(refusal);
+    match refusal {
+        Refusal::LockHeld { reason, .. } => format!("{name} {reason:?}"),
+        Refusal::KeyRevoked { reason, .. } => format!("{name} {reason:?}"),
+        Refusal::LimitReached(limit) => format!("{name} {limit:?}"),
+        Refusal::Forbidden(missing) => format!("{name} {missing:?}"),
+        Refusal::Member(reason) => format!("{name} {}", variant(reason)),
+        _ => name,
+    }
+}
+
+/// The name of an enum's variant, from its `Debug` text.
+pub(super) fn variant(value: &impl Debug) -> String {
+    let text = format!("{value:?}");
+    text.chars().take_while(|c| c.is_alphanumeric()).collect()
+}

@@ -1,0 +1,100 @@
+//! The rules for a history in which the cluster was lost and restored from a backup.
+//!
+//! M, F1, F2 and X hold across the restore. The other rules of [`super::check_history`] do not: the
+//! restored cluster has lost every operation after the backup. See `docs/durability.md`.
+
+use super::{counts, describe, fenced_store, mutual_exclusion, token_order, token_unique};
+use crate::check::Check;
+use crate::health::{is_answered, later};
+use crate::history::clocks::ClockBound;
+use crate::history::grants::{Grant, grants};
+use crate::history::sessions::{SessionOp, says_ended, sessions};
+use crate::history::{History, Moment, Op, Record, Reply};
+use crate::verdict::{Verdict, Violation};
+
+/// A restore from a backup, on the history's clock.
+#[derive(Debug, Clone, Copy)]
+pub struct Restore {
+    /// Time just before the backup was requested.
+    pub backup_began: Moment,
+    /// Time at which the new cluster started. Every later reply is from the new cluster.
+    pub started: Moment,
+    /// The time in which the new cluster grants no lock, in ms.
+    pub hold_off_ms: u64,
+}
+
+impl Restore {
+    /// The earliest time at which the new cluster may grant a lock.
+    pub fn hold_off_ends(&self) -> Moment {
+        later(self.started, self.hold_off_ms)
+    }
+}
+
+/// Checks a history with one restore and exact clocks.
+///
+/// Clients must renew a grant only while they may rely on it, and release it before their next
+/// acquire. No request may still be in transit when the hold-off ends, except in a healthy cluster.
+pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
+    // These requests can affect no grant after the hold-off. As long as their outcome is unknown,
+    // the rules would assume that they did, and so excuse every later grant of the same uuid.
+    let mut resolved = history.clone();
+    for record in &mut resolved.records {
+        if record.reply == Reply::Unknown && record.returned < restore.hold_off_ends() {
+            record.reply = Reply::refused(503, "no_leader", 0);
+        }
+    }
+    let records = &resolved.records;
+    let grants = grants(&resolved, ClockBound::EXACT);
+    let mut verdict = counts(history);
+    verdict.violations = mutual_exclusion::check(&grants);
+    let violations = &mut verdict.violations;
+    violations.extend(token_unique::check(&grants, records));
+    violations.extend(token_order::check(&grants, records));
+    violations.extend(fenced_store::check(&grants, &resolved.writes));
+
+    let sessions = sessions(records, ClockBound::EXACT);
+    for record in records.iter().filter(|r| r.returned > restore.started) {
+        let session = record.session().and_then(|id| sessions.get(id));
+        let has_old_session = session.is_some_and(|s| s.opened.returned <= restore.started);
+        let (name, is_right) = match record.op {
+            Op::Acquire { .. } if record.returned < restore.hold_off_ends() => {
+                let is_held_off =
+                    matches!(&record.reply, Reply::Refused { code, .. } if code == "restoring");
+                if !is_held_off && !is_answered(&record.reply) {
+                    continue;
+                }
+                // The client's session may have been lost, or have expired.
+                let is_right = is_held_off || says_ended(&record.reply);
+                if is_held_off {
+                    verdict.count_reached("refused Restoring");
+                }
+                ("acquire in the hold-off", is_right)
+            }
+            _ if !is_answered(&record.reply) => continue,
+            Op::Session(SessionOp::KeepAlive) if has_old_session => {
+                let is_right = says_ended(&record.reply);
+                ("keep-alive after a restore", is_right)
+            }
+            Op::Extend { .. } if grants.iter().any(|g| is_in_backup(g, record, restore)) => {
+                let is_right = matches!(record.reply, Reply::Extended { .. });
+                ("extend of a restored lease", is_right)
+            }
+            _ => continue,
+        };
+        verdict.count_reached(&format!("client {name}"));
+        if !is_right {
+            let what = format!("wrong reply to the {name}: {}", describe::record(record));
+            verdict
+                .violations
+                .push(Violation::new(Check::Restore, what));
+        }
+    }
+    verdict
+}
+
+/// Returns `true` if the client of `extend` has held `grant` since before the backup.
+fn is_in_backup(grant: &Grant<'_>, extend: &Record, restore: &Restore) -> bool {
+    (grant.key, grant.uuid) == (&extend.key, &extend.uuid)
+        && grant.acked < restore.backup_began
+        && extend.returned < grant.until
+}

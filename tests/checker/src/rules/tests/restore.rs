@@ -1,0 +1,64 @@
+//! The rules across a restore.
+
+use super::*;
+use crate::history::sessions::{OpenSession, SessionOp};
+use crate::rules::restore::{Restore, check_restore};
+
+/// The rules that the script violates, with a backup at 100 ms and a hold-off from 200 to 300 ms.
+fn broken(script: &Script) -> Vec<Check> {
+    let restore = Restore {
+        backup_began: ms(100),
+        started: ms(200),
+        hold_off_ms: 100,
+    };
+    let verdict = check_restore(&script.history, &restore);
+    verdict.violations.iter().map(|v| v.check).collect()
+}
+
+#[test]
+fn every_acquire_in_the_hold_off_is_refused() {
+    let at = |reply| broken(&Script::new().add(ACQUIRE, "a", (250, 251), reply));
+    assert_eq!(at(refused(503, "restoring")), []);
+    assert_eq!(at(Reply::Unknown), []);
+    assert_eq!(at(refused(423, "lock_held")), [Check::Restore]);
+    assert_eq!(at(granted(9, 10, 0)), [Check::Restore]);
+}
+
+#[test]
+fn requests_that_the_lost_cluster_never_answered_excuse_no_later_grant() {
+    let after = |lease_ms, token| {
+        let script = Script::new().unanswered("b", (110, 250));
+        let script = script.add(Op::Release, "b", (251, 260), Reply::Unknown);
+        let script = script.grant("a", (150, 151), 5, lease_ms);
+        broken(&script.grant("b", (310, 311), token, 100))
+    };
+    assert_eq!(after(100, 6), []);
+    assert_eq!(after(200, 6), [Check::MutualExclusion]);
+    assert_eq!(after(100, 4), [Check::TokenOrder]);
+}
+
+#[test]
+fn only_a_grant_from_after_the_backup_may_be_lost() {
+    let lost = |granted_ms| {
+        let script = Script::new().grant("a", (granted_ms, granted_ms + 1), 1, 500);
+        let (extend, gone) = (
+            Op::Extend { extend_by_ms: 1 },
+            refused(404, "lock_not_found"),
+        );
+        broken(&script.add(extend, "a", (210, 211), gone))
+    };
+    assert_eq!(lost(50), [Check::Restore]);
+    assert_eq!(lost(150), []);
+}
+
+#[test]
+fn no_session_survives_a_restore() {
+    let open = || Reply::SessionOpen(OpenSession::default());
+    let kept = |reply| {
+        let opening = Op::Session(SessionOp::Open { ttl_ms: 1_000 });
+        let script = Script::new().on("").add(opening, "s", (0, 1), open());
+        broken(&script.add(Op::Session(SessionOp::KeepAlive), "s", (210, 211), reply))
+    };
+    assert_eq!(kept(refused(404, "session_not_found")), []);
+    assert_eq!(kept(open()), [Check::Restore]);
+}

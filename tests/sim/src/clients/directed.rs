@@ -1,0 +1,142 @@
+//! Clients with a script: a hostile tenant, rare refusals, and the clients of a restore.
+//!
+//! The hostile tenant and the rare refusals have identities of their own. Their requests are not in
+//! the history, but the checker replays them from the log, and compares the resulting tables and
+//! events with the reference model.
+
+pub mod bystanders;
+pub mod hostile;
+pub mod rare;
+pub mod survivors;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, Request, header};
+use http_body_util::{BodyExt as _, Full};
+use serde_json::{Value, json};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::Clients;
+use super::exchange::Exchange;
+use super::workload::PATIENCE;
+use crate::net::HostId;
+use crate::node::ADMIN_TOKEN;
+use crate::rng::Rng;
+use crate::trace;
+
+/// A new cluster has its first API key by then, in ms. That key must be the configured one.
+const BOOTSTRAPPED_MS: u64 = 1_500;
+
+/// The status and the JSON body of a response. The status is 0 if no response arrived.
+type Response = (u16, Value);
+
+async fn sleep_ms(ms: u64) {
+    sleep(Duration::from_millis(ms)).await;
+}
+
+/// An API key, and the settings of the requests that use it.
+#[derive(Clone)]
+struct Caller {
+    clients: Clients,
+    rng: Rng,
+    identity: &'static str,
+    secret: String,
+    /// Additional headers of each request.
+    headers: Vec<(&'static str, String)>,
+}
+
+impl Caller {
+    fn new(clients: &Clients, identity: &'static str, secret: &str) -> Self {
+        Self {
+            clients: clients.clone(),
+            rng: clients.rng.named(identity),
+            identity,
+            secret: secret.to_owned(),
+            headers: Vec::new(),
+        }
+    }
+
+    /// Issues a licence for `identity`, and an API key with all permissions. Returns the caller
+    /// with that API key, and the licence key; `None` if a request fails.
+    async fn enrol(clients: &Clients, identity: &'static str) -> Option<(Self, Value)> {
+        let admin = Self::new(clients, identity, ADMIN_TOKEN);
+        let wanted = json!({"name": identity, "identity": identity});
+        let (_, mut licence) = admin.post("/admin/licences", wanted).await;
+        let licence_key = licence.get_mut("licenceKey")?.take();
+        let permissions = ["acquire", "read", "force"];
+        let wanted = json!({"licenceKey": licence_key, "permissions": permissions});
+        Some((admin.with_new_key(wanted).await?, licence_key))
+    }
+
+    /// Creates an API key, and returns a caller that uses it; `None` if the request fails.
+    async fn with_new_key(&self, wanted: Value) -> Option<Self> {
+        let (_, key) = self.post("/api-key", wanted).await;
+        Some(Self {
+            secret: key["apiKey"].as_str()?.to_owned(),
+            ..self.clone()
+        })
+    }
+
+    fn with_header(&self, name: &'static str, value: &str) -> Self {
+        let mut caller = self.clone();
+        caller.headers.push((name, value.to_owned()));
+        caller
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.clients.now().0 / 1_000_000
+    }
+
+    async fn post(&self, path: &str, body: Value) -> Response {
+        self.call(Method::POST, path, body).await
+    }
+
+    /// Sends an acquire to a random node, without waiting for the response.
+    fn spawn_acquire(&self, body: Value) -> JoinHandle<Response> {
+        let caller = self.clone();
+        tokio::spawn(async move { caller.post("/lock/acquire", body).await })
+    }
+
+    /// Sends a request to a random node. A `body` of null is omitted.
+    async fn call(&self, method: Method, path: &str, body: Value) -> Response {
+        let node = self.clients.any_node(&self.rng);
+        let keys = body["keys"].as_array().into_iter().flatten();
+        let keys = keys.chain([&body["key"]]).filter_map(Value::as_str);
+        let locks = keys.map(|key| format!("{}:{key}", self.identity));
+        let recorder = &self.clients.recorder;
+        recorder.with(|history| history.unrecorded.extend(locks));
+        let (status, bytes) = self.send(node, method.clone(), path, &body).await;
+        let body = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
+        trace!(
+            self.clients.trace,
+            "{} at node {node}: {method} {path} -> {status} {}", self.identity, body["code"]
+        );
+        (status, body)
+    }
+
+    /// Sends a request on a new connection. Returns the status, which is 0 without a response, and
+    /// the body.
+    async fn send(&self, node: HostId, method: Method, path: &str, body: &Value) -> (u16, Bytes) {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, "evermind")
+            .header(header::AUTHORIZATION, format!("Bearer {}", self.secret))
+            .header(header::CONTENT_TYPE, "application/json");
+        for (name, value) in &self.headers {
+            request = request.header(*name, value);
+        }
+        let body = (!body.is_null()).then(|| Bytes::from(body.to_string()));
+        let request = request.body(Full::new(body.unwrap_or_default()));
+        let request = request.expect("a valid request");
+        let mut exchange = Exchange::new(&self.clients, 0);
+        let answered = timeout(PATIENCE, async {
+            let response = exchange.send(node, request).await?;
+            let status = response.status().as_u16();
+            Some((status, response.collect().await.ok()?.to_bytes()))
+        });
+        answered.await.ok().flatten().unwrap_or_default()
+    }
+}

@@ -1,0 +1,152 @@
+//! Clients that outlive their cluster, and continue at the cluster that is restored from a backup.
+//!
+//! Each uses one uuid for the whole run. Like our own clients, it renews a lock only while it may
+//! still rely on it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use evermind_checker::health::is_answered;
+use evermind_checker::history::sessions::SessionOp;
+use evermind_checker::history::{Op, Reply};
+use http::Method;
+use serde_json::Value;
+
+use super::{BOOTSTRAPPED_MS, Caller, sleep_ms};
+use crate::clients::Clients;
+use crate::clients::exchange::Exchange;
+use crate::clients::question::Question;
+use crate::clients::workload::acquire;
+use crate::node::ADMIN_TOKEN;
+use crate::rng::Rng;
+
+/// The request timeout, which is longer than these clients wait.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// A lease or a session is renewed once this much of it has passed, in ms.
+const RENEW_AFTER_MS: u64 = 1_000;
+
+/// Downloads a backup from a random node; `None` on failure.
+pub async fn back_up(clients: Clients) -> Option<Bytes> {
+    let admin = Caller::new(&clients, "backup", ADMIN_TOKEN);
+    let node = clients.any_node(&admin.rng);
+    let download = admin.send(node, Method::GET, "/admin/backup", &Value::Null);
+    let (status, file) = download.await;
+    (status == 200).then_some(file)
+}
+
+/// The behaviour of one client.
+#[derive(Debug, Clone, Copy)]
+pub struct Plan {
+    /// The number of the client.
+    pub number: u64,
+    /// The number of the client's lock.
+    pub lock: u64,
+    /// The lease, or the TTL of the session, in ms.
+    pub lease_ms: u64,
+    /// True if the lock belongs to a session.
+    pub has_session: bool,
+    /// The longest time for which the client keeps the lock, in ms; `None` for as long as it can.
+    pub work_ms_max: Option<u64>,
+}
+
+/// Acquires, renews and releases one lock until the clients are told to finish.
+pub async fn work(clients: Clients, plan: Plan) {
+    let mut survivor = Survivor {
+        clients: &clients,
+        exchange: Exchange::new(&clients, plan.number),
+        rng: clients.rng.named(&format!("survivor {}", plan.number)),
+        plan,
+    };
+    sleep_ms(BOOTSTRAPPED_MS).await;
+    while !clients.is_over() {
+        survivor.cycle().await;
+        survivor.pause().await;
+    }
+}
+
+struct Survivor<'a> {
+    clients: &'a Clients,
+    exchange: Exchange<'a>,
+    rng: Rng,
+    plan: Plan,
+}
+
+impl Survivor<'_> {
+    async fn pause(&self) {
+        sleep_ms(self.rng.between(1, 600)).await;
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.clients.now().0 / 1_000_000
+    }
+
+    async fn ask(&mut self, question: &mut Question) -> Reply {
+        let node = self.clients.any_node(&self.rng);
+        self.exchange.ask(node, question, PATIENCE).await
+    }
+
+    async fn cycle(&mut self) {
+        let Plan { number, lock, .. } = self.plan;
+        let (key, uuid) = (format!("key-{lock}"), format!("survivor-{number}"));
+        let mut question = Question::new(key, uuid, acquire(self.plan.lease_ms, 1, 500));
+        if self.plan.has_session {
+            let ttl_ms = self.plan.lease_ms;
+            let mut open = for_session("", SessionOp::Open { ttl_ms });
+            let Reply::SessionOpen(_) = self.ask(&mut open).await else {
+                return;
+            };
+            (question.op, question.options.session) = (acquire(0, 1, 500), Some(open.uuid));
+        }
+        let sent_ms = self.now_ms();
+        match self.ask(&mut question).await {
+            Reply::Granted {
+                token,
+                expires_in_ms,
+                ..
+            } => self.hold(&question, token, sent_ms + expires_in_ms).await,
+            Reply::Unknown => {}
+            _ => return,
+        }
+        question.op = Op::Release;
+        while !is_answered(&self.ask(&mut question).await) {
+            self.pause().await;
+        }
+    }
+
+    /// Uses and renews a grant until the work is done or the deadline has passed.
+    async fn hold(&mut self, acquire: &Question, token: u64, mut deadline_ms: u64) {
+        let work_ms = self.plan.work_ms_max.map(|most| self.rng.between(0, most));
+        let done_ms = work_ms.map_or(u64::MAX, |ms| self.now_ms() + ms);
+        while self.now_ms() < deadline_ms.min(done_ms) && !self.clients.is_over() {
+            let (stores, at) = (&self.clients.stores, self.clients.now());
+            let write = stores.write(&acquire.key, &acquire.uuid, token, None, at);
+            self.clients.recorder.write(write);
+            let sent_ms = self.now_ms();
+            let extend_by_ms = (sent_ms + self.plan.lease_ms).saturating_sub(deadline_ms);
+            if extend_by_ms >= RENEW_AFTER_MS {
+                let mut renewal = match &acquire.options.session {
+                    Some(id) => for_session(id, SessionOp::KeepAlive),
+                    None => Question {
+                        op: Op::Extend { extend_by_ms },
+                        ..acquire.clone()
+                    },
+                };
+                match self.ask(&mut renewal).await {
+                    Reply::SessionOpen(open) => deadline_ms = sent_ms + open.expires_in_ms,
+                    // After a restore, the uuid may hold an earlier grant that is in the backup.
+                    Reply::Extended {
+                        token: extended,
+                        expires_in_ms,
+                    } if extended == token => deadline_ms = sent_ms + expires_in_ms,
+                    _ => {}
+                }
+            }
+            self.pause().await;
+        }
+    }
+}
+
+fn for_session(id: &str, op: SessionOp) -> Question {
+    Question::new(String::new(), id.to_owned(), Op::Session(op))
+}

@@ -1,0 +1,179 @@
+//! The directed faults with which a seed ends: cases that random faults rarely produce.
+
+use evermind_checker::log_checker::LiveView;
+use evermind_lock::command::{Action, AddMember, EvictWaiter, KeyHash};
+use evermind_lock::limits::CLIENT_OPENING_MS;
+use evermind_lock::member::{NodeInfo, Role};
+use evermind_lock::names::{IdentityId, Key, Resource};
+use evermind_lock::outcome::Outcome;
+
+use super::Run;
+use crate::clients::directed::bystanders;
+use crate::node::IDENTITY;
+use crate::rng::Rng;
+use crate::world::World;
+
+/// Share of seeds with faults that end with [`Run::absence`], in parts per thousand.
+const ABSENCE_PER_MILLE: u64 = 500;
+/// The delay before clients start to wait at a node, and again before that node is taken away.
+const WAIT_BEFORE_US: u64 = 500_000;
+/// Share of the other seeds with faults that end with [`Run::long_absence`], per thousand.
+const LONG_ABSENCE_PER_MILLE: u64 = 200;
+/// Partition time before new clients arrive: longer than an opening request may be in flight.
+const LONG_ABSENCE_US: u64 = CLIENT_OPENING_MS * 1_000 + 500_000;
+/// Further partition time, so that the node reads their requests before it catches up.
+const OPEN_BEFORE_US: u64 = 100_000;
+/// A cluster that does not serve after this time skips the absence.
+const SERVES_WITHIN_US: u64 = 5_000_000;
+/// Share of the remaining seeds with faults that end with [`Run::old_disk`], per thousand.
+const OLD_DISK_PER_MILLE: u64 = 300;
+/// A cluster without faults decides an action within this time.
+const DECIDED_WITHIN_US: u64 = 100_000;
+/// A spare node has replaced a dead voter after this time, which includes an election.
+const REPLACED_WITHIN_US: u64 = 8_000_000;
+
+impl Run {
+    /// Runs the directed fault of the seed, if it has one. [`Run::heal`] ends the fault.
+    pub(super) fn ending(&mut self, rng: &Rng) -> Result<(), String> {
+        if self.chaos.is_peaceful() {
+            self.refused_changes()?;
+        }
+        if self.world.layout.has_spare {
+            self.dead_voter()
+        } else if rng.named("absence").chance(ABSENCE_PER_MILLE) {
+            self.absence()
+        } else if rng.named("long absence").chance(LONG_ABSENCE_PER_MILLE) {
+            self.long_absence()
+        } else if rng.named("old disk").chance(OLD_DISK_PER_MILLE) {
+            self.old_disk()
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Proposes changes that the table must refuse. A node checks them before it proposes them, so
+    /// otherwise they reach the log only in a race.
+    fn refused_changes(&mut self) -> Result<(), String> {
+        let spent_token = Action::AddMember(AddMember {
+            disk: 0,
+            info: NodeInfo::default(),
+            role: Role::Voter,
+            token: 0,
+            uses: 0,
+        });
+        let unknown_licence = Action::CreateApiKey {
+            licence: KeyHash([0; 32]),
+            hash: KeyHash([1; 32]),
+            terms: None,
+        };
+        let without_permission = Action::EvictWaiter(EvictWaiter {
+            caller: Some(LiveView::FIRST_KEY),
+            resource: Resource {
+                identity: IdentityId::new(IDENTITY).expect("a valid identity"),
+                key: Key::new("any").expect("a valid key"),
+            },
+            ticket: 1,
+        });
+        // No member is leaving, and most have waiting clients.
+        let nodes = self.world.places.values().map(|place| place.node);
+        let removals = nodes.chain([0]).map(Action::RemoveMember);
+        let others = [spent_token, unknown_licence, without_permission];
+        for action in removals.chain(others).collect::<Vec<_>>() {
+            let mut decided = self.world.decide(action.clone());
+            self.steps(DECIDED_WITHIN_US)?;
+            match decided.try_recv() {
+                Ok(Outcome::Refused(_)) => {}
+                other => return Err(format!("change not refused: {action:?} gave {other:?}")),
+            }
+        }
+        Ok(())
+    }
+
+    /// Restarts a node, and then starts it on a copy of its disk from before that restart.
+    fn old_disk(&mut self) -> Result<(), String> {
+        if !self.serves_again()? {
+            return Ok(());
+        }
+        self.steps(WAIT_BEFORE_US)?;
+        let Some(id) = self.chaos.restart_follower(&mut self.world) else {
+            return Ok(());
+        };
+        for _ in 0..SERVES_WITHIN_US / WAIT_BEFORE_US {
+            self.steps(WAIT_BEFORE_US)?;
+            if self.chaos.roll_back(&mut self.world, id) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Kills a voter, and checks that the spare node replaces it.
+    fn dead_voter(&mut self) -> Result<(), String> {
+        if !self.serves_again()? {
+            return Ok(());
+        }
+        self.steps(WAIT_BEFORE_US)?;
+        if !self.chaos.is_quiet(&self.world) {
+            return Ok(());
+        }
+        let Some(dead) = self.chaos.kill_voter(&mut self.world) else {
+            return Ok(());
+        };
+        let by_us = self.world.now_us() + REPLACED_WITHIN_US;
+        let all_vote = |world: &World| world.others(dead).iter().all(|id| world.is_voter(*id));
+        while !all_vote(&self.world) {
+            if self.world.now_us() > by_us {
+                let nodes = self.view().nodes;
+                return Err(format!("dead voter not replaced: {dead}; nodes: {nodes:?}"));
+            }
+            self.steps(WAIT_BEFORE_US)?;
+        }
+        Ok(())
+    }
+
+    /// Makes clients wait at every node, then takes one node away until its clients are detached.
+    /// [`Run::heal`] ends the fault. Random faults rarely produce this case in isolation.
+    fn absence(&mut self) -> Result<(), String> {
+        if !self.serves_again()? {
+            return Ok(());
+        }
+        self.steps(WAIT_BEFORE_US)?;
+        self.world.wait_everywhere();
+        self.steps(WAIT_BEFORE_US)?;
+        let lasts_us = self.chaos.take_away_follower(&mut self.world);
+        self.steps(lasts_us.unwrap_or_default())
+    }
+
+    /// One node is cut off for long, and new clients come just before it is back. It stamps their
+    /// opening requests with the time that it applied last, so they are too old when they reach the
+    /// log. Its waiters lose their positions, and are resumed. No other fault lasts that long.
+    /// It ends with [`Run::heal`].
+    fn long_absence(&mut self) -> Result<(), String> {
+        let lasts_us = LONG_ABSENCE_US + OPEN_BEFORE_US;
+        if !self.serves_again()? {
+            return Ok(());
+        }
+        self.steps(WAIT_BEFORE_US)?;
+        self.world.add_client(bystanders::wait_long);
+        self.steps(WAIT_BEFORE_US)?;
+        if !self.chaos.isolate_follower(&mut self.world, lasts_us) {
+            return Ok(());
+        }
+        self.steps(LONG_ABSENCE_US)?;
+        self.world.open_everywhere();
+        self.steps(OPEN_BEFORE_US)
+    }
+
+    /// Ends the faults. Returns `true` if the cluster serves requests soon after.
+    fn serves_again(&mut self) -> Result<bool, String> {
+        self.chaos.heal(&mut self.world);
+        let by_us = self.world.now_us() + SERVES_WITHIN_US;
+        while self.chaos.harms_clients(&self.world) || self.world.leader().is_none() {
+            if self.world.now_us() > by_us {
+                return Ok(false);
+            }
+            self.step()?;
+        }
+        Ok(true)
+    }
+}
