@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod actions;
+mod backlog;
 mod bounds;
 mod fairness;
 mod formats;
@@ -10,6 +11,7 @@ mod histories;
 mod line;
 mod log;
 mod masses;
+mod pools;
 mod resumed;
 mod script;
 mod scripts;
