@@ -20,6 +20,20 @@ pub enum Check {
     Reads,
     /// A store that checks fencing tokens accepts none below the highest it has seen.
     FencedStore,
+    /// After a lease with a lock delay has expired, the lock is not granted during the delay.
+    LockDelay,
+    /// After a release with `after`, the lock is not granted until that time has passed.
+    ReleaseAfter,
+    /// No lease lasts beyond its `maxHold`.
+    MaxHold,
+    /// A session lasts as long as its replies promised, and never returns after it has ended.
+    SessionLifetime,
+    /// A keep-alive reports exactly the session's locks that were force-released.
+    ForcedReleaseReport,
+    /// An acquire that its client has settled is never granted.
+    SettledWait,
+    /// A restored cluster keeps the leases in its backup, ends all sessions, and holds off grants.
+    Restore,
     /// Every acknowledged operation is in the committed log.
     Durability,
     /// The order of the log agrees with real time.
@@ -52,13 +66,20 @@ pub enum Check {
 
 impl Check {
     /// All rules, in the order used in reports.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 27] = [
         Self::MutualExclusion,
         Self::TokenUnique,
         Self::TokenOrder,
         Self::QueueOrder,
         Self::Reads,
         Self::FencedStore,
+        Self::LockDelay,
+        Self::ReleaseAfter,
+        Self::MaxHold,
+        Self::SessionLifetime,
+        Self::ForcedReleaseReport,
+        Self::SettledWait,
+        Self::Restore,
         Self::Durability,
         Self::RealTimeOrder,
         Self::FullLease,
@@ -88,6 +109,13 @@ impl Check {
             Self::QueueOrder => ("Q", "queue order"),
             Self::Reads => ("L", "linearizable reads"),
             Self::FencedStore => ("X", "fenced store"),
+            Self::LockDelay => ("D1", "lock delay"),
+            Self::ReleaseAfter => ("D2", "release with after"),
+            Self::MaxHold => ("H", "maximum hold"),
+            Self::SessionLifetime => ("K1", "session lifetime"),
+            Self::ForcedReleaseReport => ("K2", "reported forced release"),
+            Self::SettledWait => ("N", "settled wait"),
+            Self::Restore => ("R", "restore"),
             Self::Durability => ("W0", "durability"),
             Self::RealTimeOrder => ("W1", "real-time order"),
             Self::FullLease => ("W2", "full lease"),
@@ -139,7 +167,7 @@ mod tests {
         let codes = Check::ALL.map(Check::code);
         assert_eq!(
             codes.join(" "),
-            "M F1 F2 Q L X W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E S"
+            "M F1 F2 Q L X D1 D2 H K1 K2 N R W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E S"
         );
     }
 }

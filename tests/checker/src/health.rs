@@ -4,6 +4,7 @@
 //! without faults, in which all nodes run and there is a leader.
 
 use crate::check::Check;
+use crate::history::options::Options;
 use crate::history::{History, Moment, NoReply, Op, Record, Reply};
 use crate::rules::describe;
 use crate::verdict::{Verdict, Violation};
@@ -184,6 +185,12 @@ fn outside_contract(record: &Record) -> Option<String> {
         | (429, "rate_limited" | "limit_reached")
         | (503, "no_leader") => true,
         (402, "quota_exceeded") | (423, "lock_held" | "evicted") => acquires,
+        (409, "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock") => acquires,
+        (409, "max_hold" | "session_lock") => matches!(record.op, Op::Extend { .. }),
+        (409, "cluster_conflict") => {
+            record.session().is_some() || record.details.options != Options::default()
+        }
+        (404, "session_not_found") => record.session().is_some(),
         (404, "lock_not_found") | (409, "not_owner" | "force_released") => holds,
         (409, "grant_ended" | "client_expired" | "operation_stale")
         | (422, "idempotency_mismatch") => record.idempotency.is_some(),

@@ -6,9 +6,11 @@ pub mod clocks;
 pub mod grants;
 pub mod mode;
 pub mod numbering;
+pub mod options;
 pub mod reply_format;
 #[cfg(test)]
 pub(crate) mod script;
+pub mod sessions;
 pub mod watched;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -17,7 +19,8 @@ use std::sync::{Mutex, PoisonError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use self::mode::Mode;
+use self::options::Options;
+use self::sessions::{OpenSession, SessionOp};
 use self::watched::Watched;
 
 /// A time on the history's clock, in nanoseconds since the history began.
@@ -31,7 +34,7 @@ pub struct Moment(pub u64);
 pub enum Op {
     /// `POST /lock/acquire`.
     Acquire {
-        /// The requested lease, in ms.
+        /// The requested lease, in ms; 0 for a lock of a session.
         lease_ms: u64,
         /// Number of attempts after the first.
         retry_attempts: u32,
@@ -54,12 +57,17 @@ pub enum Op {
     Read,
     /// `GET /v1/locks?prefix=`, linearizable.
     List,
+    /// A request for sessions.
+    Session(SessionOp),
 }
 
 impl Op {
     /// Returns `true` for reads and listings, which have no log entry.
     pub fn is_read(&self) -> bool {
-        matches!(self, Self::Read | Self::List)
+        matches!(
+            self,
+            Self::Read | Self::List | Self::Session(SessionOp::List)
+        )
     }
 }
 
@@ -105,6 +113,12 @@ pub enum Reply {
     Free,
     /// The held locks in a listing, by [`Record::key`].
     Listed(BTreeMap<String, LockView>),
+    /// The session was opened or kept alive.
+    SessionOpen(OpenSession),
+    /// The session was closed.
+    SessionClosed,
+    /// The time to live of each listed session in ms, by name.
+    Sessions(BTreeMap<String, u64>),
     /// The operation was refused.
     Refused {
         /// The HTTP status.
@@ -192,6 +206,7 @@ impl Reply {
                 let key = |lock: &Value| lock["key"].as_str().unwrap_or_default().to_owned();
                 Self::Listed(locks.map(|lock| (key(lock), lock_view(lock))).collect())
             }
+            (200 | 204, Op::Session(op)) => op.reply(body),
             (404, Op::Read) => Self::Free,
             (504, _) => Self::Unknown,
             _ => Self::Refused {
@@ -228,6 +243,50 @@ pub struct Details {
     /// Description of how the reply's body violates the contract, if it does.
     #[serde(default)]
     pub malformed: Option<String>,
+    /// The options of the request. Keys are written as in [`Record::key`].
+    #[serde(default)]
+    pub options: Options,
+    /// The id of the request's API key, such as `key_7`.
+    #[serde(default)]
+    pub api_key: Option<String>,
+    /// The prefix to which the API key is restricted. It scopes an `Idempotency-Key`.
+    #[serde(default)]
+    pub prefix: String,
+    /// Waiting acquires that the request's header reports as settled, as in
+    /// [`Record::idempotency`].
+    #[serde(default)]
+    pub settles: Vec<String>,
+    /// The field `fenceFrom` of a grant.
+    #[serde(default)]
+    pub fence_from: Option<u64>,
+    /// The holder that a read returned, if its fields were recorded.
+    #[serde(default)]
+    pub holder: Option<HolderView>,
+}
+
+/// The fields of a read that describe the oldest holder.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HolderView {
+    /// Time since the grant, in ms of cluster time.
+    pub held_ms: Option<u64>,
+    /// The id of the API key that acquired the lock.
+    pub api_key: Option<String>,
+    /// True if the holder has released the lock with `after`.
+    pub is_released: bool,
+    /// True if the lease has expired, and the lock is in its lock delay.
+    pub is_delayed: bool,
+}
+
+impl HolderView {
+    /// Parses the body of a read.
+    pub fn of(body: &Value) -> Self {
+        Self {
+            held_ms: body["heldFor"].as_u64(),
+            api_key: body["apiKey"].as_str().map(str::to_owned),
+            is_released: body["released"] == true,
+            is_delayed: body["delay"].is_u64(),
+        }
+    }
 }
 
 /// One HTTP request and its reply.
@@ -261,6 +320,22 @@ pub struct Record {
 }
 
 impl Record {
+    /// The locks that the request acts on: all locks of a multi-key acquisition, or else `key`.
+    pub fn locks(&self) -> impl Iterator<Item = &str> {
+        let keys = &self.details.options.keys;
+        let only = keys.is_empty().then_some(&self.key);
+        keys.iter().chain(only).map(String::as_str)
+    }
+
+    /// The id of the session that the request opened or names.
+    pub fn session(&self) -> Option<&str> {
+        match self.op {
+            Op::Session(_) => Some(&self.uuid),
+            Op::Acquire { .. } => self.details.options.session.as_deref(),
+            _ => None,
+        }
+    }
+
     /// The request's maximum waiting window, in ms.
     pub fn window_ms(&self) -> u64 {
         match self.op {
@@ -300,28 +375,6 @@ impl Write {
     }
 }
 
-/// A grant of a shared lock or a semaphore, as its client saw it. A downgrade starts a new `Hold`
-/// with the same token.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hold {
-    /// The lock key.
-    pub key: String,
-    /// The holder's uuid.
-    pub uuid: String,
-    /// The fencing token.
-    pub token: u64,
-    /// The lock mode.
-    pub mode: Mode,
-    /// Time just before the acquire was sent.
-    pub asked: Moment,
-    /// Time from `asked` to the expiry of the lease, in ms of cluster time.
-    pub left_ms: u64,
-    /// Time at which the client read the reply.
-    pub acked: Moment,
-    /// Time just before the client sent the release or the downgrade.
-    pub ended: Moment,
-}
-
 /// A forced release that took effect, or may have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forced {
@@ -331,6 +384,9 @@ pub struct Forced {
     pub token: u64,
     /// Time just before the forced release was sent.
     pub at: Moment,
+    /// Time at which the reply confirmed the forced release, if it did.
+    #[serde(default)]
+    pub confirmed: Option<Moment>,
 }
 
 impl Forced {
@@ -355,9 +411,13 @@ pub struct History {
     /// The forced releases.
     #[serde(default)]
     pub forced: Vec<Forced>,
-    /// Grants whose requests are not in `records`.
+    /// Time by which a new cluster has reached version 2. Earlier grants may lack `owner`,
+    /// `heldFor` and `apiKey`.
     #[serde(default)]
-    pub holds: Vec<Hold>,
+    pub upgraded_by: Moment,
+    /// The highest limit that an operator tried to set, by semaphore.
+    #[serde(default)]
+    pub highest_limits: BTreeMap<String, u32>,
     /// Locks whose requests are not in `records`.
     #[serde(default)]
     pub unrecorded: BTreeSet<String>,

@@ -15,9 +15,12 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use evermind_lock::claim::LockMode;
 
 use crate::history::clocks::ClockBound;
+use crate::history::sessions::sessions;
 use crate::history::{History, Record};
 use crate::rules::counts;
 use crate::verdict::Verdict;
@@ -46,7 +49,8 @@ impl Default for WindowOptions {
     }
 }
 
-/// Checks linearizability (G) on windows of each lock's history.
+/// Checks linearizability (G) on windows of each lock's history. Locks that clients request as
+/// shared or as semaphores are not searched.
 ///
 /// # Panics
 /// If `max_records` is 0.
@@ -58,12 +62,19 @@ pub fn check_linearizability(
     assert!(options.max_records > 0, "`max_records` must be at least 1");
     let mut of_key: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
     for record in &history.records {
-        of_key.entry(&record.key).or_default().push(record);
+        for key in record.locks() {
+            of_key.entry(key).or_default().push(record);
+        }
     }
+    let is_exclusive = |record: &&Record| record.details.options.mode == LockMode::Exclusive;
+    of_key.retain(|_, records| records.iter().all(is_exclusive));
+    let sessions = sessions(&history.records, clocks);
     let mut verdict = counts(history);
     for (key, records) in of_key {
-        let forced = history.forced.iter().filter(|forced| forced.key == key);
-        let observations = Observations::of(&records, forced, clocks);
+        let locks: BTreeSet<&str> = records.iter().flat_map(|record| record.locks()).collect();
+        let forced = history.forced.iter();
+        let forced = forced.filter(|forced| locks.contains(forced.key.as_str()));
+        let observations = Observations::of(&records, forced, &sessions, clocks);
         Search::new(key, &observations, options).run(&mut verdict);
     }
     verdict

@@ -15,6 +15,7 @@ mod reads;
 mod real_time;
 mod replay;
 mod replicas;
+mod sessions;
 
 use std::collections::BTreeMap;
 
@@ -29,6 +30,7 @@ use crate::history::{History, Record, Reply};
 use crate::stored::TableState;
 use crate::verdict::{Verdict, Violation};
 
+pub use coverage::names::coverage_names;
 pub use live_tables::LiveView;
 
 /// The state of the nodes during and after a run. A part that is missing is not checked.
@@ -63,6 +65,7 @@ pub fn check_log(
     let mut snapshots = Snapshots::new(history);
     let replay = replay::run(history, committed, &mut snapshots, &mut verdict);
     exactly_once::check_unknown(history, &replay, &mut verdict);
+    sessions::check(history, &replay, &mut verdict);
     exactly_once::check_stale(history, &replay, &mut verdict);
     exactly_once::check_released_grants(history, &replay, &mut verdict);
     real_time::check_order(history, &replay, &mut verdict);

@@ -223,6 +223,10 @@ impl Model {
         let decision = self.decide(command);
         self.readers_left = 0;
         self.end_due();
+        // A lock whose next waiter is still blocked is not due: that waiter's time starts later.
+        let mut free_since_ms = std::mem::take(&mut self.free_since_ms);
+        free_since_ms.retain(|lock, _| self.next_to_grant(lock).is_some());
+        self.free_since_ms = free_since_ms;
         Step {
             decision: Some(decision),
             events: std::mem::take(&mut self.events),

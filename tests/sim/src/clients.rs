@@ -1,11 +1,11 @@
 //! The simulated clients. Each sends requests in sequence, retries as the contract specifies, and
 //! records everything.
 
+pub mod directed;
 mod exchange;
-mod holders;
 mod newcomers;
 mod operator;
-mod sharers;
+mod question;
 mod store;
 mod waiters;
 mod watchers;
@@ -83,13 +83,17 @@ impl Clients {
         Moment(u64::try_from(self.began.elapsed().as_nanos()).expect("a short simulation"))
     }
 
+    fn any_node(&self, rng: &Rng) -> HostId {
+        rng.pick(&self.net.nodes())
+    }
+
     fn is_over(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
 
     /// Starts this many clients as tasks of the current runtime.
     pub fn start(&self, count: u64) {
-        self.working.store(count, Ordering::Relaxed);
+        self.working.fetch_add(count, Ordering::Relaxed);
         let readers = self.rng.between(0, 2).min(count / 3);
         // Clients with API keys that the operator issues and revokes.
         let tenants = self.rng.between(0, 2).min((count - readers) / 2);
@@ -98,16 +102,17 @@ impl Clients {
             let rng = self.rng.named("operator");
             tokio::spawn(async move { operator::work(&clients, 0, rng).await });
         }
-        for number in 0..self.rng.between(0, 3) {
+        let rng = self.rng.named("options");
+        // These clients share an identity, so that they compete for the same locks.
+        let tenant = tenants > 0 && rng.chance(400);
+        for number in 1_000..1_000 + rng.pick(&[0, 2, 3, 3, 4]) {
             let clients = self.clone();
-            let rng = self.rng.named(&format!("sharer {number}"));
-            tokio::spawn(async move { sharers::work(&clients, 1_000 + number, rng).await });
-        }
-        let rng = self.rng.named("holders");
-        for number in 0..rng.pick(&[0, 0, 3]) {
-            let clients = self.clone();
-            let rng = rng.named(&format!("holder {number}"));
-            tokio::spawn(async move { holders::work(&clients, 4_000 + number, rng).await });
+            let rng = rng.named(&format!("client {number}"));
+            self.working.fetch_add(1, Ordering::Relaxed);
+            tokio::spawn(async move {
+                workload::work_with_options(&clients, number, rng, tenant).await;
+                clients.working.fetch_sub(1, Ordering::Relaxed);
+            });
         }
         let rng = self.rng.named("watchers");
         for number in 0..rng.between(0, 2) {

@@ -1,19 +1,27 @@
 //! The grants in a history, and the interval in which each holder could rely on its grant.
 //!
 //! A client believes that it holds a lock from reading the reply until it sends a release, or until
-//! the latest deadline that a reply gave it. Every bound favours the server, so a correct server is
-//! never reported.
+//! the latest deadline that a reply gave it. The deadline of a session's lock follows the session's
+//! keep-alives, up to `maxHold`. Every bound favours the server, so a correct server is never
+//! reported.
+
+mod requests;
 
 use std::collections::HashMap;
 
+use evermind_lock::claim::LockMode;
+
+use self::requests::Requests;
 use crate::history::clocks::ClockBound;
 use crate::history::mode::Mode;
-use crate::history::{Forced, History, Moment, Op, Record, Reply};
+use crate::history::options::Options;
+use crate::history::sessions::{Session, sessions};
+use crate::history::{Forced, History, Moment, Record, Reply};
 
 /// One grant as its holder saw it: a lock, a uuid and a token.
 ///
 /// A uuid may be granted the lock again after its release, with another token. That is a second
-/// grant.
+/// grant. A multi-key grant appears once for each lock, and a downgraded grant once for each mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Grant<'a> {
     /// The lock key.
@@ -24,6 +32,8 @@ pub struct Grant<'a> {
     pub token: u64,
     /// The lock mode.
     pub mode: Mode,
+    /// The options of the acquire.
+    pub options: &'a Options,
     /// Send time of the earliest request that may have caused the grant.
     pub asked: Moment,
     /// Time at which the client first read a reply with this grant.
@@ -33,6 +43,11 @@ pub struct Grant<'a> {
     /// End of the interval in which the client may rely on the grant; at most `acked` if it is
     /// empty.
     pub until: Moment,
+    /// The value that `until` would have without forced releases.
+    pub own_until: Moment,
+    /// End of the interval in which the lock stays closed to others: later than `until` after a
+    /// lock delay or a release with `after`.
+    pub closed_until: Moment,
 }
 
 impl Grant<'_> {
@@ -40,60 +55,39 @@ impl Grant<'_> {
     pub fn was_believed(&self) -> bool {
         self.acked < self.until
     }
-}
 
-/// The requests of one uuid for one lock.
-#[derive(Default)]
-struct Asked {
-    /// Granted acquires: the token, and when the request was sent.
-    answered: Vec<(u64, Moment)>,
-    /// Send time of the first acquire with an unknown outcome.
-    unknown: Option<Moment>,
-    /// Send time of the first acquire.
-    first: Option<Moment>,
-    /// Send and return time of each release; no return time if it may still take effect.
-    releases: Vec<(Moment, Option<Moment>)>,
-}
-
-impl Asked {
-    fn add(&mut self, record: &Record) {
-        match record.op {
-            Op::Acquire { .. } => {
-                earlier(&mut self.first, record.invoked);
-                match &record.reply {
-                    Reply::Granted { token, .. } => self.answered.push((*token, record.invoked)),
-                    reply if may_have_granted(reply) => earlier(&mut self.unknown, record.invoked),
-                    _ => {}
-                }
-            }
-            Op::Release => {
-                let over = (record.reply != Reply::Unknown).then_some(record.returned);
-                self.releases.push((record.invoked, over));
-            }
-            Op::Extend { .. } | Op::Read | Op::List => {}
+    /// Derives the grant's intervals from the requests that may have begun, renewed or ended it.
+    fn bound(
+        &mut self,
+        requests: &Requests,
+        session: Option<&Session<'_>>,
+        forced: Option<Moment>,
+        clocks: ClockBound<'_>,
+    ) {
+        self.asked = requests.asked(self.token);
+        if let Some(session) = session {
+            let max_hold_ms = self.options.max_hold_ms.unwrap_or(u64::MAX);
+            let capped = clocks.deadline(self.asked, max_hold_ms);
+            self.deadline = self.deadline.max(session.deadline.min(capped));
         }
-    }
-
-    /// Send time of the earliest request that may have caused the grant with this token.
-    fn asked(&self, token: u64) -> Moment {
-        // `answered` is sorted: the first request of a token is the earliest.
-        let at = self.answered.partition_point(|(other, _)| *other < token);
-        let answered = self.answered.get(at).filter(|(other, _)| *other == token);
-        let sure = answered.map(|(_, invoked)| *invoked);
-        let asked = sure.into_iter().chain(self.unknown).min();
-        // No recorded acquire explains the token: assume the earliest time.
-        asked.or(self.first).unwrap_or_default()
-    }
-
-    /// Send time of the first release that may have ended a grant requested at `asked`. A release
-    /// that returned before `asked` belongs to an earlier grant.
-    fn released(&self, asked: Moment) -> Option<Moment> {
-        let may = |over: Option<Moment>| over.is_none_or(|over| over >= asked);
-        let releases = self.releases.iter();
-        releases
-            .filter(|(_, over)| may(*over))
-            .map(|(invoked, _)| *invoked)
-            .min()
+        let is_exclusive = self.mode == Mode::Exclusive;
+        let downgraded = requests.downgraded(self.asked).filter(|_| is_exclusive);
+        if downgraded.is_some() {
+            self.mode = Mode::Downgraded;
+        }
+        let closed = session.and_then(|session| session.closed);
+        let ended = [closed, downgraded].into_iter().flatten();
+        let released = requests.releases(self.asked).map(|release| release.sent);
+        self.own_until = released.chain(ended.clone()).fold(self.deadline, Ord::min);
+        self.until = forced.into_iter().fold(self.own_until, Ord::min);
+        let effective = requests.releases(self.asked).filter(|r| !r.is_refused);
+        let opened = effective.map(|release| {
+            let end = clocks.deadline(release.sent, release.after_ms);
+            // The lease never gets longer, and ends without a lock delay.
+            end.min(self.deadline.max(release.sent))
+        });
+        let delayed = clocks.deadline(self.deadline, self.options.lock_delay_ms);
+        self.closed_until = opened.chain(ended).chain(forced).fold(delayed, Ord::min);
     }
 }
 
@@ -104,10 +98,6 @@ pub(crate) fn may_have_granted(reply: &Reply) -> bool {
         Reply::Refused { code, .. } => code == "grant_ended",
         _ => false,
     }
-}
-
-fn earlier(moment: &mut Option<Moment>, other: Moment) {
-    *moment = Some(moment.map_or(other, |moment| moment.min(other)));
 }
 
 /// The fencing token that a reply gives its client, and the cluster ms from the request's first log
@@ -131,55 +121,61 @@ pub(crate) fn rest_of_lease(reply: &Reply) -> Option<(u64, u64)> {
 /// Collects every grant reported by an acquire or extend, sorted by key, reply time, token and
 /// uuid.
 pub fn grants<'a>(history: &'a History, clocks: ClockBound<'_>) -> Vec<Grant<'a>> {
-    let mut asked: HashMap<(&str, &str), Asked> = HashMap::new();
-    let mut grants: HashMap<(&str, &str, u64), Grant<'_>> = HashMap::new();
-    for record in &history.records {
-        let (key, uuid) = (record.key.as_str(), record.uuid.as_str());
-        if record.op.is_read() {
-            continue;
+    let mut requests: HashMap<(&str, &str), Requests> = HashMap::new();
+    let mut grants: HashMap<(&str, &str, u64, bool), Grant<'_>> = HashMap::new();
+    for record in history.records.iter().filter(|record| !record.op.is_read()) {
+        let (uuid, options) = (record.uuid.as_str(), &record.details.options);
+        for key in record.locks() {
+            requests.entry((key, uuid)).or_default().add(record);
+            let Some((token, left_ms)) = rest_of_lease(&record.reply) else {
+                continue;
+            };
+            let deadline = clocks.deadline(record.invoked, left_ms);
+            let is_shared = options.mode == LockMode::Shared;
+            let grant = grants.entry((key, uuid, token, is_shared));
+            let grant = grant.or_insert(Grant {
+                key,
+                uuid,
+                token,
+                mode: mode(record, history),
+                options,
+                asked: Moment::default(),
+                acked: record.returned,
+                deadline,
+                until: deadline,
+                own_until: deadline,
+                closed_until: deadline,
+            });
+            grant.acked = grant.acked.min(record.returned);
+            grant.deadline = grant.deadline.max(deadline);
         }
-        asked.entry((key, uuid)).or_default().add(record);
-        let Some((token, left_ms)) = rest_of_lease(&record.reply) else {
-            continue;
-        };
-        let deadline = clocks.deadline(record.invoked, left_ms);
-        let grant = grants.entry((key, uuid, token)).or_insert(Grant {
-            key,
-            uuid,
-            token,
-            mode: Mode::Exclusive,
-            asked: Moment::default(),
-            acked: record.returned,
-            deadline,
-            until: deadline,
-        });
-        grant.acked = grant.acked.min(record.returned);
-        grant.deadline = grant.deadline.max(deadline);
     }
-    for asked in asked.values_mut() {
-        asked.answered.sort_unstable();
-    }
+    requests.values_mut().for_each(Requests::sort);
     let forced = Forced::first(history.forced.iter());
+    let sessions = sessions(&history.records, clocks);
     let mut grants: Vec<_> = grants.into_values().collect();
     for grant in &mut grants {
-        let asked = &asked[&(grant.key, grant.uuid)];
-        grant.asked = asked.asked(grant.token);
-        grant.until = asked.released(grant.asked).unwrap_or(grant.deadline);
-    }
-    grants.extend(history.holds.iter().map(|hold| Grant {
-        key: &hold.key,
-        uuid: &hold.uuid,
-        token: hold.token,
-        mode: hold.mode,
-        asked: hold.asked,
-        acked: hold.acked,
-        deadline: clocks.deadline(hold.asked, hold.left_ms),
-        until: hold.ended,
-    }));
-    for grant in &mut grants {
-        let forced = forced.get(&grant.token).copied().unwrap_or(grant.deadline);
-        grant.until = grant.until.min(grant.deadline).min(forced);
+        let session = grant.options.session.as_deref();
+        let session = session.and_then(|id| sessions.get(id));
+        let forced = forced.get(&grant.token).copied();
+        grant.bound(&requests[&(grant.key, grant.uuid)], session, forced, clocks);
     }
     grants.sort_unstable_by_key(|grant| (grant.key, grant.acked, grant.token, grant.uuid));
     grants
+}
+
+fn mode(granted: &Record, history: &History) -> Mode {
+    match granted.details.options.mode {
+        LockMode::Exclusive => Mode::Exclusive,
+        LockMode::Shared => Mode::Shared {
+            fence_from: granted.details.fence_from.unwrap_or_default(),
+        },
+        LockMode::Permits { permits, limit } => {
+            let highest = history.highest_limits.get(&granted.key).copied();
+            Mode::Permits {
+                permits: permits.into(),
+                limit: limit.max(highest.unwrap_or_default()).into(),
+            }
+        }
+    }
 }

@@ -3,6 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::history::Op;
+use crate::history::options::Options;
+use crate::history::sessions::SessionOp;
 
 /// Failures that `softFail` does not turn into a 200.
 const NEVER_SOFT: [u64; 6] = [401, 408, 413, 415, 429, 504];
@@ -20,6 +22,8 @@ pub struct Sent<'a> {
     pub soft_fail: bool,
     /// The field `owner`.
     pub owner: Option<&'a str>,
+    /// The options, with the keys as they were sent.
+    pub options: &'a Options,
 }
 
 /// Checks a reply's body, and returns the status that it would have without `softFail`.
@@ -27,6 +31,13 @@ pub struct Sent<'a> {
 /// # Errors
 /// The first difference from the contract.
 pub fn check(sent: &Sent<'_>, status: u16, body: &Value) -> Result<u16, String> {
+    let closes = matches!(
+        sent.op,
+        Op::Session(SessionOp::Close | SessionOp::ForceClose { .. })
+    );
+    if closes && status == 204 {
+        return Ok(status);
+    }
     if status == 200 && body["status"].is_null() {
         check_success(sent, body)?;
         return Ok(status);
@@ -56,6 +67,7 @@ fn check_success(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
         Op::Release => ("released", &[]),
         Op::Read => return expect(body, "key", &json!(sent.key)),
         Op::List => return check_list(body),
+        Op::Session(op) => return check_session(op, sent.uuid, body),
     };
     expect(body, claim, &json!(true))?;
     expect(body, "message", &Value::Null)?;
@@ -68,6 +80,22 @@ fn check_success(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
         check_config(sent, &body["config"])?;
     }
     Ok(())
+}
+
+/// Only the holder of a session's id may see it in a reply.
+fn check_session(op: &SessionOp, id: Option<&str>, body: &Value) -> Result<(), String> {
+    // `name` is absent if the session has ended since the decision: see rule K1.
+    let has_id = body["id"].as_str().is_some_and(|id| id.starts_with("evs_"));
+    let is_open = has_id && body["expiresIn"].is_u64();
+    let is_valid = match op {
+        SessionOp::Open { .. } => is_open,
+        SessionOp::KeepAlive => is_open && body["id"].as_str() == id,
+        SessionOp::List => body["sessions"].is_array() && !body.to_string().contains("evs_"),
+        SessionOp::Close | SessionOp::ForceClose { .. } => false,
+    };
+    is_valid
+        .then_some(())
+        .ok_or_else(|| format!("the body is {body}"))
 }
 
 /// Locks are listed in the byte order of their keys.
@@ -95,7 +123,7 @@ fn check_failure(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
         Op::Acquire { .. } => "acquired",
         Op::Extend { .. } => "extended",
         Op::Release => "released",
-        Op::Read | Op::List => return Ok(()),
+        Op::Read | Op::List | Op::Session(_) => return Ok(()),
     };
     // If the outcome is unknown, nothing is claimed.
     let denied = if is_unknown {
@@ -136,6 +164,11 @@ fn check_config(sent: &Sent<'_>, config: &Value) -> Result<(), String> {
     if let Some(owner) = sent.owner {
         expected["owner"] = json!(owner);
     }
+    sent.options.add_to(&mut expected);
+    // A limit that an operator has set overrides the requested one.
+    if expected["limit"].is_u64() && config["limit"].is_u64() {
+        expected["limit"] = config["limit"].clone();
+    }
     let mut config = config.clone();
     if let Some(uuid) = sent.uuid {
         expect(&config, "uuid", &json!(uuid))?;
@@ -160,6 +193,8 @@ fn expect(body: &Value, field: &str, expected: &Value) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
     use super::*;
 
     const ACQUIRE: Op = Op::Acquire {
@@ -170,6 +205,8 @@ mod tests {
         fifo: false,
     };
 
+    static NO_OPTIONS: LazyLock<Options> = LazyLock::new(Options::default);
+
     fn sent(soft_fail: bool) -> Sent<'static> {
         Sent {
             op: &ACQUIRE,
@@ -177,6 +214,7 @@ mod tests {
             uuid: Some("u"),
             soft_fail,
             owner: None,
+            options: &NO_OPTIONS,
         }
     }
 

@@ -1,7 +1,9 @@
 //! Histories written by hand, for tests. Times are in milliseconds.
 
+use evermind_lock::claim::LockMode;
+
 use crate::history::mode::Mode;
-use crate::history::{Details, History, Hold, LockView, Moment, Op, Record, Reply, Write};
+use crate::history::{Details, History, LockView, Moment, Op, Record, Reply, Write};
 
 /// A history under construction. Each method adds one record.
 #[derive(Debug, Default)]
@@ -123,19 +125,30 @@ impl Script {
         self.add(Op::Read, "", span, Reply::Free)
     }
 
-    /// A grant that its client believed in for the whole span.
-    pub(crate) fn hold(mut self, uuid: &str, span: Span, token: u64, mode: Mode) -> Self {
-        self.history.holds.push(Hold {
-            key: self.key.clone(),
-            uuid: uuid.to_owned(),
-            token,
-            mode,
-            asked: ms(0),
-            left_ms: 1_000,
-            acked: ms(span.0),
-            ended: ms(span.1),
-        });
+    /// Changes the details of the last record.
+    pub(crate) fn with(mut self, change: impl FnOnce(&mut Details)) -> Self {
+        change(&mut self.history.records.last_mut().expect("a record").details);
         self
+    }
+
+    /// A grant that its client believed in for the whole span.
+    pub(crate) fn hold(self, uuid: &str, span: Span, token: u64, mode: Mode) -> Self {
+        let small = |number| u32::try_from(number).expect("small");
+        let script = self.grant(uuid, (0, span.0), token, 1_000);
+        let script = script.with(|details| match mode {
+            Mode::Exclusive | Mode::Downgraded => {}
+            Mode::Shared { fence_from } => {
+                (details.options.mode, details.fence_from) = (LockMode::Shared, Some(fence_from));
+            }
+            Mode::Permits { permits, limit } => {
+                let (permits, limit) = (small(permits), small(limit));
+                details.options.mode = LockMode::Permits { permits, limit };
+            }
+        });
+        if mode == Mode::Downgraded {
+            return script;
+        }
+        script.release(uuid, (span.1, 1_000))
     }
 
     /// Marks the last write as a reader's.

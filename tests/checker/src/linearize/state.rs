@@ -6,6 +6,7 @@ use std::collections::HashMap;
 
 use crate::history::clocks::ClockBound;
 use crate::history::grants::{may_have_granted, rest_of_lease};
+use crate::history::sessions::Session;
 use crate::history::{Forced, Moment, Op, Record, Reply};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -114,6 +115,9 @@ impl UnknownOutcomes {
 pub(super) struct Observations<'a> {
     pub(super) operations: Vec<Observed<'a>>,
     pub(super) unknown: UnknownOutcomes,
+    /// True if a refusal implies nothing about the holder: the lock may be reserved for a multi-key
+    /// waiter, or in a lock delay, or released with `after`.
+    has_closed_states: bool,
 }
 
 /// The acquires of one uuid, and how many of them were granted.
@@ -128,6 +132,7 @@ impl<'a> Observations<'a> {
     pub(super) fn of(
         records: &[&'a Record],
         forced: impl Iterator<Item = &'a Forced>,
+        sessions: &HashMap<&str, Session<'_>>,
         clocks: ClockBound<'_>,
     ) -> Self {
         let mut numbers: HashMap<&str, u32> = HashMap::new();
@@ -148,7 +153,14 @@ impl<'a> Observations<'a> {
                 of_uuid.granted += u32::from(matches!(record.reply, Reply::Granted { .. }));
             }
         }
-        let mut observations = Self::default();
+        let closes = |record: &&Record| {
+            let options = &record.details.options;
+            !options.keys.is_empty() || options.lock_delay_ms > 0 || options.after_ms > 0
+        };
+        let mut observations = Self {
+            has_closed_states: records.iter().any(closes),
+            ..Self::default()
+        };
         for record in records {
             let uuid = record.uuid.as_str();
             let is_retried = record.idempotency.as_deref().is_some_and(|name| {
@@ -157,6 +169,10 @@ impl<'a> Observations<'a> {
             });
             let of_uuid = acquires.get(uuid).copied().unwrap_or_default();
             observations.add(record, numbers[uuid], is_retried, of_uuid, clocks);
+            // Closing a session releases its locks.
+            if let Some(closed) = record.session().and_then(|id| sessions.get(id)?.closed) {
+                UnknownOutcomes::add(&mut observations.unknown.releases, numbers[uuid], closed);
+            }
         }
         observations
             .operations
@@ -176,11 +192,13 @@ impl<'a> Observations<'a> {
         acquires: Acquires,
         clocks: ClockBound<'_>,
     ) {
+        // A release with `after` frees the lock at some later time.
+        let is_deferred = record.reply == Reply::Released && record.details.options.after_ms > 0;
         match record.op {
             Op::Acquire { .. } if may_have_granted(&record.reply) => {
                 UnknownOutcomes::add(&mut self.unknown.acquires, uuid, record.invoked);
             }
-            Op::Release if record.reply == Reply::Unknown => {
+            Op::Release if record.reply == Reply::Unknown || is_deferred => {
                 UnknownOutcomes::add(&mut self.unknown.releases, uuid, record.invoked);
             }
             _ => {}
@@ -196,6 +214,8 @@ impl<'a> Observations<'a> {
             }
             (_, Reply::Held(view)) => Some(Observation::Held { token: view.token }),
             (_, Reply::Free) => Some(Observation::Free),
+            (_, Reply::Released) if is_deferred => None,
+            (_, Reply::Refused { .. }) if self.has_closed_states => None,
             // A uuid whose only acquire was granted had no wait to give up.
             (_, Reply::Released) => Some(Observation::Released {
                 uncertain: is_retried || acquires.all > acquires.granted.min(1),

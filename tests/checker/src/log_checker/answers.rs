@@ -50,6 +50,8 @@ impl Answers {
                 {
                     "the reply's log index is not in the log"
                 }
+                // Compared in `sessions`.
+                Some(_) if matches!(record.op, Op::Session(_)) => continue,
                 Some(index) => {
                     at.entry(index).or_default().push(number);
                     continue;
@@ -197,10 +199,9 @@ fn is_present(number: usize, record: &Record, replay: &mut Replay<'_>) -> bool {
                 attempts,
             } => {
                 let held = logged.resource.as_ref();
-                let held = held.and_then(|resource| replay.model.holder(resource));
+                let held = held.and_then(|lock| replay.model.grant_of(lock, &logged.holder));
                 held.is_some_and(|held| {
-                    *held.holder == logged.holder
-                        && held.token == *token
+                    held.token == *token
                         && held.attempts == *attempts
                         && *expires_in_ms <= held.expires_ms - replay.model.now_ms()
                 })

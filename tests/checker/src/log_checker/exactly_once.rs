@@ -33,7 +33,7 @@ impl<'a> Identical<'a> {
             } => (0, lease_ms, retry_attempts, fifo),
             Op::Extend { extend_by_ms } => (1, extend_by_ms, 0, false),
             Op::Release => (2, 0, 0, false),
-            Op::Read | Op::List => return None,
+            Op::Read | Op::List | Op::Session(_) => return None,
         };
         Some(Self {
             lock: &record.key,

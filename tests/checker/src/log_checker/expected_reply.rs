@@ -98,7 +98,11 @@ pub(super) fn is_same(op: &Op, reply: &Reply, expected: &Reply) -> bool {
 /// Returns `true` if such a reply can only come from a log entry, and so must have a log index.
 pub(super) fn needs_entry(reply: &Reply) -> bool {
     match reply {
-        Reply::Granted { .. } | Reply::Extended { .. } | Reply::Released => true,
+        Reply::Granted { .. }
+        | Reply::Extended { .. }
+        | Reply::Released
+        | Reply::SessionOpen(_)
+        | Reply::SessionClosed => true,
         Reply::Refused { code, .. } => matches!(
             code.as_str(),
             "lock_held"
@@ -119,6 +123,8 @@ pub(super) fn needs_entry(reply: &Reply) -> bool {
                 | "operation_stale"
                 | "quota_exceeded"
         ),
-        Reply::Held(_) | Reply::Free | Reply::Listed(_) | Reply::Unknown => false,
+        Reply::Held(_) | Reply::Free | Reply::Listed(_) | Reply::Sessions(_) | Reply::Unknown => {
+            false
+        }
     }
 }

@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use evermind_lock::command::{Action, Command, Idempotency, KeyId, OpId, RequestName};
+use evermind_lock::command::{
+    Action, Claim, Command, Idempotency, KeyId, KeySet, OpId, RequestName, SessionId,
+};
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 
+use crate::history::options::Options;
 use crate::history::{Op, Record};
 use crate::spec::Model;
 
@@ -60,6 +63,8 @@ pub(super) struct Logged {
     pub(super) index: u64,
     pub(super) caller: KeyId,
     pub(super) op: LoggedOp,
+    /// The options of an acquire, or the `after` of a release.
+    options: Options,
     /// As in [`Record::key`].
     pub(super) lock: String,
     pub(super) resource: Option<Resource>,
@@ -87,21 +92,25 @@ impl Logged {
     /// Returns `None` for a command that does not come from a client.
     pub(super) fn new(index: u64, command: &Command, names: &Names<'_>) -> Option<(OpId, Self)> {
         let operation = command.operation?.id;
+        let mut options = Options::default();
         let (caller, key, holder, idempotency, op) = match &command.action {
-            Action::Extend(e) if e.keys.count() == 1 => {
+            Action::Extend(e) => {
                 let op = LoggedOp::Extend {
                     extend_by_ms: e.extend_by_ms,
                 };
                 (e.caller, e.keys.first(), &e.holder, &e.idempotency, op)
             }
-            Action::Release(r) if r.keys.count() == 1 => {
+            Action::Release(r) => {
                 let op = LoggedOp::Release;
+                options.after_ms = r.after_ms;
                 (r.caller, r.keys.first(), &r.holder, &r.idempotency, op)
             }
             other => {
                 let a = other.as_acquire()?;
+                options = names.options(a.caller, &a.claim);
+                let lease_ms = a.claim.lifetime.lease_ms();
                 let op = LoggedOp::Acquire {
-                    lease_ms: a.claim.lifetime.lease_ms(),
+                    lease_ms: options.session.as_ref().map_or(lease_ms, |_| 0),
                     retry_attempts: a.retry_attempts,
                     fifo: a.fifo,
                     window_ms: a.window_ms,
@@ -123,9 +132,8 @@ impl Logged {
             index,
             caller,
             op,
-            lock: resource
-                .as_ref()
-                .map_or_else(|| key.as_str().to_owned(), |resource| names.lock(resource)),
+            options,
+            lock: names.lock_of(caller, key),
             resource,
             holder: holder.clone(),
             uuid: if server_uuid { String::new() } else { uuid },
@@ -143,7 +151,10 @@ impl Logged {
 
     /// Returns `true` if `record` may be the request for this operation.
     pub(super) fn is_of(&self, record: &Record) -> bool {
+        let options = &record.details.options;
         self.op.is(&record.op)
+            && self.options.after_ms == options.after_ms
+            && (!self.is_acquire() || self.options == *options)
             && self.lock == record.key
             && self.uuid == logged_uuid(record)
             && self.idempotency == record.idempotency
@@ -157,12 +168,14 @@ impl Logged {
         (
             self.caller,
             self.op,
+            &self.options,
             &self.lock,
             &self.holder,
             &self.idempotency,
         ) == (
             other.caller,
             other.op,
+            &other.options,
             &other.lock,
             &other.holder,
             &other.idempotency,
@@ -176,6 +189,11 @@ fn name(idempotency: &Idempotency) -> String {
         RequestName::Key(key) => key.as_str().to_owned(),
         RequestName::Client(operation) => format!("{}/{}", operation.client, operation.sequence),
     }
+}
+
+/// The id of a session as clients see it.
+pub(super) fn session_text(SessionId(id): SessionId) -> String {
+    format!("evs_{:032x}", u128::from_be_bytes(id))
 }
 
 /// The uuid of a record as in [`Logged::uuid`].
@@ -219,6 +237,35 @@ impl<'a> Names<'a> {
     fn resource(&self, caller: KeyId, key: &Key) -> Option<Resource> {
         let identity = self.identities.get(&caller)?.clone();
         let key = key.clone();
+        Some(Resource { identity, key })
+    }
+
+    fn lock_of(&self, caller: KeyId, key: &Key) -> String {
+        let resource = self.resource(caller, key);
+        resource.map_or_else(|| key.as_str().to_owned(), |resource| self.lock(&resource))
+    }
+
+    fn options(&self, caller: KeyId, claim: &Claim) -> Options {
+        let keys = claim.keys.set().into_iter().flat_map(KeySet::iter);
+        Options {
+            keys: keys.map(|key| self.lock_of(caller, key)).collect(),
+            mode: claim.mode,
+            session: claim.lifetime.session().map(session_text),
+            max_hold_ms: claim.max_hold_ms,
+            lock_delay_ms: claim.lock_delay_ms,
+            after_ms: 0,
+        }
+    }
+
+    /// The inverse of [`Self::lock`].
+    pub(super) fn parse(&self, name: &str) -> Option<Resource> {
+        let of_other = self.identities.values().find_map(|identity| {
+            let key = name.strip_prefix(identity.as_str())?.strip_prefix(':')?;
+            Some((identity, key))
+        });
+        let (identity, key) =
+            of_other.or_else(|| Some((self.identities.values().next()?, name)))?;
+        let (identity, key) = (identity.clone(), Key::new(key).ok()?);
         Some(Resource { identity, key })
     }
 

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use evermind_lock::outcome::{HeldReason, Limit, Refusal};
 
-use super::coverage::refusal_name;
+use super::coverage::names::refusal_name;
 use crate::history::Explanation;
 
 /// The longest `Retry-After` of a held lock, which may be released at any time.
@@ -50,6 +50,13 @@ impl Messages {
 
     fn check_text(&mut self, message: &str, refusal: &Refusal) -> Option<String> {
         let kind = match refusal {
+            // These messages name the waiter, and its owner label if it has one.
+            Refusal::MaxHold {
+                writer: Some(_), ..
+            } => return None,
+            Refusal::LockHeld { current: None, .. } if message.contains("is reserved") => {
+                return None;
+            }
             // The message depends on whether there is a next period.
             Refusal::QuotaExceeded { next_period_ms, .. } => {
                 format!("QuotaExceeded {}", next_period_ms.is_some())
@@ -96,6 +103,9 @@ fn numbers(refusal: &Refusal) -> impl Iterator<Item = u64> {
     let number = match refusal {
         Refusal::ExtendPastLimit { left_ms } => Some(*left_ms),
         Refusal::QuotaExceeded { limit, .. } => Some(*limit),
+        Refusal::MaxHold {
+            left_ms, writer, ..
+        } => writer.or(Some(*left_ms)),
         Refusal::LimitReached(Limit::AttachmentsPerWaiter) => Some(16),
         Refusal::LimitReached(Limit::IdempotencyKeysPerWaiter) => Some(4),
         _ => None,

@@ -5,10 +5,6 @@
 //! also no older than the state of an earlier read. The reply must match one state within these
 //! bounds; usually there are few.
 
-use std::collections::BTreeMap;
-
-use evermind_lock::names::Resource;
-
 use super::replay::Replay;
 use super::{broken, real_time};
 use crate::check::Check;
@@ -40,7 +36,6 @@ pub(super) fn check(
     // Reads that had returned before another began are compared first.
     coming.sort_by_key(|read| (read.from, read.record.invoked));
     let mut coming = coming.into_iter().peekable();
-    let locks = locks(replay);
     let mut model = committed.model();
     let mut open: Vec<Read<'_>> = Vec::new();
     let mut entries = committed.iter();
@@ -56,8 +51,11 @@ pub(super) fn check(
             if read.record.invoked > unseen && read.until > state {
                 return true;
             }
-            let expected = reply(read.record, &model, &locks, replay);
-            if read.record.invoked <= unseen && read.record.reply == expected {
+            let expected = reply(read.record, &model, replay);
+            if read.record.invoked <= unseen
+                && read.record.reply == expected
+                && has_its_age(read.record, &model, replay)
+            {
                 return false;
             }
             read.expected = Some(expected);
@@ -98,20 +96,18 @@ fn reads<'a>(history: &'a History, replay: &Replay<'_>) -> Vec<Read<'a>> {
     history.records.iter().filter(has_state).map(read).collect()
 }
 
-/// Every lock that any client requested, by [`Record::key`].
-fn locks<'a>(replay: &'a Replay<'_>) -> BTreeMap<&'a str, &'a Resource> {
-    let logged = replay.operations.values();
-    let lock = logged.filter_map(|logged| Some((logged.lock.as_str(), logged.resource.as_ref()?)));
-    lock.collect()
+/// Returns `true` unless the read's `heldFor` differs from the age of the grant in the model.
+fn has_its_age(record: &Record, model: &Model, replay: &Replay<'_>) -> bool {
+    let held_ms = record.details.holder.as_ref().and_then(|h| h.held_ms);
+    let (Reply::Held(view), Some(held_ms)) = (&record.reply, held_ms) else {
+        return true;
+    };
+    let granted_ms = replay.granted_ms.get(&view.token);
+    granted_ms.is_none_or(|granted_ms| granted_ms + held_ms == model.now_ms())
 }
 
 /// The expected reply to a read, in the model's current state.
-fn reply(
-    record: &Record,
-    model: &Model,
-    locks: &BTreeMap<&str, &Resource>,
-    replay: &Replay<'_>,
-) -> Reply {
+fn reply(record: &Record, model: &Model, replay: &Replay<'_>) -> Reply {
     let view = |lock: LockState| LockView {
         token: lock.token,
         expires_in_ms: lock.expires_ms.saturating_sub(model.now_ms()),
@@ -126,8 +122,8 @@ fn reply(
                 .collect(),
         );
     }
-    let resource = locks.get(record.key.as_str());
-    match resource.and_then(|resource| model.lock(resource)) {
+    let resource = replay.names.parse(&record.key);
+    match resource.and_then(|resource| model.lock(&resource)) {
         Some(lock) => Reply::Held(view(lock)),
         None => Reply::Free,
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evermind_lock::command::{Action, Command, OpId};
+use evermind_lock::lock_event::LockChange;
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
 
 use super::answers::{Answers, Candidate};
@@ -10,6 +11,7 @@ use super::broken;
 use super::coverage::Coverage;
 use super::events::{Events, Snapshots};
 use super::logged::{Logged, Names, logged_uuid};
+use super::sessions::{self, Decided};
 use crate::check::Check;
 use crate::committed::{Committed, CommittedEntry};
 use crate::history::{History, Record};
@@ -22,7 +24,7 @@ pub(super) struct Ending {
     pub(super) operation: OpId,
     /// Cluster time at which it was due.
     pub(super) due_ms: u64,
-    /// Number of expiries and grants that were due before it.
+    /// Number of due expiries and grants that may be processed before it.
     pub(super) overdue: u64,
     pub(super) index: u64,
     pub(super) is_grant: bool,
@@ -51,6 +53,10 @@ pub(super) struct Replay<'a> {
     pub(super) dropped: Vec<(u64, OpId)>,
     /// The ends of all waits, in the order of the log.
     pub(super) endings: Vec<Ending>,
+    /// The operations on sessions, by log index.
+    pub(super) sessions: BTreeMap<u64, Vec<Decided>>,
+    /// The cluster time of each grant, by its fencing token.
+    pub(super) granted_ms: HashMap<u64, u64>,
     /// The events that watchers must receive.
     pub(super) events: Events,
     pub(super) coverage: Coverage,
@@ -115,6 +121,11 @@ impl Replay<'_> {
         let operation = command.as_ref().and_then(|command| command.operation);
         let action = command.as_ref().map(|command| command.action.clone());
         let mut step = self.model.apply(at, command);
+        for event in &step.lock_events {
+            if let LockChange::Granted(token, _) = event.change {
+                self.granted_ms.insert(token, event.at_ms);
+            }
+        }
         self.events
             .add(at.log_index, std::mem::take(&mut step.lock_events));
         self.names.learn(&self.model);
@@ -126,6 +137,9 @@ impl Replay<'_> {
                 && decision.log_index == at.log_index
             {
                 let outcome = decision.outcome.clone();
+                if let Some(decided) = action.as_ref().and_then(|a| sessions::of(a, &outcome)) {
+                    self.sessions.insert(at.log_index, decided);
+                }
                 self.end(operation.id, &outcome, step.repeated);
                 candidates.push(Candidate {
                     operation: operation.id,
@@ -154,7 +168,9 @@ impl Replay<'_> {
             self.coverage.event(&event);
             match event {
                 Event::WaitEnded {
-                    operation, outcome, ..
+                    operation,
+                    resource,
+                    outcome,
                 } => {
                     self.end(operation, &outcome, false);
                     if is_dropped(&outcome) {
@@ -164,7 +180,7 @@ impl Replay<'_> {
                         self.endings.push(Ending {
                             operation,
                             due_ms: *due_ms,
-                            overdue: step.overdue,
+                            overdue: step.overdue.ahead_of(&resource.identity, &outcome),
                             index,
                             is_grant: matches!(outcome, Outcome::Granted(_)),
                         });

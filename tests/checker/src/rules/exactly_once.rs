@@ -6,11 +6,13 @@ use std::collections::HashMap;
 use super::describe;
 use crate::check::Check;
 use crate::history::grants::{Grant, rest_of_lease};
+use crate::history::numbering::numbered;
 use crate::history::{Moment, Op, Record, Reply};
 use crate::verdict::Violation;
 
-/// One operation: a lock, a uuid, and its `Idempotency-Key` or else the index of its only record.
-type Extension<'a> = (&'a str, &'a str, Result<&'a str, usize>);
+/// One operation: a lock, a uuid, and its `Idempotency-Key` with the prefix that scopes it, or
+/// else the index of its only record.
+type Extension<'a> = (&'a str, &'a str, Result<(&'a str, &'a str), usize>);
 
 /// The lease and the extensions that one uuid requested.
 #[derive(Default)]
@@ -67,15 +69,26 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
 fn requested(records: &[Record]) -> HashMap<(&str, &str), Requested> {
     let mut requested: HashMap<(&str, &str), Requested> = HashMap::new();
     let mut extensions: HashMap<Extension<'_>, (Moment, u64)> = HashMap::new();
-    for (number, record) in records.iter().enumerate() {
-        let (key, uuid) = (record.key.as_str(), record.uuid.as_str());
+    let numbered_records = records.iter().enumerate();
+    let per_lock = numbered_records.flat_map(|(n, r)| r.locks().map(move |key| (n, r, key)));
+    for (number, record, key) in per_lock {
+        let (uuid, options) = (record.uuid.as_str(), &record.details.options);
         match record.op {
             Op::Acquire { lease_ms, .. } => {
+                // A read shows a lock delay as a lease. Keep-alives renew a session's lock.
+                let lease_ms = match options.session {
+                    None => lease_ms.max(options.lock_delay_ms),
+                    Some(_) => u64::MAX,
+                };
                 let longest = &mut requested.entry((key, uuid)).or_default().lease_ms;
                 *longest = (*longest).max(Some(lease_ms));
             }
             Op::Extend { extend_by_ms } if may_have_extended(&record.reply) => {
-                let name = record.idempotency.as_deref().ok_or(number);
+                let scoped = |name| match numbered(name) {
+                    Some(_) => (name, ""),
+                    None => (name, record.details.prefix.as_str()),
+                };
+                let name = record.idempotency.as_deref().map(scoped).ok_or(number);
                 let first = extensions
                     .entry((key, uuid, name))
                     .or_insert((record.invoked, extend_by_ms));

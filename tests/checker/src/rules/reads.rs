@@ -1,11 +1,14 @@
 //! L: a linearizable read returns the current state, and no reply reports a grant known to have
 //! ended.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+
+use evermind_lock::claim::LockMode;
 
 use super::describe;
 use crate::check::Check;
 use crate::history::grants::{Grant, rest_of_lease};
+use crate::history::mode::Mode;
 use crate::history::{Moment, Op, Record, Reply};
 use crate::verdict::Violation;
 
@@ -25,7 +28,8 @@ fn alive(reply: &Reply) -> Option<u64> {
     }
 }
 
-/// A read that begins and returns while a client holds the lock returns that client's token.
+/// A read that begins and returns while a client holds the lock returns that client's token, or the
+/// token of an older holder if the lock is shared.
 fn reads_during_a_lease(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> {
     // By key: the time of each grant, and which of the grants up to it lasts longest.
     let mut longest: HashMap<&str, Vec<(Moment, &Grant<'_>)>> = HashMap::new();
@@ -49,7 +53,9 @@ fn reads_during_a_lease(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violati
         let Some((_, grant)) = before.checked_sub(1).map(|last| of_key[last]) else {
             continue;
         };
-        if record.returned < grant.until && found != Some(grant.token) {
+        let is_shared = matches!(grant.mode, Mode::Shared { .. } | Mode::Permits { .. });
+        let fits = |token| token == grant.token || is_shared && token < grant.token;
+        if record.returned < grant.until && !found.is_some_and(fits) {
             let what = format!(
                 "a read missed the current holder: {}; {}",
                 describe::record(record),
@@ -61,8 +67,13 @@ fn reads_during_a_lease(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violati
     violations
 }
 
-/// Once a client has seen a token, no later request for that lock returns a lower one.
+/// Once a client has seen a token, no later request for that lock returns a lower one. This does
+/// not hold for locks that may have several holders.
 fn replies_with_superseded_tokens(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> {
+    let sharing = records
+        .iter()
+        .filter(|record| record.details.options.mode != LockMode::Exclusive);
+    let shared: HashSet<&str> = sharing.map(|record| record.key.as_str()).collect();
     let granted = grants.iter().map(|g| (g.key, g.acked, g.token));
     let read = records.iter().filter_map(|record| match &record.reply {
         Reply::Held(view) => Some((record.key.as_str(), record.returned, view.token)),
@@ -72,6 +83,7 @@ fn replies_with_superseded_tokens(grants: &[Grant<'_>], records: &[Record]) -> V
     seen.sort_unstable();
     let mut invoked: Vec<_> = records
         .iter()
+        .filter(|record| !shared.contains(record.key.as_str()))
         .filter_map(|record| Some((record, alive(&record.reply)?)))
         .collect();
     invoked.sort_unstable_by_key(|(record, _)| (&record.key, record.invoked));
@@ -106,7 +118,9 @@ fn replies_after_the_end(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violat
     let ends = ends(grants, records);
     let mut violations = Vec::new();
     for record in records {
-        let Some(token) = alive(&record.reply) else {
+        let holder = record.details.holder.as_ref();
+        let is_ended = holder.is_some_and(|holder| holder.is_released || holder.is_delayed);
+        let Some(token) = alive(&record.reply).filter(|_| !is_ended) else {
             continue;
         };
         let end = ends.get(&(record.key.as_str(), token));
@@ -136,8 +150,10 @@ fn ends<'a>(grants: &[Grant<'a>], records: &'a [Record]) -> HashMap<(&'a str, u6
     let mut over: HashMap<(&str, &str), Vec<(Moment, &Record)>> = HashMap::new();
     for record in records.iter().filter(|record| says_over(record)) {
         let since = operation(record).map_or(record.invoked, |operation| first[&operation]);
-        let of_uuid = over.entry((&record.key, &record.uuid)).or_default();
-        of_uuid.push((since, record));
+        for key in record.locks() {
+            let of_uuid = over.entry((key, &record.uuid)).or_default();
+            of_uuid.push((since, record));
+        }
     }
     for of_uuid in over.values_mut() {
         of_uuid.sort_unstable_by_key(|(since, _)| *since);
@@ -168,7 +184,7 @@ fn operation(record: &Record) -> Option<Operation<'_>> {
     let is_release = match record.op {
         Op::Release => true,
         Op::Extend { .. } => false,
-        Op::Acquire { .. } | Op::Read | Op::List => return None,
+        Op::Acquire { .. } | Op::Read | Op::List | Op::Session(_) => return None,
     };
     let name = record.idempotency.as_deref()?;
     Some((&record.key, &record.uuid, is_release, name))

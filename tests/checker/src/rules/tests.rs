@@ -5,9 +5,12 @@ mod exactly_once;
 mod fenced_store;
 mod modes;
 mod mutual_exclusion;
+mod options;
 mod queue_order;
 mod reads;
 mod real_time;
+mod restore;
+mod sessions;
 mod token_order;
 mod token_unique;
 

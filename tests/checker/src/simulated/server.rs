@@ -253,7 +253,7 @@ impl Server {
                 server.extend(lock, number, &uuid, extend_by_ms, now_ms);
             }
             Op::Release => server.release(lock, number, &uuid, now_ms),
-            Op::List => unreachable!("no client lists locks"),
+            Op::List | Op::Session(_) => unreachable!("no client lists locks or has a session"),
             Op::Read => {
                 let back = server.is(Bug::LooksBack);
                 let seen = if back { &lock.before } else { &lock.hold };

@@ -45,9 +45,10 @@ pub(crate) fn action(key: &str, uuid: &str, op: &Op, idempotency: Option<Idempot
             caller,
             keys: key.into(),
             holder,
+            after_ms: 0,
             idempotency,
         }),
-        Op::Read | Op::List => panic!("a read has no log entry"),
+        Op::Read | Op::List | Op::Session(_) => panic!("not an operation on a lock"),
     }
 }
 

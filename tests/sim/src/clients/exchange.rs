@@ -3,147 +3,22 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use evermind_checker::history::numbering::{Numbering, numbered};
-use evermind_checker::history::reply_format::{self, Sent};
-use evermind_checker::history::{Details, Moment, NoReply, Op, Record, Reply};
+use evermind_checker::history::numbering::numbered;
+use evermind_checker::history::{Details, HolderView, Moment, NoReply, Record, Reply};
 use http::{HeaderName, Method, Request, Response, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::Clients;
-use super::operator::TENANT;
+use super::question::Question;
 use crate::net::{CLIENTS, HostId};
-use crate::node::{API_KEY, HTTP_PORT};
+use crate::node::HTTP_PORT;
 use crate::trace;
-
-#[derive(Debug, Clone)]
-pub(super) struct Question {
-    /// The key, or the prefix of a list.
-    pub(super) key: String,
-    /// Empty until the server has chosen one.
-    pub(super) uuid: String,
-    /// True if the `uuid` field is omitted.
-    pub(super) server_uuid: bool,
-    pub(super) idempotency: Option<String>,
-    pub(super) op: Op,
-    /// True if the request uses a tenant's API key, and so another identity.
-    pub(super) tenant: bool,
-    pub(super) soft_fail: bool,
-}
-
-impl Question {
-    fn body(&self) -> Option<(&'static str, Value)> {
-        let (path, mut body) = match &self.op {
-            Op::Acquire {
-                lease_ms,
-                retry_attempts,
-                retry_delay_ms,
-                retry_jitter_ms,
-                fifo,
-            } => (
-                "/lock/acquire",
-                json!({
-                    "lease": lease_ms, "fifo": fifo, "retryAttempts": retry_attempts,
-                    "retryDelay": retry_delay_ms, "retryJitter": retry_jitter_ms,
-                }),
-            ),
-            Op::Extend { extend_by_ms } => ("/lock/extend", json!({"extendBy": extend_by_ms})),
-            Op::Release => ("/lock/release", json!({})),
-            Op::Read | Op::List => return None,
-        };
-        body["key"] = json!(self.key);
-        if !self.server_uuid {
-            body["uuid"] = json!(self.uuid);
-        }
-        if self.soft_fail {
-            body["softFail"] = json!(true);
-        }
-        if let (Op::Acquire { .. }, Some(owner)) = (&self.op, self.owner()) {
-            body["owner"] = json!(owner);
-            body["metadata"] = json!({ "key": self.key });
-        }
-        Some((path, body))
-    }
-
-    /// Half of the uuids send an owner label.
-    fn owner(&self) -> Option<&str> {
-        let digits = self.uuid.trim_end_matches(['0', '2', '4', '6', '8']);
-        (digits.len() < self.uuid.len()).then_some(&self.uuid)
-    }
-
-    fn request(&self, api_key: &str, numbering: &Numbering) -> Request<Full<Bytes>> {
-        let (method, path, body) = match (self.body(), &self.op) {
-            (Some((path, body)), _) => (Method::POST, path.to_owned(), body.to_string().into()),
-            (None, Op::List) => {
-                let path = format!("/v1/locks?limit=1000&prefix={}", self.key);
-                (Method::GET, path, Bytes::new())
-            }
-            (None, _) => (Method::GET, format!("/v1/locks/{}", self.key), Bytes::new()),
-        };
-        let mut request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(header::HOST, "evermind")
-            .header(header::AUTHORIZATION, format!("Bearer {api_key}"))
-            .header(header::CONTENT_TYPE, "application/json");
-        if let Some(name) = &self.idempotency {
-            request = match numbered(name) {
-                Some((client, sequence)) => request
-                    .header("evermind-client", client)
-                    .header("evermind-operation", numbering.header(client, sequence)),
-                None => request.header("idempotency-key", name),
-            };
-        }
-        request.body(Full::new(body)).expect("a valid request")
-    }
-
-    /// The name of one of the client's locks in the history.
-    pub(super) fn lock_name(&self, key: &str) -> String {
-        if self.tenant {
-            format!("{TENANT}:{key}")
-        } else {
-            key.to_owned()
-        }
-    }
-
-    /// Reads a response. Updates the uuid if the server chose it.
-    fn read(&mut self, response: &Parts, body: &Value) -> Answer {
-        let sent = Sent {
-            op: &self.op,
-            key: &self.key,
-            uuid: (!self.server_uuid).then_some(&self.uuid),
-            soft_fail: self.soft_fail && !self.op.is_read(),
-            owner: self.owner(),
-        };
-        let (status, malformed) = match reply_format::check(&sent, response.status, body) {
-            Ok(status) => (status, None),
-            Err(why) => (response.status, Some(why)),
-        };
-        let mut reply = Reply::of(&self.op, status, response.retry_after_s, body);
-        if let Reply::Listed(locks) = reply {
-            let named = locks
-                .into_iter()
-                .map(|(key, lock)| (self.lock_name(&key), lock));
-            reply = Reply::Listed(named.collect());
-        }
-        if self.server_uuid
-            && let Some(uuid) = body["config"]["uuid"].as_str()
-        {
-            uuid.clone_into(&mut self.uuid);
-        }
-        Answer {
-            no_reply: (reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown),
-            reply,
-            log_index: response.log_index,
-            malformed,
-        }
-    }
-}
 
 pub(super) fn get(path: &str, secret: &str) -> Request<Full<Bytes>> {
     Request::builder()
@@ -179,6 +54,7 @@ struct Answer {
     log_index: Option<u64>,
     no_reply: Option<NoReply>,
     malformed: Option<String>,
+    holder: Option<HolderView>,
 }
 
 struct Open {
@@ -199,8 +75,6 @@ pub(super) struct Exchange<'a> {
     clients: &'a Clients,
     number: u64,
     open: Option<Open>,
-    /// The `Idempotency-Key` of the next [`Exchange::call`].
-    pub(super) next_name: Option<String>,
 }
 
 impl<'a> Exchange<'a> {
@@ -209,7 +83,6 @@ impl<'a> Exchange<'a> {
             clients,
             number,
             open: None,
-            next_name: None,
         }
     }
 
@@ -221,7 +94,8 @@ impl<'a> Exchange<'a> {
         within: Duration,
     ) -> Reply {
         let invoked = self.clients.now();
-        let answered = timeout(within, self.exchange(node, question)).await;
+        let api_key = self.clients.issued.api_key_of(question.tenant);
+        let answered = timeout(within, self.exchange(node, question, &api_key.secret)).await;
         // A node that joins has no id yet when the request is sent.
         let served_by = self.clients.nodes.of(node);
         let connected = self.open.as_ref().map_or(invoked, |open| open.since);
@@ -235,6 +109,7 @@ impl<'a> Exchange<'a> {
                     log_index: None,
                     no_reply: Some(why),
                     malformed: None,
+                    holder: None,
                 }
             }
         };
@@ -254,16 +129,23 @@ impl<'a> Exchange<'a> {
                 connected,
                 server_uuid: question.server_uuid,
                 malformed: answer.malformed,
+                options: question.recorded_options(),
+                api_key: Some(api_key.id),
+                prefix: api_key.prefix,
+                settles: question.settles.clone(),
+                fence_from: question.fence_from,
+                holder: answer.holder,
             },
         };
         trace!(
             self.clients.trace,
-            "client {} at node {node}: {:?} {} {} {:?} -> {:?} {:?}",
+            "client {} at node {node}: {:?} {} {} {:?} {:?} -> {:?} {:?}",
             self.number,
             record.op,
             record.key,
             record.uuid,
             record.idempotency,
+            record.details.options,
             record.reply,
             record.log_index
         );
@@ -299,19 +181,27 @@ impl<'a> Exchange<'a> {
         });
     }
 
-    async fn exchange(&mut self, node: HostId, question: &mut Question) -> Option<Answer> {
-        let api_key = if question.tenant {
-            self.clients.issued.api_key()?
-        } else {
-            API_KEY.to_owned()
-        };
-        let response = self
-            .send(node, question.request(&api_key, &self.clients.numbering))
-            .await?;
+    async fn exchange(
+        &mut self,
+        node: HostId,
+        question: &mut Question,
+        api_key: &str,
+    ) -> Option<Answer> {
+        let upgraded_by = self.clients.recorder.with(|history| history.upgraded_by);
+        question.is_early |= self.clients.now() < upgraded_by;
+        let request = question.request(api_key, &self.clients.numbering);
+        let response = self.send(node, request).await?;
         let parts = Parts::of(&response);
         let body = response.into_body().collect().await.ok()?.to_bytes();
         let body = serde_json::from_slice(&body).unwrap_or(Value::Null);
-        Some(question.read(&parts, &body))
+        let (reply, malformed) = question.read(parts.status, parts.retry_after_s, &body);
+        Some(Answer {
+            no_reply: (reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown),
+            holder: matches!(reply, Reply::Held(_)).then(|| HolderView::of(&body)),
+            reply,
+            log_index: parts.log_index,
+            malformed,
+        })
     }
 
     /// Sends any other request. Returns the status and the body, or `None` on timeout.
@@ -323,11 +213,7 @@ impl<'a> Exchange<'a> {
         within: Duration,
     ) -> Option<(u16, Value)> {
         let bytes = body.map_or_else(Bytes::new, |body| body.to_string().into());
-        let mut request = Request::builder();
-        if let Some(name) = self.next_name.take() {
-            request = request.header("idempotency-key", name);
-        }
-        let request = request
+        let request = Request::builder()
             .method(method)
             .uri(path)
             .header(header::HOST, "evermind")

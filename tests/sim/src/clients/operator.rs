@@ -1,10 +1,11 @@
 //! The operator: issues, updates and revokes a licence and its API key while clients use them.
 
+mod interventions;
+
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use evermind_checker::history::Forced;
 use http::Method;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -12,7 +13,7 @@ use tokio::time::sleep;
 use super::Clients;
 use super::exchange::Exchange;
 use super::workload::SHARED_KEYS;
-use crate::node::{ADMIN_TOKEN, IDENTITY, NODES};
+use crate::node::{ADMIN_TOKEN, API_KEY, IDENTITY};
 use crate::rng::Rng;
 use crate::trace;
 
@@ -21,9 +22,6 @@ pub const TENANT: &str = "tenant";
 
 /// A new cluster has its first API key by then.
 const BOOTSTRAPPED: Duration = Duration::from_millis(1_500);
-
-/// The simulated date and hour: see [`crate::clock`].
-const DAY_AND_HOUR: &str = "2027-01-15T08";
 
 const FORGED: &str = "never-issued-by-this-operator";
 
@@ -35,7 +33,7 @@ pub struct Issued(Mutex<Present>);
 struct Present {
     licence: Option<Licence>,
     /// The newest API key, which may be deleted by now.
-    api_key: Option<String>,
+    api_key: Option<ApiKey>,
 }
 
 #[derive(Debug, Clone)]
@@ -46,9 +44,14 @@ struct Licence {
 }
 
 #[derive(Debug, Clone)]
-struct ApiKey {
-    id: String,
-    secret: String,
+pub(super) struct ApiKey {
+    pub(super) id: String,
+    pub(super) secret: String,
+    pub(super) prefix: String,
+}
+
+pub(super) fn identity(tenant: bool) -> &'static str {
+    if tenant { TENANT } else { IDENTITY }
 }
 
 impl Issued {
@@ -56,19 +59,26 @@ impl Issued {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The API key that tenants use, which may be invalid by now.
-    pub(super) fn api_key(&self) -> Option<String> {
-        self.now().api_key.clone()
+    pub(super) fn has_api_key(&self) -> bool {
+        self.now().api_key.is_some()
+    }
+
+    /// The configured API key, or the newest one of the tenants, which may be invalid by now.
+    pub(super) fn api_key_of(&self, tenant: bool) -> ApiKey {
+        if tenant {
+            let newest = self.now().api_key.clone();
+            return newest.expect("tenants wait for their first API key");
+        }
+        ApiKey {
+            id: "key_1".to_owned(),
+            secret: API_KEY.to_owned(),
+            prefix: String::new(),
+        }
     }
 }
 
 pub(super) async fn work(clients: &Clients, number: u64, rng: Rng) {
-    let mut operator = Operator {
-        clients,
-        exchange: Exchange::new(clients, number),
-        rng,
-        seen: BTreeMap::new(),
-    };
+    let mut operator = Operator::new(clients, number, rng);
     // The configured API key is the first one.
     sleep(BOOTSTRAPPED).await;
     while !clients.is_over() {
@@ -77,7 +87,7 @@ pub(super) async fn work(clients: &Clients, number: u64, rng: Rng) {
     }
 }
 
-struct Operator<'a> {
+pub(super) struct Operator<'a> {
     clients: &'a Clients,
     exchange: Exchange<'a>,
     rng: Rng,
@@ -85,44 +95,20 @@ struct Operator<'a> {
     seen: BTreeMap<String, u64>,
 }
 
-impl Operator<'_> {
-    /// Force-releases grants and evicts waiters, as an operator does when a client hangs.
-    async fn intervene(&mut self) {
-        let (identity, prefix) = self.rng.pick(&[(IDENTITY, ""), (TENANT, "tenant:")]);
-        let key = format!("shared-{}", self.rng.between(1, SHARED_KEYS));
-        let lock = format!("/admin/locks/{identity}/{key}");
-        let name = format!("{prefix}{key}");
-        if self.rng.chance(300) {
-            let waiters = self
-                .call(Method::GET, &format!("{lock}/waiters"), None)
-                .await;
-            let ticket = waiters.and_then(|page| page["waiters"][0]["ticket"].as_u64());
-            if let Some(ticket) = ticket {
-                let path = format!("{lock}/waiters/{ticket}");
-                self.call(Method::DELETE, &path, None).await;
-            }
-            return;
-        }
-        let view = self.call(Method::GET, &lock, None).await;
-        let token = view.and_then(|view| view["fencingToken"].as_u64());
-        // Use a stale token: the lock may now belong to another client, which must keep it.
-        let old = token.and_then(|token| self.seen.insert(name.clone(), token));
-        let Some(token) = old.filter(|_| self.rng.chance(400)).or(token) else {
-            return;
-        };
-        let (key, at) = (name, self.clients.now());
-        let recorder = &self.clients.recorder;
-        recorder.with(|history| history.forced.push(Forced { key, token, at }));
-        let path = format!("{lock}?fencingToken={token}&reason=it+hangs");
-        self.call(Method::DELETE, &path, None).await;
-        if self.rng.chance(300) {
-            self.call(Method::DELETE, &path, None).await;
+impl<'a> Operator<'a> {
+    pub(super) fn new(clients: &'a Clients, number: u64, rng: Rng) -> Self {
+        Self {
+            clients,
+            exchange: Exchange::new(clients, number),
+            rng,
+            seen: BTreeMap::new(),
         }
     }
 
     async fn step(&mut self) {
         for _ in 0..self.rng.between(0, 3) {
-            self.intervene().await;
+            let key = format!("shared-{}", self.rng.between(1, SHARED_KEYS));
+            self.intervene(self.rng.chance(500), &key).await;
         }
         let issued = self.clients.issued.now().licence.clone();
         let Some(licence) = issued else {
@@ -212,7 +198,7 @@ impl Operator<'_> {
     /// A date in this many seconds.
     fn date_in(&self, least_s: u64, most_s: u64) -> String {
         let s = self.clients.now().0 / 1_000_000_000 + self.rng.between(least_s, most_s);
-        format!("{DAY_AND_HOUR}:{:02}:{:02}Z", s / 60, s % 60)
+        crate::clock::date(s)
     }
 
     async fn make_key(&mut self, mut licence: Licence) {
@@ -225,17 +211,18 @@ impl Operator<'_> {
         }
         let made = self.call(Method::POST, "/api-key", Some(&body)).await;
         let made = text(made.as_ref(), "id").zip(text(made.as_ref(), "apiKey"));
-        licence.api_key = made.map(|(id, secret)| ApiKey { id, secret });
+        let prefix = body["prefix"].as_str().unwrap_or_default().to_owned();
+        licence.api_key = made.map(|(id, secret)| ApiKey { id, secret, prefix });
         let mut issued = self.clients.issued.now();
         if let Some(api_key) = &licence.api_key {
-            issued.api_key = Some(api_key.secret.clone());
+            issued.api_key = Some(api_key.clone());
         }
         // If the reply was lost, the operator gives up the licence with the unknown key.
         issued.licence = licence.api_key.is_some().then_some(licence);
     }
 
     async fn call(&mut self, method: Method, path: &str, body: Option<&Value>) -> Option<Value> {
-        let node = self.rng.pick(&NODES);
+        let node = self.clients.any_node(&self.rng);
         let request = (method.clone(), path, body);
         let answered = self
             .exchange

@@ -6,9 +6,9 @@ use evermind_checker::history::Reply;
 use tokio::task::JoinSet;
 
 use super::Clients;
-use super::exchange::{Exchange, Question};
+use super::exchange::Exchange;
+use super::question::Question;
 use super::workload::{PATIENCE, acquire};
-use crate::node::NODES;
 
 /// The number under which these requests are recorded. The other clients count from 1.
 const NUMBER: u64 = 0;
@@ -21,23 +21,16 @@ const LOCKS: [(&str, u64, u64); 2] = [("free-early", 1_800, 400), ("free-late", 
 pub(super) async fn wait_everywhere(clients: &Clients) {
     let mut waits = JoinSet::new();
     for (key, lease_ms, retry_delay_ms) in LOCKS {
-        let mut held = Question {
-            key: key.to_owned(),
-            uuid: format!("{key}-held"),
-            server_uuid: false,
-            idempotency: None,
-            op: acquire(lease_ms, 0, 0),
-            tenant: false,
-            soft_fail: false,
-        };
+        let uuid = format!("{key}-held");
+        let mut held = Question::new(key.to_owned(), uuid, acquire(lease_ms, 0, 0));
         let mut holder = Exchange::new(clients, NUMBER);
-        for node in NODES {
+        for node in clients.net.nodes() {
             let reply = holder.ask(node, &mut held, Duration::from_secs(1)).await;
             if let Reply::Granted { .. } = reply {
                 break;
             }
         }
-        for node in NODES {
+        for node in clients.net.nodes() {
             let mut waits_there = Question {
                 uuid: format!("{key}-{node}"),
                 op: acquire(300, 10, retry_delay_ms),

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::Clients;
 use super::exchange::{Exchange, get};
 use crate::net::HostId;
-use crate::node::{ADMIN_TOKEN, API_KEY, IDENTITY, NODES};
+use crate::node::{ADMIN_TOKEN, API_KEY, IDENTITY};
 use crate::rng::Rng;
 use crate::trace;
 
@@ -75,7 +75,7 @@ struct Watcher<'a> {
 impl Watcher<'_> {
     /// One request, and its response for as long as the client reads it.
     async fn watch(&mut self) {
-        let node = self.rng.pick(&NODES);
+        let node = self.clients.any_node(&self.rng);
         let mut watched = Watched {
             client: self.number,
             node: self.clients.nodes.of(node),
@@ -121,7 +121,7 @@ impl Watcher<'_> {
                 self.read(slot, polls, response.into_body()).await;
             }
         }
-        if status != Some(200) && self.gone_at.len() == NODES.len() {
+        if status != Some(200) && self.gone_at.len() == self.clients.net.nodes().len() {
             // No node has the cursor: start again without one.
             self.cursor = None;
             self.gone_at.clear();

@@ -4,14 +4,19 @@ use std::time::Duration;
 
 use evermind_checker::history::numbering::numbered;
 use evermind_checker::history::{Op, Reply};
+use evermind_lock::claim::LockMode;
 use tokio::time::sleep;
 
 use super::Clients;
-use super::exchange::{Exchange, Question};
+use super::exchange::Exchange;
+use super::operator::Operator;
+use super::question::Question;
 use crate::net::HostId;
-use crate::node::NODES;
 use crate::rng::Rng;
 
+mod options;
+mod renewed_waits;
+mod sessions;
 mod situations;
 
 /// Locks that all clients of an identity compete for.
@@ -31,6 +36,8 @@ const DAY_MS: u64 = 86_400_000;
 struct Client<'a> {
     clients: &'a Clients,
     exchange: Exchange<'a>,
+    /// Intervenes in the client's own locks at the right moments.
+    operator: Operator<'a>,
     number: u64,
     rng: Rng,
     node: HostId,
@@ -48,29 +55,31 @@ struct Client<'a> {
 }
 
 pub(super) async fn work(clients: &Clients, number: u64, rng: Rng, tenant: bool) {
-    let mut client = Client {
-        clients,
-        exchange: Exchange::new(clients, number),
-        number,
-        node: rng.pick(&NODES),
-        rng,
-        made: 0,
-        kept: None,
-        old: None,
-        released: None,
-        numbered_as: None,
-        tenant,
-    };
+    let mut client = Client::new(clients, number, rng, tenant);
     while !clients.is_over() {
-        client.round().await;
+        if client.begin_round().await {
+            client.round().await;
+        }
         client.think().await;
+    }
+}
+
+/// A client whose requests have options: modes, several keys, sessions, `maxHold`, `lockDelay` and
+/// `after`.
+pub(super) async fn work_with_options(clients: &Clients, number: u64, rng: Rng, tenant: bool) {
+    let mut client = Client::new(clients, number, rng, tenant);
+    while !clients.is_over() {
+        if client.begin_round().await {
+            client.round_with_options().await;
+        }
+        client.pause(300).await;
     }
 }
 
 /// A client that only reads, all the time, so that it sees any stale state.
 pub(super) async fn read(clients: &Clients, number: u64, rng: Rng) {
     let mut exchange = Exchange::new(clients, number);
-    let mut node = rng.pick(&NODES);
+    let mut node = clients.any_node(&rng);
     while !clients.is_over() {
         let (key, op) = if rng.chance(150) {
             ("shared-".to_owned(), Op::List)
@@ -78,19 +87,11 @@ pub(super) async fn read(clients: &Clients, number: u64, rng: Rng) {
             let key = format!("shared-{}", rng.between(1, SHARED_KEYS));
             (key, Op::Read)
         };
-        let mut question = Question {
-            key,
-            uuid: format!("reader-{number}"),
-            server_uuid: false,
-            idempotency: None,
-            op,
-            tenant: false,
-            soft_fail: false,
-        };
+        let mut question = Question::new(key, format!("reader-{number}"), op);
         let within = Duration::from_secs(2);
         let reply = exchange.ask(node, &mut question, within).await;
         if reply == Reply::Unknown || rng.chance(50) {
-            node = rng.pick(&NODES);
+            node = clients.any_node(&rng);
         }
         sleep(Duration::from_millis(rng.between(1, 60))).await;
     }
@@ -106,10 +107,31 @@ pub(super) fn acquire(lease_ms: u64, retry_attempts: u32, retry_delay_ms: u64) -
     }
 }
 
-impl Client<'_> {
+impl<'a> Client<'a> {
+    fn new(clients: &'a Clients, number: u64, rng: Rng, tenant: bool) -> Self {
+        Self {
+            clients,
+            exchange: Exchange::new(clients, number),
+            operator: Operator::new(clients, number, rng.named("operator")),
+            number,
+            node: clients.any_node(&rng),
+            rng,
+            made: 0,
+            kept: None,
+            old: None,
+            released: None,
+            numbered_as: None,
+            tenant,
+        }
+    }
+
     async fn think(&self) {
         let most = u64::try_from(self.clients.think_max.as_millis()).expect("short");
-        sleep(Duration::from_millis(self.rng.between(0, most))).await;
+        self.pause(most).await;
+    }
+
+    async fn pause(&self, most_ms: u64) {
+        sleep(Duration::from_millis(self.rng.between(0, most_ms))).await;
     }
 
     /// Repeats a request on one node after the other, until it is answered.
@@ -125,7 +147,7 @@ impl Client<'_> {
             if is_answered {
                 break;
             }
-            self.node = self.rng.pick(&NODES);
+            self.node = self.clients.any_node(&self.rng);
             sleep(Duration::from_millis(self.rng.between(1, 300))).await;
         }
         if let Some((client, sequence)) = question.idempotency.as_deref().and_then(numbered) {
@@ -147,14 +169,12 @@ impl Client<'_> {
         } else {
             self.own("own")
         };
+        let uuid = format!("{}-{}", self.number, self.made);
         Question {
-            key,
-            uuid: format!("{}-{}", self.number, self.made),
-            server_uuid: false,
             idempotency: self.idempotency(),
-            op,
             tenant: self.tenant,
             soft_fail: self.rng.chance(150),
+            ..Question::new(key, uuid, op)
         }
     }
 
@@ -229,19 +249,24 @@ impl Client<'_> {
         question
     }
 
-    async fn round(&mut self) {
-        if self.tenant && self.clients.issued.api_key().is_none() {
-            return;
+    /// Returns `false` if the client has no API key yet, or has used the round for an old request.
+    async fn begin_round(&mut self) -> bool {
+        if self.tenant && !self.clients.issued.has_api_key() {
+            return false;
         }
         if self.rng.chance(100) {
-            self.node = self.rng.pick(&NODES);
+            self.node = self.clients.any_node(&self.rng);
         }
         if let Some(mut old) = self.old.take_if(|_| self.rng.chance(300)) {
             // No client uses this grant: its lease runs out.
             let within = Duration::from_secs(5);
             self.exchange.ask(self.node, &mut old, within).await;
-            return;
+            return false;
         }
+        true
+    }
+
+    async fn round(&mut self) {
         match self.rng.between(0, 999) {
             0..40 => self.keep().await,
             40..100 => self.extend_at_the_end().await,
@@ -267,7 +292,7 @@ impl Client<'_> {
         let mut acquire = self.acquire();
         if let Some(released) = self.released.take_if(|_| self.rng.chance(400)) {
             (acquire.key, acquire.uuid) = (released.key, released.uuid);
-            acquire.server_uuid = false;
+            (acquire.server_uuid, acquire.is_early) = (false, released.is_early);
         }
         // An impatient client disconnects, and must not strand those behind it in the queue.
         let patience = if self.rng.chance(120) {
@@ -360,13 +385,21 @@ impl Client<'_> {
         }
     }
 
+    /// Writes to the store of each lock of a grant.
     fn write(&self, acquire: &Question, token: u64) {
-        let at = self.clients.now();
-        let store = acquire.lock_name(&acquire.key);
-        let write = self
-            .clients
-            .stores
-            .write(&store, &acquire.uuid, token, None, at);
-        self.clients.recorder.write(write);
+        let fence_from = match acquire.options.mode {
+            LockMode::Exclusive => None,
+            LockMode::Shared => acquire.fence_from,
+            // The tokens of a semaphore do not order its holders.
+            LockMode::Permits { .. } => return,
+        };
+        let Clients {
+            stores, recorder, ..
+        } = self.clients;
+        let others = acquire.options.keys.iter().skip(1);
+        for key in std::iter::once(&acquire.key).chain(others) {
+            let (store, at) = (acquire.lock_name(key), self.clients.now());
+            recorder.write(stores.write(&store, &acquire.uuid, token, fence_from, at));
+        }
     }
 }

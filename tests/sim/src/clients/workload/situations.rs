@@ -7,25 +7,26 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::{Client, PATIENCE, SHORT, acquire};
-use crate::clients::exchange::{Exchange, Question};
+use crate::clients::exchange::Exchange;
+use crate::clients::question::Question;
 use crate::net::HostId;
-use crate::node::NODES;
 
 /// Exceeds the limit on waiting requests per uuid.
 const REQUESTS_OF_ONE_UUID: u64 = 18;
 
 impl Client<'_> {
     /// Holds a lock of its own, and returns a waiting acquire of another uuid for it.
-    async fn hold_and_wait(&mut self, name: &str) -> Option<(Question, Question)> {
+    pub(super) async fn hold_and_wait(&mut self, name: &str) -> Option<(Question, Question)> {
         let mut held = self.question(acquire(5_000, 0, 0));
         held.key = self.own(name);
-        let waits = Question {
+        let mut waits = Question {
             uuid: format!("{}-waits", held.uuid),
             idempotency: self.idempotency(),
             op: acquire(2_000, 10, 400),
             ..held.clone()
         };
         let reply = self.ask(&mut held, Duration::from_secs(2)).await;
+        waits.is_early = held.is_early;
         matches!(reply, Reply::Granted { .. }).then_some((held, waits))
     }
 
@@ -85,7 +86,10 @@ impl Client<'_> {
     /// one all the time. A read that begins after a reply must see its effect, whatever the reads
     /// before it are waiting for.
     pub(super) async fn read_elsewhere_meanwhile(&mut self) {
-        let others: Vec<HostId> = NODES
+        let others: Vec<HostId> = self
+            .clients
+            .net
+            .nodes()
             .into_iter()
             .filter(|node| *node != self.node)
             .collect();

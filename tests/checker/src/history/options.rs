@@ -1,0 +1,48 @@
+//! The options of a request beyond an exclusive lease on one key.
+
+use evermind_lock::claim::LockMode;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// The options of an acquire. The extends and releases of its uuid repeat them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Options {
+    /// All keys of a multi-key acquire, in byte order; empty for a single key.
+    pub keys: Vec<String>,
+    /// The lock mode.
+    pub mode: LockMode,
+    /// The id of the session that replaces the lease.
+    pub session: Option<String>,
+    /// The field `maxHold`, in ms.
+    pub max_hold_ms: Option<u64>,
+    /// The field `lockDelay`, in ms.
+    pub lock_delay_ms: u64,
+    /// The field `after` of a release, in ms.
+    pub after_ms: u64,
+}
+
+impl Options {
+    /// Adds the options that `config` echoes to the JSON object of an acquire, and removes `lease`
+    /// for a session's lock.
+    pub fn add_to(&self, fields: &mut Value) {
+        if !self.keys.is_empty() {
+            fields["keys"] = json!(self.keys);
+        }
+        match self.mode {
+            LockMode::Exclusive => {}
+            LockMode::Shared => fields["mode"] = json!("shared"),
+            LockMode::Permits { permits, limit } => {
+                (fields["permits"], fields["limit"]) = (json!(permits), json!(limit));
+            }
+        }
+        if let Some(max_hold_ms) = self.max_hold_ms {
+            fields["maxHold"] = json!(max_hold_ms);
+        }
+        if self.lock_delay_ms > 0 {
+            fields["lockDelay"] = json!(self.lock_delay_ms);
+        }
+        if let (Some(_), Some(fields)) = (&self.session, fields.as_object_mut()) {
+            fields.remove("lease");
+        }
+    }
+}

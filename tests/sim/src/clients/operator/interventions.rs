@@ -1,0 +1,75 @@
+//! The operator's changes to locks that are in use.
+
+use evermind_checker::history::Forced;
+use http::Method;
+use serde_json::json;
+
+use super::{Operator, TENANT, identity};
+
+/// The path of a lock, and its name in the history.
+fn lock(tenant: bool, key: &str) -> (String, String) {
+    let path = format!("/admin/locks/{}/{key}", identity(tenant));
+    if tenant {
+        (path, format!("{TENANT}:{key}"))
+    } else {
+        (path, key.to_owned())
+    }
+}
+
+impl Operator<'_> {
+    /// Force-releases a grant or evicts a waiter, as an operator does when a client hangs.
+    pub(in crate::clients) async fn intervene(&mut self, tenant: bool, key: &str) {
+        let (lock, name) = lock(tenant, key);
+        if self.rng.chance(300) {
+            let waiters = self
+                .call(Method::GET, &format!("{lock}/waiters"), None)
+                .await;
+            let ticket = waiters.and_then(|page| page["waiters"][0]["ticket"].as_u64());
+            if let Some(ticket) = ticket {
+                let path = format!("{lock}/waiters/{ticket}");
+                self.call(Method::DELETE, &path, None).await;
+            }
+            return;
+        }
+        let view = self.call(Method::GET, &lock, None).await;
+        let token = view.and_then(|view| view["fencingToken"].as_u64());
+        // Use a stale token: the lock may now belong to another client, which must keep it.
+        let old = token.and_then(|token| self.seen.insert(name, token));
+        if let Some(token) = old.filter(|_| self.rng.chance(400)).or(token) {
+            self.force_release(tenant, key, token).await;
+        }
+    }
+
+    pub(in crate::clients) async fn force_release(&mut self, tenant: bool, key: &str, token: u64) {
+        let ((lock, key), clients) = (lock(tenant, key), self.clients);
+        let forced = Forced {
+            key,
+            token,
+            at: clients.now(),
+            confirmed: None,
+        };
+        let slot = clients.recorder.with(|history| {
+            history.forced.push(forced);
+            history.forced.len() - 1
+        });
+        let path = format!("{lock}?fencingToken={token}&reason=it+hangs");
+        let confirmed = self.call(Method::DELETE, &path, None).await;
+        let confirmed = confirmed.map(|_| clients.now());
+        clients
+            .recorder
+            .with(|history| history.forced[slot].confirmed = confirmed);
+        if self.rng.chance(300) {
+            self.call(Method::DELETE, &path, None).await;
+        }
+    }
+
+    pub(in crate::clients) async fn set_limit(&mut self, tenant: bool, key: &str, limit: u32) {
+        let (lock, name) = lock(tenant, key);
+        self.clients.recorder.with(|history| {
+            let highest = history.highest_limits.entry(name).or_default();
+            *highest = limit.max(*highest);
+        });
+        let body = json!({ "limit": limit });
+        self.call(Method::PATCH, &lock, Some(&body)).await;
+    }
+}

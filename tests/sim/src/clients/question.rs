@@ -1,0 +1,207 @@
+//! A request of a client: its HTTP form, and how its response is read.
+
+use bytes::Bytes;
+use evermind_checker::history::numbering::{Numbering, numbered};
+use evermind_checker::history::options::Options;
+use evermind_checker::history::reply_format::{self, Sent};
+use evermind_checker::history::sessions::SessionOp;
+use evermind_checker::history::{Op, Reply};
+use http::{Method, Request, header};
+use http_body_util::Full;
+use serde_json::{Value, json};
+
+use super::operator::{TENANT, identity};
+use crate::node::ADMIN_TOKEN;
+
+#[derive(Debug, Clone)]
+pub(super) struct Question {
+    /// The key, or the prefix of a list. A multi-key request names all its keys if this is the
+    /// first of them, and otherwise only this one.
+    pub(super) key: String,
+    /// The uuid, or the id of a session. Empty until the server has chosen one.
+    pub(super) uuid: String,
+    /// True if the `uuid` field is omitted.
+    pub(super) server_uuid: bool,
+    pub(super) idempotency: Option<String>,
+    pub(super) op: Op,
+    pub(super) options: Options,
+    /// The waiting acquires that the client has settled before it sends this request.
+    pub(super) settles: Vec<String>,
+    /// The `fenceFrom` of the last response.
+    pub(super) fence_from: Option<u64>,
+    /// True if the uuid was used before the cluster had surely reached version 2.
+    pub(super) is_early: bool,
+    /// True if the request uses a tenant's API key, and so another identity.
+    pub(super) tenant: bool,
+    pub(super) soft_fail: bool,
+}
+
+impl Question {
+    /// A request with the first API key, without options and without deduplication.
+    pub(super) fn new(key: String, uuid: String, op: Op) -> Self {
+        Self {
+            key,
+            uuid,
+            server_uuid: false,
+            idempotency: None,
+            op,
+            options: Options::default(),
+            settles: Vec::new(),
+            fence_from: None,
+            is_early: false,
+            tenant: false,
+            soft_fail: false,
+        }
+    }
+
+    fn parts(&self) -> (Method, String, Option<Value>) {
+        let (key, id) = (&self.key, &self.uuid);
+        let (path, mut body) = match &self.op {
+            Op::Acquire {
+                lease_ms,
+                retry_attempts,
+                retry_delay_ms,
+                retry_jitter_ms,
+                fifo,
+            } => {
+                let mut body = json!({
+                    "lease": lease_ms, "fifo": fifo, "retryAttempts": retry_attempts,
+                    "retryDelay": retry_delay_ms, "retryJitter": retry_jitter_ms,
+                });
+                self.options.add_to(&mut body);
+                if let Some(session) = &self.options.session {
+                    body["session"] = json!(session);
+                }
+                if let Some(owner) = self.owner() {
+                    (body["owner"], body["metadata"]) = (json!(owner), json!({ "key": key }));
+                }
+                ("/lock/acquire", body)
+            }
+            Op::Extend { extend_by_ms } => ("/lock/extend", json!({"extendBy": extend_by_ms})),
+            Op::Release => match self.options.after_ms {
+                0 => ("/lock/release", json!({})),
+                after_ms => ("/lock/release", json!({"after": after_ms})),
+            },
+            Op::Session(SessionOp::Open { ttl_ms }) => {
+                ("/v1/sessions", json!({"ttl": ttl_ms, "owner": "simulated"}))
+            }
+            Op::Session(SessionOp::KeepAlive) => ("/v1/sessions/keepalive", json!({"session": id})),
+            Op::Session(SessionOp::Close) => ("/v1/sessions/close", json!({"session": id})),
+            Op::Session(SessionOp::ForceClose { name }) => {
+                let path = format!("/admin/sessions/{}/{name}", identity(self.tenant));
+                return (Method::DELETE, path, None);
+            }
+            Op::Session(SessionOp::List) => {
+                return (Method::GET, "/v1/sessions?limit=1000".to_owned(), None);
+            }
+            Op::Read => return (Method::GET, format!("/v1/locks/{key}"), None),
+            Op::List => {
+                return (
+                    Method::GET,
+                    format!("/v1/locks?limit=1000&prefix={key}"),
+                    None,
+                );
+            }
+        };
+        if !matches!(self.op, Op::Session(_)) {
+            if self.options.keys.first() == Some(key) {
+                body["keys"] = json!(self.options.keys);
+            } else {
+                body["key"] = json!(key);
+            }
+            if !self.server_uuid {
+                body["uuid"] = json!(id);
+            }
+        }
+        if self.soft_fail {
+            body["softFail"] = json!(true);
+        }
+        (Method::POST, path.to_owned(), Some(body))
+    }
+
+    /// Half of the uuids send an owner label.
+    fn owner(&self) -> Option<&str> {
+        let digits = self.uuid.trim_end_matches(['0', '2', '4', '6', '8']);
+        (digits.len() < self.uuid.len()).then_some(&self.uuid)
+    }
+
+    pub(super) fn request(&self, api_key: &str, numbering: &Numbering) -> Request<Full<Bytes>> {
+        let (method, path, body) = self.parts();
+        let is_admin = path.starts_with("/admin/");
+        let secret = if is_admin { ADMIN_TOKEN } else { api_key };
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, "evermind")
+            .header(header::AUTHORIZATION, format!("Bearer {secret}"))
+            .header(header::CONTENT_TYPE, "application/json");
+        if let Some(name) = &self.idempotency {
+            request = match numbered(name) {
+                Some((client, sequence)) => request
+                    .header("evermind-client", client)
+                    .header("evermind-operation", numbering.header(client, sequence)),
+                None => request.header("idempotency-key", name),
+            };
+        }
+        let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
+        request.body(Full::new(body)).expect("a valid request")
+    }
+
+    /// The name of one of the client's locks in the history.
+    pub(super) fn lock_name(&self, key: &str) -> String {
+        if self.tenant {
+            format!("{TENANT}:{key}")
+        } else {
+            key.to_owned()
+        }
+    }
+
+    /// The options as the history has them.
+    pub(super) fn recorded_options(&self) -> Options {
+        let keys = self.options.keys.iter().map(|key| self.lock_name(key));
+        Options {
+            keys: keys.collect(),
+            ..self.options.clone()
+        }
+    }
+
+    /// Reads a response, and stores the uuid or session id that the server chose. Returns the reply,
+    /// and how it violates the contract, if it does.
+    pub(super) fn read(
+        &mut self,
+        status: u16,
+        retry_after_s: Option<u64>,
+        body: &Value,
+    ) -> (Reply, Option<String>) {
+        // Cluster version 1 does not store an owner label.
+        let has_owner = !self.is_early || body["config"]["owner"].is_string();
+        let sent = Sent {
+            op: &self.op,
+            key: &self.key,
+            uuid: (!self.server_uuid).then_some(&self.uuid),
+            soft_fail: self.soft_fail && !self.op.is_read(),
+            owner: self.owner().filter(|_| has_owner),
+            options: &self.options,
+        };
+        let (status, malformed) = match reply_format::check(&sent, status, body) {
+            Ok(status) => (status, None),
+            Err(why) => (status, Some(why)),
+        };
+        let mut reply = Reply::of(&self.op, status, retry_after_s, body);
+        if let Reply::Listed(locks) = reply {
+            let named = locks
+                .into_iter()
+                .map(|(key, lock)| (self.lock_name(&key), lock));
+            reply = Reply::Listed(named.collect());
+        }
+        let chosen = match self.op {
+            Op::Session(SessionOp::Open { .. }) => body["id"].as_str(),
+            _ => body["config"]["uuid"].as_str().filter(|_| self.server_uuid),
+        };
+        if let Some(chosen) = chosen {
+            chosen.clone_into(&mut self.uuid);
+        }
+        self.fence_from = body["fenceFrom"].as_u64();
+        (reply, malformed)
+    }
+}
