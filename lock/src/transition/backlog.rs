@@ -88,7 +88,10 @@ impl Transition<'_> {
         // Otherwise each command of a batch would grant that many from the backlog.
         self.free_readers = 0;
         let (mut urgent, mut sessions, mut copied): (Round, _, _) = Default::default();
-        let mut is_round_over = false;
+        // One piece of work can use up the budget, so half of the entries start with a cancelled
+        // request. The parity of the bits is independent of the identity that starts a round.
+        let mut is_round_over =
+            self.state.level() >= LEVEL_2 && self.log_index.count_ones().is_multiple_of(2);
         while self.budget > 0 {
             self.state.index_contentions();
             // Cancelled requests get one turn after each round, and all turns if nothing is urgent.

@@ -44,6 +44,9 @@ impl Model {
     /// Processes what is due, as far as the budget goes.
     pub(in crate::spec) fn end_due(&mut self) {
         let (mut urgent, mut sessions, mut copied): (Round, _, _) = Default::default();
+        if self.level >= 2 && self.log_index.count_ones().is_multiple_of(2) && self.left > 0 {
+            self.process_cancelled();
+        }
         while self.left > 0 {
             if let Some(work) = self.next_urgent(&mut urgent) {
                 self.work(work, &mut copied);
