@@ -49,6 +49,7 @@ impl From<getrandom::Error> for Problem {
 }
 
 impl From<Refusal> for Problem {
+    #[allow(clippy::too_many_lines, reason = "one arm for each refusal")]
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::LockHeld {

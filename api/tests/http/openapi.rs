@@ -106,6 +106,7 @@ fn bearer_for(path: &str) -> &'static str {
 
 /// Includes optional properties, which [`crate::documented::check`] allows to be absent.
 #[tokio::test]
+#[allow(clippy::too_many_lines, reason = "one request for each response type")]
 async fn successful_responses_have_every_documented_property() {
     let server = Server::upgraded().await;
     let session = server.post("/v1/sessions", r#"{"ttl":5000}"#).await.json()["id"].clone();

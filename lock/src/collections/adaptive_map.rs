@@ -49,6 +49,10 @@ impl<K: Ord + Clone, V: Clone, const WIDTH: usize> AdaptiveMap<K, V, WIDTH> {
         }
     }
 
+    #[allow(
+        clippy::needless_pass_by_value,
+        reason = "the signature of a standard map"
+    )]
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         self.edit(&key, |list, found| match found {
             Ok(at) => Some(std::mem::replace(&mut list[at].1, value)),

@@ -19,8 +19,8 @@ fn a_wait_that_is_renewed_many_times_keeps_its_position() {
     let send = |number: u64| {
         let client = cluster.client(number % 3 + 1);
         let request = client.request("/lock/acquire", &minute_long("k", "patient"));
-        let request = request.with("Evermind-Client", &"ab".repeat(16));
-        let request = request.with("Evermind-Operation", &format!("{number}/{number};open"));
+        let request = request.with("Evermind-Client", "ab".repeat(16));
+        let request = request.with("Evermind-Operation", format!("{number}/{number};open"));
         Waiter::send_request(&client, &request)
     };
     let mut patient = send(1);

@@ -66,17 +66,18 @@ impl<K, V, const WIDTH: usize> AdaptiveMap<K, V, WIDTH> {
     }
 
     #[inline]
+    #[allow(clippy::iter_not_returning_iterator, reason = "it is one if `K: Ord`")]
     pub(crate) fn iter(&self) -> Entries<'_, K, V, WIDTH> {
         self.entries(self.first_list())
     }
 
     #[inline]
     fn entries<'a>(&'a self, list: &'a [(K, V)]) -> Entries<'a, K, V, WIDTH> {
-        let last = list.last().filter(|_| matches!(self, Self::Tree { .. }));
+        let end = list.last().filter(|_| matches!(self, Self::Tree { .. }));
         Entries {
             map: self,
             list: list.iter(),
-            last: last.map(|(key, _)| key),
+            last: end.map(|(key, _)| key),
         }
     }
 }

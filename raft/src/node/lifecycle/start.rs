@@ -132,10 +132,8 @@ impl Node {
         let is_caught_up = Arc::new(AtomicBool::new(false));
         start_cluster_tasks(&background, shared(), terms);
         start_peer_tasks(&background, &state, &peers, &histories, &storage.log);
-        {
-            let (state, raft, peers) = shared();
-            background.spawn(proposer::run(state, raft, peers, queue));
-        }
+        let proposer = proposer::run(Arc::clone(&state), raft.clone(), peers.clone(), queue);
+        background.spawn(proposer);
         let leader_tasks =
             LeaderTasks::new(Arc::clone(&state), raft.clone(), bootstrap, timing.dead);
         background.spawn(leader_tasks.run());

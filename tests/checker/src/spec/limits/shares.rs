@@ -148,8 +148,8 @@ impl Model {
             .iter()
             .map(|lock| bytes_per_key + allocated(lock.key.as_str().len()));
         let all = self.locks_in_use();
-        let uses = all.iter().map(|lock| (&lock.identity, self.bytes_of(lock)));
-        let used = usage(&locks[0].identity, uses);
+        let each = all.iter().map(|lock| (&lock.identity, self.bytes_of(lock)));
+        let used = usage(&locks[0].identity, each);
         (!has_room(used, new.sum(), CLAIM_BYTES_MAX)).then_some(Limit::ClaimBytes)
     }
 
@@ -187,8 +187,8 @@ impl Model {
             DESCRIPTION_OVERHEAD_BYTES + lock.key.as_str().len() + text_bytes(says)
         };
         let all = self.descriptions.iter();
-        let uses = all.map(|((lock, _), says)| (&lock.identity, bytes(lock, says)));
-        let (used, new) = (usage(&first.identity, uses), bytes(first, says));
+        let each = all.map(|((lock, _), says)| (&lock.identity, bytes(lock, says)));
+        let (used, new) = (usage(&first.identity, each), bytes(first, says));
         let is_full = used.0 + new > DESCRIPTION_BYTES_PER_IDENTITY_MAX
             || !has_room(used, new, DESCRIPTION_BYTES_MAX);
         is_full.then_some(Limit::Descriptions)
