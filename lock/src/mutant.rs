@@ -10,7 +10,9 @@
 //! `W1`: real-time order. `W2`: no early expiry. `W3`: the specification, replayed. `W4`:
 //! operations take effect once. `W5`: equal replicas. On a healthy cluster, `T1`: answers come in
 //! time. `T2`, `T3`: ends and grants are reported in time. `T5`: disconnects are propagated. `E`:
-//! watchers get every event.
+//! watchers get every event. From responses alone, `D1`, `D2`: a lock stays closed during
+//! `lockDelay` and `after`. `H`: `maxHold`. `K1`: a session's lifetime. `K2`: keep-alives report
+//! forced releases. `N`: no settled wait is granted. `R`: a restore.
 //!
 //! | bug | triggered by | found by |
 //! | --- | --- | --- |
@@ -72,19 +74,19 @@
 //! | `pin-lost-over-snapshot` | a node that restarts or installs a snapshot after the limit of a semaphore was changed | W3 W5 |
 //! | `wait-above-limit-kept` | a lower limit while a client waits for more permits | W3 |
 //! | `name-without-body` | an idempotency key that is reused with another request | W4 |
-//! | `session-expires-early` | a session's lock that another client waits for | M |
-//! | `keep-alive-not-applied` | a client that sends keep-alives late, while another waits for its lock | M |
-//! | `keep-alive-of-ended-session` | a keep-alive after its session has ended | M |
-//! | `forced-release-not-reported` | a forced release of a session's lock, then a keep-alive | R |
-//! | `second-key-not-locked` | an acquire of the second key of a multi-key grant | M |
+//! | `session-expires-early` | a session's lock that another client waits for | K1 M |
+//! | `keep-alive-not-applied` | a client that sends keep-alives late, while another waits for its lock | K1 M |
+//! | `keep-alive-of-ended-session` | a keep-alive after its session has ended | K1 |
+//! | `forced-release-not-reported` | a forced release of a session's lock, then a keep-alive | K2 |
+//! | `second-key-not-locked` | an acquire of the second key of a multi-key grant | M F1 |
 //! | `max-hold-ignored` | an extend past `maxHold` | H |
 //! | `session-ignores-max-hold` | a session's lock with `maxHold` | H |
-//! | `delay-skipped` | an expired lease with `lockDelay`, and a waiter | D |
-//! | `after-ignored` | a release with `after`, and a waiter | D |
-//! | `settled-wait-granted` | a client that settles a waiting acquire and stays connected | W4 |
-//! | `restore-skips-hold-off` | a lock that was granted after the backup, and a restore | M |
+//! | `delay-skipped` | an expired lease with `lockDelay`, and a waiter | D1 |
+//! | `after-ignored` | a release with `after`, and a waiter | D2 |
+//! | `settled-wait-granted` | a client that settles a waiting acquire and stays connected | N |
+//! | `restore-skips-hold-off` | a lock that was granted after the backup, and a restore | R M |
 //! | `restore-reuses-tokens` | a grant after the backup, and one after the restore | F1 F2 |
-//! | `restore-drops-locks` | a holder that extends its lease across a restore | M |
+//! | `restore-drops-locks` | a holder that extends its lease across a restore | R |
 
 use std::fmt;
 use std::hint::black_box;

@@ -184,8 +184,9 @@ fn outside_contract(record: &Record) -> Option<String> {
         | (403, "licence_inactive" | "forbidden")
         | (429, "rate_limited" | "limit_reached")
         | (503, "no_leader") => true,
-        (402, "quota_exceeded") | (423, "lock_held" | "evicted") => acquires,
-        (409, "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock") => acquires,
+        (402, "quota_exceeded")
+        | (423, "lock_held" | "evicted")
+        | (409, "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock") => acquires,
         (409, "max_hold" | "session_lock") => matches!(record.op, Op::Extend { .. }),
         (409, "cluster_conflict") => {
             record.session().is_some() || record.details.options != Options::default()

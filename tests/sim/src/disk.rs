@@ -190,9 +190,7 @@ impl HostDisk {
     pub fn damage(&self, part: Part) -> Option<Damage> {
         if part == Part::Table {
             let mut rows = self.tables.save(&table_dir());
-            let full: Vec<usize> = (0..rows.len())
-                .filter(|at| rows[*at].1.len() > 1)
-                .collect();
+            let full: Vec<usize> = (0..rows.len()).filter(|at| rows[*at].1.len() > 1).collect();
             let row = self.pick(&full)?;
             let (at, bytes) = &mut rows[row];
             // Overwrite the row: the in-memory store has no checksums to detect a bit flip. Keep

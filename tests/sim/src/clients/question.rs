@@ -14,6 +14,7 @@ use super::operator::{TENANT, identity};
 use crate::node::ADMIN_TOKEN;
 
 #[derive(Debug, Clone)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Question {
     /// The key, or the prefix of a list. A multi-key request names all its keys if this is the
     /// first of them, and otherwise only this one.
