@@ -20,10 +20,11 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::operation_handle::LEADER_WAIT_MAX;
 use crate::api::NodeError;
 use crate::node::leader::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
+
+pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The capacity of the lanes for lock operations, in keys. 256 clients that use one key each never
 /// wait, and fill the leader's batches.

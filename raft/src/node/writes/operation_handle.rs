@@ -11,12 +11,10 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use super::lanes::{Gate, Permit};
+use super::lanes::{Gate, LEADER_WAIT_MAX, Permit};
 use super::operations::{Answer, AnswerReceiver};
 use crate::api::NodeError;
 use crate::node::state::NodeState;
-
-pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// A request with no result this long after its wait timeout fails with "outcome unknown".
 const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
