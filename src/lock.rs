@@ -67,8 +67,8 @@ enum Command {
         /// Holder uuid, as printed by `lock acquire`
         #[arg(long)]
         uuid: String,
-        /// Keep the lock closed to all clients for this long, up to 24h, but not beyond its lease;
-        /// the command returns immediately
+        /// Release the lock now, but let no client acquire it for this long (up to 24h) or until
+        /// its lease expires, whichever comes first; the command returns immediately
         #[arg(long, value_parser = parse_duration, value_name = "TIME")]
         after: Option<Duration>,
         #[command(flatten)]

@@ -53,7 +53,9 @@ enum Command {
         #[command(flatten)]
         common: ClientArgs,
     },
-    /// Send keep-alives until this command or its parent process exits; warn of force-released locks
+    /// Send keep-alives until this command or its parent process exits
+    ///
+    /// Prints a warning if one of the session's locks is force-released.
     Keep {
         /// Session id, as printed by `session open`
         #[arg(value_parser = parse_id)]
@@ -150,7 +152,8 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
     Ok(Output { json, text })
 }
 
-/// Prints the forced releases that `session` reports, except those in the `previous` keep-alive.
+/// Warns of each force-released lock that the keep-alive response `session` lists, unless the
+/// `previous` response already listed it.
 fn warn_of_forced_releases(previous: Option<&Session>, session: &Session) {
     let is_new = |lock: &&_| previous.is_none_or(|old| !old.force_released.contains(lock));
     let counted = previous.map_or(0, |old| old.force_release_count);

@@ -8,7 +8,8 @@ use crate::summary::LockSummary;
 pub const SAMPLES_MIN: u64 = 200;
 /// Minimum number of samples for estimating the 99.9th percentile.
 const SAMPLES_FOR_P999: u64 = 2_000;
-/// Queue length from which a lock is considered too coarse, so that finer-grained keys are advised.
+/// Minimum queue length at which a lock is considered too coarse and finer-grained keys are
+/// recommended.
 const QUEUE_OF_MANY: u32 = 8;
 
 /// A recommended change to how clients use a lock.

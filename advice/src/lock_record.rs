@@ -215,8 +215,9 @@ impl LockRecord {
         }
     }
 
-    /// Records an extend or release that arrived after its lease expired, and attributes it to the
-    /// oldest recently expired grant. A wrong guess does not change the sum of the hold times.
+    /// Records an extend or release that arrived after its lease expired. The request's grant is
+    /// unknown, so this assumes the oldest of the recently expired grants. A wrong guess does not
+    /// change the sum of the hold times.
     fn came_too_late(&mut self, now_ms: u64) {
         let lease_ms = u64::from(self.asked.lease_ms);
         while let Some(open) = self.expired.pop_front() {

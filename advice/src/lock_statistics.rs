@@ -185,8 +185,8 @@ impl LockStatistics {
             .map(|(slot, _)| slot)
     }
 
-    /// Starts recording a lock's acquires for replay. If [`ARRIVALS_OF_MAX`] locks are already
-    /// being recorded, the lock can only take the place of a less contended lock.
+    /// Starts recording a lock's acquires for simulation. If [`ARRIVALS_OF_MAX`] locks are already
+    /// being recorded, starts only if this lock can replace a much less contended lock.
     fn keep_arrivals(&mut self, slot: usize, now_ms: u64) {
         if self.records[slot].arrivals.is_some() {
             return;

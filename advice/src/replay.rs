@@ -16,11 +16,12 @@ use crate::arrivals::{Arrival, ArrivalEnd};
 
 /// Minimum number of acquires for a meaningful replay.
 pub const ARRIVALS_MIN: usize = 1_000;
-/// Index step for sampling recorded acquires. Samples stand in for unobserved values, such as a
-/// refused client's hold time. A large prime gives consecutive clients unrelated samples.
+/// The step between the indexes at which recorded acquires are sampled. The simulation uses the
+/// samples in place of unobserved values, such as a refused client's hold time. The step is a large
+/// prime, so that consecutive clients get unrelated samples.
 const STRIDE: usize = 7_919;
 /// Number of command outcomes that the simulated lock table retains. Debug builds run a slow
-/// invariant check on small tables; this many outcomes make the table large enough to skip it.
+/// invariant check unless a table is large. Retaining this many outcomes avoids that check.
 const UNANSWERED: u64 = 1_024;
 /// Hold time of a crashed client, which never releases its lock. Longer than any replay.
 const NEVER_MS: u64 = u64::MAX / 4;
@@ -74,10 +75,11 @@ impl Replay {
 
 /// Converts recorded acquires to simulated requests, estimating values that were not observed.
 ///
-/// A refused client has no hold time, so it gets an unrelated client's. The hold that blocked it
-/// would be a biased sample, because long holds cause most refusals. A client that was never
-/// refused copies the retry behaviour of a refused client. A client that succeeded by retrying may
-/// retry up to twice the highest observed retry count.
+/// - A refused client has no hold time, so it is given the hold time of an unrelated client. Using
+///   the hold time of the client that blocked it would bias the result, because long holds cause
+///   most refusals.
+/// - A client that was never refused copies the retry behaviour of a refused client.
+/// - A client that succeeded by retrying may retry up to twice the highest observed retry count.
 pub fn jobs(arrivals: &[Arrival]) -> Vec<Job> {
     let known_ms = |arrival: &Arrival| match arrival.end {
         ArrivalEnd::Released | ArrivalEnd::ReleasedOtherwise | ArrivalEnd::ReleasedLate => {

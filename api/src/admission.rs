@@ -12,9 +12,9 @@ pub(crate) mod unknown_keys;
 /// The class of a request for admission control. A licence has separate limits for each class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Acquires a lock, and may wait for it.
+    /// A request that acquires a lock, and may wait for it.
     Acquire,
-    /// Extends or releases a lock, or opens, renews or closes a session.
+    /// A request that extends or releases a lock, or that opens, renews or closes a session.
     Keep,
     Read,
 }

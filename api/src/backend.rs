@@ -31,8 +31,9 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// low, or the outcome is unknown.
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send;
 
-    /// Works like [`Backend::decide`] for an extend, a release or a session command of `identity`.
-    /// The action waits for its turn if the identity has many operations in progress.
+    /// Works like [`Backend::decide`], for an extend, a release or a session command that a client
+    /// of `identity` sent. If that identity already has many operations in progress, `action` is
+    /// queued before it is proposed.
     fn decide_for(
         &self,
         _identity: &IdentityId,
@@ -74,9 +75,9 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Returns `true` if the node is in this condition.
     fn is(&self, condition: Condition) -> bool;
 
-    /// Creates a token that lets `uses` nodes join the cluster within `ttl`. Fails if the cluster
-    /// version does not support `replaces`, or if no node id can be reserved for a single-use
-    /// token.
+    /// Creates a token that lets up to `uses` nodes join the cluster within `ttl`. Fails if the
+    /// cluster version is too low for the requested `replaces` option. A single-use token also
+    /// reserves a node id, and the call fails if that is not possible.
     fn join_token(
         &self,
         uses: u32,

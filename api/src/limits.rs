@@ -48,9 +48,10 @@ pub struct Limits {
     /// The time for which a response write may stay blocked before the client is disconnected. Each
     /// 16 KiB that the client reads in the meantime adds 1 s.
     pub write_timeout: Duration,
-    /// The time that a request may keep running after its client half-closes the connection. A
-    /// half-close cannot be told from a disconnect, so a request that has already run for longer
-    /// than this, such as a waiting acquire, is cancelled immediately.
+    /// The time for which a request may keep running after its client half-closes the connection.
+    /// The server cannot distinguish a half-close from a disconnect. It therefore immediately
+    /// cancels a request that is already older than this at the half-close, such as a waiting
+    /// acquire.
     pub half_close_grace: Duration,
     /// The time that a handler may wait for Raft, in addition to any time in a lock's queue. On
     /// timeout the response is 504, or 503 for a read. The default, 11 s, is 1 s longer than the
@@ -59,9 +60,9 @@ pub struct Limits {
     /// The rate limit and burst size of each licence, in requests per second. Extends and releases
     /// have a separate limit: 10 times as high, and at least 100. `None` disables both limits.
     pub licence_requests_per_second: Option<NonZeroU32>,
-    /// The rate limit of each client address, in requests per second, for unknown licence keys and
-    /// invalid admin or metrics tokens. Each licence has the same limit for requests with its
-    /// licence key, and again for uses of the `force` permission.
+    /// A rate, in requests per second, that three separate limits use. For each client address, it
+    /// limits requests with an unknown licence key or an invalid admin or metrics token. For each
+    /// licence, it limits requests with the licence key, and also uses of the `force` permission.
     pub address_requests_per_second: NonZeroU32,
     /// During shutdown, how long an idle connection stays open for one last request.
     pub last_request_timeout: Duration,

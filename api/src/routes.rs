@@ -43,7 +43,8 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
     }
 }
 
-/// Declares the routes that the `OpenAPI` document describes, for the router and for the document.
+/// Declares the documented routes once, and generates both their router entries and their part of
+/// the `OpenAPI` document.
 macro_rules! documented_routes {
     ($($path:literal => $($method:ident($module:ident::$handler:ident)),+;)*) => {
         fn documented<B: Backend>() -> Routes<Arc<AppState<B>>> {

@@ -17,7 +17,8 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Resets the backoff. Called when an apparent failure was only a wait in a lock's queue.
+    /// Resets the backoff. Called when a request that seemed to have failed turns out to have been
+    /// waiting in a lock's queue.
     pub(crate) fn reset(&mut self) {
         *self = Self::default();
     }

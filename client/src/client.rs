@@ -189,8 +189,9 @@ impl Client {
     ///
     /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free,
     /// [`Code::NotOwner`](crate::Code::NotOwner) if another uuid holds it, and
-    /// [`Code::MaxHold`](crate::Code::MaxHold) if the lease cannot be extended that far. That
-    /// refusal is temporary if it names a [writer](Problem::writer).
+    /// [`Code::MaxHold`](crate::Code::MaxHold) if the lease cannot be extended that far. A
+    /// `MaxHold` error that names a waiting [writer](Problem::writer) applies only while that
+    /// writer waits.
     pub async fn extend(
         &self,
         key: &str,
@@ -280,9 +281,9 @@ impl Client {
         parse(self.get_once(endpoint, "/v1/cluster").await?)
     }
 
-    /// Returns one node's report on the quota used by acquires that waited for keys starting with
-    /// `prefix`. The report suggests cheaper retry settings. Fails without retrying if the node is
-    /// unreachable or rejects the API key.
+    /// Returns one node's report on how much quota was used by acquires that had to wait for a
+    /// lock. The report covers the keys that start with `prefix`, and suggests cheaper retry
+    /// settings. Fails without retrying if the node is unreachable or rejects the API key.
     pub async fn retry_costs(
         &self,
         endpoint: &Endpoint,

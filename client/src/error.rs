@@ -140,7 +140,8 @@ impl Error {
         }
     }
 
-    /// Adds the failures of the other endpoints to this error, since they may be the root cause.
+    /// Adds the failures of the other endpoints to this error, since one of those failures may be
+    /// the root cause.
     pub(crate) fn with_others(mut self, others: &[String], theirs: Option<ConnectError>) -> Self {
         let (message, connect_error) = match &mut self {
             Error::Refused(problem) => (&mut problem.message, &mut problem.connect_error),
@@ -200,11 +201,12 @@ pub struct Problem {
     /// Set for [`Code::LockHeld`] if the lease has expired but the lock delay still blocks new
     /// grants: the remaining delay in ms.
     pub delay_ms: Option<u64>,
-    /// Set for [`Code::MaxHold`] if a waiting writer limits this reader. The limit is lifted if the
-    /// writer stops waiting, so retry the extend while the lease lasts.
+    /// Set for [`Code::MaxHold`] if a shared lock cannot be extended because this writer is waiting
+    /// for it. Extending is allowed again if the writer stops waiting, so retry while the lease
+    /// lasts.
     pub writer: Option<BlockingWaiter>,
     /// Set for [`Code::LockHeld`] and [`Code::LockNotFound`] if the lock has no holder, but is
-    /// reserved for this multi-key request.
+    /// reserved for a waiting request that acquires several keys at once. Describes that request.
     pub reserved: Option<BlockingWaiter>,
     /// The body as the server sent it.
     pub body: String,

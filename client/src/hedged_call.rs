@@ -24,8 +24,8 @@ const RECENT: Duration = Duration::from_secs(10);
 /// A node's failure is not reported once it is this old, because the node may have recovered.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(40);
 
-/// An acquire with no reply after this long is assumed to be waiting in the lock's queue. A node
-/// without a leader would have rejected it sooner.
+/// An acquire with no reply after this long is assumed to be waiting in the lock's queue. The other
+/// cause of delay, a node without a leader, would have produced an error by then.
 const CERTAINLY_QUEUED: Duration = Duration::from_secs(6);
 
 struct Finished {
@@ -164,7 +164,7 @@ impl<'a> HedgedCall<'a> {
         Ok(())
     }
 
-    /// Returns `true` if the request's operation has been replaced by one with a newer number.
+    /// Returns `true` if the call has been given a new sequence number since `request` was sent.
     fn is_superseded(&self, request: &InFlight) -> bool {
         request.operation.as_ref().map(Arc::as_ptr) != self.call.operation.as_ref().map(Arc::as_ptr)
     }
@@ -260,9 +260,9 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    /// Selects the next endpoint to which this call has no request in flight. If there is none,
-    /// returns `None`, except for a waiting acquire: its requests must overlap to keep its queue
-    /// position, so it reuses an endpoint.
+    /// Selects the next endpoint to which this call has no request in flight, or returns `None` if
+    /// there is none. A waiting acquire reuses an endpoint instead, because it keeps its queue
+    /// position only if it sends a new request before the old request ends.
     fn next_endpoint(&self) -> Option<usize> {
         let is_free = |endpoint| self.in_flight.iter().all(|r| r.endpoint != endpoint);
         self.nodes.route.next(is_free).or_else(|| {

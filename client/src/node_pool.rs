@@ -26,7 +26,7 @@ const HEDGE_AFTER: Duration = Duration::from_secs(1);
 const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(500);
 pub(crate) const RELEASE: &str = "/lock/release";
 
-/// The minimum interval between two switches from a busy node to the next endpoint.
+/// When its node is busy, the client switches to the next endpoint at most once in this interval.
 const MOVE_EVERY: Duration = Duration::from_mins(1);
 
 /// The endpoints and connections of a client, and its sequence counters for deduplicating retries.

@@ -16,7 +16,8 @@ use crate::error::Error;
 
 /// The maximum number of ranges of finished sequence numbers in the `Evermind-Operation` header.
 const RANGES_MAX: usize = 16;
-/// A client id with this many operations in flight takes no new call: each can add one range.
+/// The maximum number of operations in flight per client id. Each unfinished operation can add one
+/// range to the list of finished sequence numbers in the `Evermind-Operation` header.
 const IN_FLIGHT_MAX: usize = RANGES_MAX;
 /// A client id that is idle for this long is not reused, because the cluster may have expired it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -52,7 +53,7 @@ impl Counters {
     /// Assigns a client id and a sequence number to a new write, for deduplicating its retries.
     ///
     /// # Errors
-    /// [`Error::Request`] if the kernel provides no random bits for a new counter.
+    /// [`Error::Request`] if a new client id is needed and the kernel provides no random bits.
     pub(crate) fn begin(&self, now: Moment) -> Result<Operation, Error> {
         let mut counters = self.0.lock();
         counters.retain(|counter| counter.state.lock().is_usable(now));
@@ -105,8 +106,9 @@ impl Operation {
 
     /// Begins the operation that replaces this one, or returns `None` if the client id has expired.
     ///
-    /// Both have the same client id, so that the successor's requests report when this operation is
-    /// finished. A wait can have only four operations that are not reported as finished.
+    /// The new operation has the same client id, so that its requests can tell the cluster when
+    /// this operation has finished. That is necessary because the cluster allows a waiting acquire
+    /// at most four unfinished operations.
     pub(crate) fn successor(&self) -> Option<Self> {
         let has_expired = self.counter.state.lock().has_expired;
         (!has_expired).then(|| Self::new(Arc::clone(&self.counter)))

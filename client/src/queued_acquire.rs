@@ -9,16 +9,18 @@ use crate::transport::Call;
 
 /// The longest time that a server lets one acquire request wait for a lock.
 const SERVER_WAIT_MAX: Duration = Duration::from_mins(10);
-/// The same limit for an acquire of several keys.
+/// The longest time that a server lets one acquire request wait for several keys at once.
 const SERVER_MULTI_KEY_WAIT_MAX: Duration = Duration::from_mins(1);
 /// A waiting acquire is sent again this long before it would time out on the server.
 const RENEW_BEFORE: Duration = Duration::from_secs(40);
-/// A wait that is refused earlier than this before its timeout on the server was cancelled. The
-/// margin covers clock drift, and is less than `RENEW_BEFORE - REQUEST_MAX`.
+/// Distinguishes a cancelled acquire from one that timed out. If the server refuses a waiting
+/// acquire more than this long before its timeout, the acquire counts as cancelled. The margin
+/// covers clock drift, and is less than `RENEW_BEFORE - REQUEST_MAX`.
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(10);
 /// The maximum duration of one request. Proxies often close idle connections after 30 or 60 s.
 const REQUEST_MAX: Duration = Duration::from_secs(25);
-/// The minimum request timeout. The timeout is lowered if a proxy closes idle connections early.
+/// The lower bound on the request timeout, which the client reduces each time a proxy closes an
+/// idle connection early.
 const REQUEST_MAX_MIN: Duration = Duration::from_secs(3);
 /// If an acquire's connection closes after at least this long, the acquire is assumed to have been
 /// waiting for the lock. The disconnect then does not count as a failure.
@@ -104,7 +106,8 @@ impl QueuedAcquire {
         Some(self.next_call(now))
     }
 
-    /// Builds an acquire request for the rest of the caller's wait, up to the server's limit.
+    /// Builds the next acquire request. It waits for the lock until the caller's deadline, or for
+    /// the longest time that the server allows if that is shorter.
     pub(crate) fn next_call(&mut self, now: Moment) -> Call {
         let wait = self.until.since(now).min(self.server_wait_max());
         self.server_until = now.plus(wait);
@@ -118,7 +121,8 @@ impl QueuedAcquire {
     }
 
     /// Returns the delay before a waiting acquire sends its next request. With several endpoints,
-    /// two requests always overlap, so that the queue position survives the failure of one node.
+    /// the delay is short enough that two requests are always open, so that the acquire keeps its
+    /// queue position if one node fails.
     pub(crate) fn replace_after(&self, endpoints: usize) -> Duration {
         if endpoints > 1 {
             self.request_max * 23 / 50

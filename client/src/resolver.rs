@@ -75,8 +75,9 @@ impl Resolver {
         }
     }
 
-    /// Resolves `address` (`host:port`) to socket addresses. The timeout, counted from the start of
-    /// the look-up, is `within`, or 100 ms if cached addresses are available.
+    /// Resolves `address` (`host:port`) to socket addresses. Waits for the DNS look-up until
+    /// `within` after it started, or only 100 ms after it started if cached addresses are
+    /// available.
     ///
     /// # Errors
     ///

@@ -98,8 +98,8 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
 
 /// Removes a member that is leaving the cluster, and ignores that node's later commands.
 ///
-/// Refused while client requests on that node wait for locks. The leader first marks those requests
-/// as disconnected, so that their queue entries expire.
+/// The removal is refused while client requests on that node wait for locks. To clear those
+/// requests, the leader first marks them as disconnected, so that their queue entries expire.
 fn remove_member(t: &mut Transition<'_>, node: NodeId) -> Result<(), Refusal> {
     if t.state.has_requests_of(node) {
         return Err(Refusal::Member(MemberRefusal::HasWaits));

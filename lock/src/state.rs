@@ -118,7 +118,7 @@ impl State {
         self.cluster.settings().level
     }
 
-    /// Emits an event for each key of a claim, whose first lock is `lead`.
+    /// Emits a lock event for each key of a grant or wait. `lead` is the lock of the first key.
     pub(crate) fn note(&mut self, lead: &Resource, subject: Subject<'_>, change: LockChange) {
         let description = self.descriptions.get(lead, subject.holder);
         let has_details = description.is_some() || subject.mode != LockMode::Exclusive;
@@ -136,7 +136,7 @@ impl State {
         }
     }
 
-    /// Emits an event that names no holder or waiter.
+    /// Emits a lock event that carries no details of a holder or waiter.
     pub(crate) fn note_lock(
         &mut self,
         resource: &Resource,
@@ -179,7 +179,8 @@ impl State {
         });
     }
 
-    /// Emits a statistics event if `refusal` means that an extend or a release came too late.
+    /// Emits a statistics event if `refusal` shows that a client tried to extend or release a lock
+    /// that it does not hold.
     pub(crate) fn note_if_late(&mut self, resource: &Resource, refusal: &Refusal) {
         if matches!(refusal, Refusal::LockNotFound | Refusal::NotOwner) {
             let change = LockChange::Used(LockUse::CameTooLate);
@@ -216,8 +217,9 @@ impl State {
         }))
     }
 
-    /// Returns `true` if `holder` already holds or waits for a key of a multi-key request, but with
-    /// a different key set. `resource` supplies only the tenant identity.
+    /// Returns `true` if `keys` is a multi-key request, and `holder` already holds or waits for one
+    /// of these keys as part of a different set of keys. Only the tenant identity of `resource` is
+    /// used.
     #[inline]
     pub(crate) fn has_other_keys(
         &self,
@@ -253,8 +255,9 @@ impl State {
             || self.level() < LEVEL_2 && self.attachments.has_detached_of(node)
     }
 
-    /// Returns `true` if an acquire is still queued although its client has abandoned its sequence
-    /// number. Always `false` in cluster version 1, which leaves such acquires in the queue.
+    /// Returns `true` if an acquire is still queued although its client has reported that it no
+    /// longer awaits the response. Always `false` in cluster version 1, which leaves such acquires
+    /// queued.
     #[inline]
     pub(crate) fn has_settled_waits(&self) -> bool {
         crate::mutant!(SettledWaitGranted: return false);
@@ -274,7 +277,8 @@ impl State {
         left_ms.filter(|_| !grant.holder.is_released())
     }
 
-    /// Returns the fencing token and the remaining lease of the oldest holder.
+    /// Returns the fencing token of the oldest unexpired grant, and the grant's remaining time in
+    /// ms.
     pub(crate) fn shown(&self, lock: &Lock) -> Option<(u64, u64)> {
         let (token, end_ms) = lock
             .grants

@@ -31,8 +31,8 @@ pub(crate) struct Transition<'a> {
     pub(crate) events: &'a mut Vec<Event>,
     /// The units of work (expiries, grants and disconnects) that this log entry may still perform.
     pub(crate) budget: u32,
-    /// The number of shared-lock grants that this log entry may make in addition to its work
-    /// budget, so that one release can wake all readers in a typical queue.
+    /// The number of shared-lock grants that this log entry may make without using its work budget.
+    /// This allowance lets a single release grant the lock to all readers in a typical queue.
     pub(crate) free_readers: u32,
     /// The expired grants and waits that the command may still remove to decide its own outcome.
     pub(crate) cleanup_budget: u32,
@@ -54,7 +54,8 @@ impl Transition<'_> {
         self.budget = self.budget.saturating_sub(count);
     }
 
-    /// Emits the response to a waiting request, and deducts its cost from the entry's work budget.
+    /// Emits the response to a waiting request, and deducts the cost of responding from the current
+    /// log entry's work budget.
     fn end_wait(&mut self, resource: &Resource, operation: OpId, outcome: Outcome) {
         self.budget = self.budget.saturating_sub(ANSWER_COST);
         self.events.push(Event::WaitEnded {
@@ -64,7 +65,8 @@ impl Transition<'_> {
         });
     }
 
-    /// Deduplicates an operation. Returns `None` to apply it, or else the outcome to respond with.
+    /// Deduplicates an operation. Returns `None` if the caller should apply the operation, and
+    /// otherwise the decision to respond with.
     pub(crate) fn admit(&mut self, operation: Operation) -> Option<Decision> {
         let state = &mut *self.state;
         if state.cluster.is_removed(operation.id.node) {

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 
 use crate::exit::Failure;
 
-/// Returns `text`, or else the contents of `file`, trimmed of white space; `None` if neither is
-/// given. Fails if the file cannot be read as UTF-8; the error names the flag `{flag}-file`.
+/// Returns `text` if it is given, or else the contents of `file`, with surrounding white space
+/// removed. Returns `None` if neither is given. Fails if the file cannot be read as UTF-8. The
+/// error names the command-line flag: the value of `flag`, followed by `-file`.
 pub fn read(
     flag: &str,
     text: Option<String>,
@@ -41,9 +42,10 @@ pub fn is_readable_by_others(file: &Path) -> bool {
     allows(&file, 0o004) && file.ancestors().skip(1).all(|above| allows(above, 0o001))
 }
 
-/// Reads a secret from `flags` (its value, or a file path). If neither flag is set, uses the
-/// environment variable `{variable}` or `{variable}_FILE`. Fails if both variables are set, the
-/// secret is not UTF-8, or the file cannot be read.
+/// Reads a secret from the command line: `flags` holds the secret itself, or the path of a file
+/// that contains it. If `flags` holds neither, reads the environment variable that `variable`
+/// names, or its `_FILE` variant. Fails if both variables are set, the secret is not UTF-8, or the
+/// file cannot be read.
 pub fn read_or_variable(
     flag: &str,
     variable: &str,

@@ -72,7 +72,8 @@ pub struct ClusterInfo {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::timing, required = true))]
     pub timing: String,
-    /// The time in ms until a cluster restored from a backup starts granting locks; otherwise 0.
+    /// The remaining time in ms for which the cluster grants no locks, because it was just restored
+    /// from a backup. 0 at all other times.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub hold_off_ms: u64,
@@ -144,8 +145,9 @@ pub struct JoinTokenRequest {
     #[serde(rename = "ttl", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1000, maximum = 315360000000_u64, default = 3600000))]
     pub ttl_ms: Option<u64>,
-    /// The id of an existing member to replace, once the new node has caught up with the log.
-    /// Requires `uses` to be 1. By default, a new node replaces a failed member at its address.
+    /// The id of an existing member that the new node replaces after it has caught up with the log.
+    /// Requires `uses` to be 1. If this field is absent and a failed member has the same address as
+    /// the new node, that member is replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 9007199254740991_u64))]
     pub replaces: Option<u64>,

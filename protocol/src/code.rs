@@ -29,7 +29,8 @@ macro_rules! codes {
             /// All codes except [`Code::Other`], in the order of their declaration.
             pub const ALL: &[Code] = &[$(Code::$name,)*];
 
-            /// Returns the code's status, title and other properties. `Other` maps to `Internal`.
+            /// Returns the code's HTTP status, title and other properties. For `Code::Other`,
+            /// returns the properties of `Code::Internal`.
             pub fn row(self) -> CodeInfo {
                 match self {
                     $(Code::$name => CodeInfo {

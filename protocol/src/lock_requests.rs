@@ -194,8 +194,9 @@ pub struct ReleaseRequest {
     /// The uuid that holds or waits for the lock.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$"))]
     pub uuid: String,
-    /// Keeps the lock closed to all clients for this many ms, up to 24 h, but never beyond its
-    /// lease or its session. The uuid stops holding the lock immediately.
+    /// Delays the next grant: no client can acquire the lock for this many ms, up to 24 h. The
+    /// delay ends early if the lock's lease or session ends. The releasing client stops holding the
+    /// lock immediately.
     #[serde(rename = "after", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 0, maximum = 86400000, default = 0))]
     pub after_ms: Option<u64>,

@@ -35,8 +35,9 @@ pub struct GrantConfig<K = String, Keys = Vec<String>, U = String, O = String> {
     pub uuid: U,
     /// True if the request required FIFO order.
     pub fifo: bool,
-    /// Set if the request had `owner`: the owner label that other clients see. That is the label of
-    /// the uuid's first request, if the uuid already held the lock or waited for it.
+    /// The owner label that other clients see. Set only if the request had `owner`. If the
+    /// request's uuid already held the lock or waited for it, this is the label from the first
+    /// request with that uuid.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub owner: Option<O>,
@@ -79,8 +80,9 @@ pub struct Grant<C = GrantConfig> {
     #[serde(rename = "expiresIn")]
     #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
     pub expires_in_ms: u64,
-    /// The time that the request waited in the queue, in ms. 0 if the uuid already held the lock.
-    /// Can exceed the maximum wait, if the lock became free in time but was granted later.
+    /// The time that the request waited in the queue, in ms. 0 if the request's uuid already held
+    /// the lock. The time can exceed the request's maximum wait, if the lock became free before
+    /// that deadline but was only granted after it.
     #[serde(rename = "waited")]
     pub waited_ms: u64,
     /// Set if the request had `mode`: the lowest fencing token that the protected resource should
@@ -160,7 +162,8 @@ pub struct LockInfo<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub api_key: Option<String>,
-    /// True if the holder has released the lock with `after`: it stays closed for `expiresIn` ms.
+    /// True if the holder has released the lock with a delay (the `after` field of the release). No
+    /// client can acquire the lock for another `expiresIn` ms.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub released: bool,
     /// The number of requests waiting for the lock.
@@ -221,7 +224,8 @@ pub struct SharedHolder<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub api_key: Option<String>,
-    /// True if the holder has released the lock with `after`: it stays closed for `expiresIn` ms.
+    /// True if the holder has released the lock with a delay (the `after` field of the release). No
+    /// client can acquire the lock for another `expiresIn` ms.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub released: bool,
     /// Set for a semaphore: the number of permits held.

@@ -13,15 +13,18 @@ use crate::metadata::Metadata;
 #[serde(rename_all = "camelCase")]
 #[allow(clippy::option_option, reason = "absent, null, or a value")]
 pub struct ProblemBody<S = String, C = GrantConfig, M = Metadata> {
-    /// Set for an acquire: false, or null if the outcome is unknown.
+    /// Set if the failed request was an acquire. False if the lock was not acquired, and null if
+    /// the outcome is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::false_or_null))]
     pub acquired: Option<Option<bool>>,
-    /// Set for an extend: false, or null if the outcome is unknown.
+    /// Set if the failed request was an extend. False if the lease was not extended, and null if
+    /// the outcome is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::false_or_null))]
     pub extended: Option<Option<bool>>,
-    /// Set for a release: false, or null if the outcome is unknown.
+    /// Set if the failed request was a release. False if the lock was not released, and null if the
+    /// outcome is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::false_or_null))]
     pub released: Option<Option<bool>>,
@@ -67,13 +70,14 @@ pub struct ProblemBody<S = String, C = GrantConfig, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub max_hold_left: Option<u64>,
-    /// Set for `max_hold` if a waiting writer limits this reader, not the reader's own `maxHold`.
-    /// The limit is lifted if the writer stops waiting, so retry the extend while the lease lasts.
+    /// The waiting exclusive request (writer) that prevents the extension of a shared lock. Set for
+    /// `max_hold`, unless the cause is the holder's own `maxHold`. The extension becomes possible
+    /// if the writer stops waiting, so retry it while the lease lasts.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = BlockingWaiter))]
     pub writer: Option<BlockingWaiter<S>>,
-    /// Set for `lock_held` and `lock_not_found` if the lock has no holder, but is reserved for this
-    /// multi-key request, which still waits for its other locks.
+    /// The multi-key request for which the lock is reserved while that request waits for its other
+    /// locks. Set for `lock_held` and `lock_not_found` if the lock is reserved and has no holder.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = BlockingWaiter))]
     pub reserved: Option<BlockingWaiter<S>>,
@@ -110,7 +114,8 @@ pub struct LockHolder<S = String, M = Metadata> {
     pub fencing_token: u64,
     /// The number of requests waiting for the lock.
     pub waiting: u64,
-    /// Set if the request had `keys`: the first of those keys that is held.
+    /// Set if the request was for several locks (`keys`): the key of the first of these locks that
+    /// is held.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub key: Option<S>,

@@ -69,8 +69,9 @@ pub struct Session {
     /// if 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub force_release_count: u64,
-    /// The newest 64 of the force-released grants, except those outside the prefix of the API key.
-    /// Each is reported for the session's `ttl`, and at least 10 minutes. Absent if empty.
+    /// The session's grants that were force-released, up to the newest 64. Locks outside the API
+    /// key's prefix are omitted. Each grant stays in this list for the session's `ttl` or for 10
+    /// minutes, whichever is longer. Absent if empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(max_items = 64))]
     pub force_released: Vec<ForceReleasedLock>,

@@ -53,14 +53,15 @@ pub struct KeyStatistics {
     pub shared: bool,
     /// The hold times of the grants that were never extended.
     pub holds: Times,
-    /// The wait times of acquires; 0 if the lock was free. For a failed acquire, the time until it
-    /// failed counts as a lower bound (a censored sample).
+    /// The wait times of acquires. An acquire that found the lock free counts as 0. For an acquire
+    /// that failed, the time until the failure counts as a lower bound of the wait that it would
+    /// have needed (a censored sample).
     pub waits: Times,
     /// The intervals between a holder's consecutive requests (acquire, each extend, release).
     pub extensions: Times,
-    /// The leader failover time that lease advice assumes, in ms: the longest recent failover, but
-    /// at least the estimate for the timing profile (`lan` or `wan`). A recommended lease is at
-    /// least twice this time.
+    /// The duration of a leader failover, in ms, that the lease recommendations assume. It is the
+    /// longest recent failover, or the estimate for the timing profile (`lan` or `wan`) if that is
+    /// longer. A recommended lease is at least twice this duration.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64, required = true))]
     pub failover: Option<u64>,
@@ -94,7 +95,7 @@ pub struct LockAdvice {
     pub value: Option<u64>,
     /// A human-readable explanation.
     pub why: String,
-    /// The property that the change improves: `latency` or `safety`.
+    /// The property that the recommended change improves: `latency` or `safety`.
     pub goal: String,
     /// The confidence in the advice: `high` if it is based on at least 2,000 grants, enough to
     /// estimate the 99.9th percentile; otherwise `low`.
@@ -120,8 +121,9 @@ pub struct Arrival {
     pub end: String,
     /// The hold time in ms, or the wait time if the lock was never granted.
     pub lasted: u64,
-    /// The number of times that the client retried after a refusal, with the same owner or uuid.
-    /// The field `end` has the outcome of the last attempt.
+    /// The number of times that the client repeated this acquire after it was refused. A later
+    /// acquire counts as a repeat if it has the same owner label or uuid. The field `end` has the
+    /// outcome of the last attempt.
     #[cfg_attr(feature = "openapi", schema(value_type = u32))]
     pub repeats: u8,
     /// The mean time that the client paused between a refused acquire and its retry, in ms.

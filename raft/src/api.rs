@@ -151,7 +151,8 @@ pub enum NodeError {
     #[error("the request was forwarded; its outcome is unknown")]
     Unknown,
     /// The node has [`evermind_lock::limits::OPEN_OPERATIONS_MAX`] pending operations already,
-    /// or the caller's identity has so many that this one got no turn in 5 s. Nothing was proposed.
+    /// or the caller's identity stayed at its own limit of pending operations while this request
+    /// waited for 5 s. Nothing was proposed.
     #[error("this node has too many open requests")]
     TooManyOperations,
     /// The caller's identity (tenant) already has 16 list requests queued on this node.

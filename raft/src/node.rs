@@ -129,10 +129,12 @@ impl Node {
     }
 
     /// Replicates a tenant's action other than an acquire, and returns the state machine's result.
-    /// If `identity` has many operations in progress on this node, the action waits for its turn.
+    /// If `identity` is at its limit of operations in progress on this node, the action is queued
+    /// until there is capacity.
     ///
     /// # Errors
-    /// See [`decide`](Self::decide). [`NodeError::TooManyOperations`] also after 5 s without a turn.
+    /// See [`decide`](Self::decide). Also fails with [`NodeError::TooManyOperations`] if the action
+    /// stays queued for 5 s.
     pub async fn decide_for(
         &self,
         identity: &IdentityId,

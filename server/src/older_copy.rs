@@ -19,7 +19,8 @@ pub(crate) fn mark(data_dir: &Path) {
     }
 }
 
-/// Fails if the data directory is marked as an outdated copy that a peer has rejected.
+/// Fails if the data directory contains the marker file that a node writes when a peer rejects its
+/// data as an outdated copy.
 pub(crate) fn check(data_dir: &Path) -> Result<(), Failure> {
     let mark = data_dir.join(MARK);
     if mark.exists() {

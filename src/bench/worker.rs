@@ -12,7 +12,8 @@ use super::target::{Connection, Target};
 
 /// Back-off after a failure, to avoid flooding a cluster that is down.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Must exceed the wait for a lock (up to 5 s) plus the server's request timeout (10 s).
+/// The response timeout of a benchmark client. It must exceed the wait for a lock (up to 5 s) plus
+/// the server's request timeout (10 s).
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(16);
 const LEASE_MS: u64 = 10_000;
 const ALIVE_EVERY: Duration = Duration::from_secs(1);

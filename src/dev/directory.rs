@@ -110,7 +110,7 @@ impl Directory {
         self.path.join("cluster-secret")
     }
 
-    /// Creates a CA, unless one exists, and a certificate for each node.
+    /// Creates a certificate for each node. First creates the CA, if it does not exist.
     pub(super) fn use_tls(&mut self, nodes: u16) -> Result<(), Failure> {
         let dir = self.path.join("tls");
         let authority = if dir.join(FILES[0]).exists() {

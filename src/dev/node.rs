@@ -241,7 +241,8 @@ async fn next_request(stop: &mut watch::Receiver<Stop>) -> Stop {
     }
 }
 
-/// Fails if a port is in use. The nodes would report it only in their logs.
+/// Fails if a port that the nodes need is in use. Without this check, the error would appear only
+/// in the nodes' logs.
 pub(super) fn check_ports(port: u16) -> Result<(), Failure> {
     let ports = (1..=COUNT).flat_map(|id| [port + id, port + PEER_OFFSET + id]);
     for taken in ports {

@@ -17,7 +17,8 @@ use crate::admin::cluster::views::{self, View, query_all};
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
 
-/// Clock skew that triggers a warning. Less may be due to latency and timestamps in whole seconds.
+/// The clock skew that triggers a warning. A smaller difference may be a measurement error, caused
+/// by network latency and by timestamps that have a resolution of 1 s.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(5);
 
 /// Checks the cluster. If this machine runs a node (`is_node`), also resolves the peer addresses.

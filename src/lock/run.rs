@@ -172,8 +172,9 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Releases a lock that an unfinished acquire may have been granted. An adopted uuid is left alone:
-/// it may have held the lock before, and its holder may still be working.
+/// Releases the lock after an acquire with an unknown outcome, in case it was granted. Does nothing
+/// with `--adopt`, because another process may already hold the lock under the same uuid and still
+/// be working.
 async fn release_unconfirmed(args: &Args, lock: &OwnLock) {
     if !args.adopt {
         lock.release().await;

@@ -27,7 +27,7 @@ use crate::state_machine::{
 };
 use crate::types::Vote;
 
-/// The shortest default hold-off, in ms.
+/// Lower bound on the default duration of the pause in grants after a restore, in ms.
 const HOLD_OFF_MS_MIN: u64 = 30_000;
 /// Upper bound on the fencing tokens that a cluster can grant per second.
 pub const TOKENS_PER_SECOND: u64 = 1 << 20;
@@ -35,15 +35,16 @@ pub const TOKENS_PER_SECOND: u64 = 1 << 20;
 /// system clock, and the margin covers a clock that is up to one hour behind.
 const TOKENS_SKIPPED: u64 = 1 << 32;
 
-/// Returns the default time in ms for which a cluster grants no lock after a restore of `old`: the
-/// longest recent lease, and at least 30 s.
+/// Returns the default duration of the pause in grants after restoring the table `old`, in ms. It
+/// equals the longest lease that `old` recently granted, but is at least 30 s.
 pub fn default_hold_off_ms(old: &Frozen) -> u64 {
     old.longest_lease_ms().clamp(HOLD_OFF_MS_MIN, LEASE_MS_MAX)
 }
 
-/// Returns the default first fencing token of a restored cluster, given the old state's next token
-/// and age, and the Unix time. The result grows with time faster than a cluster can grant tokens,
-/// so two restores of one backup at least 2 s apart use different tokens.
+/// Returns the default first fencing token of a restored cluster. `next_token` and `age_ms` are the
+/// next token and the age of the restored state, and `now_ms` is the Unix time. The result grows
+/// with time faster than a cluster can issue tokens, so two restores of one backup use different
+/// tokens if they are at least 2 s apart.
 pub fn default_token_floor(next_token: u64, age_ms: u64, now_ms: u64, random: u64) -> u64 {
     let by_age = next_token + age_ms / 1_000 * TOKENS_PER_SECOND;
     let by_date = TOKENS_SKIPPED + (now_ms / 1_000 + 1) * TOKENS_PER_SECOND;

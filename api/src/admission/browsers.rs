@@ -131,7 +131,8 @@ impl Browsers {
         ids.max_by_key(|(_, is_secure)| *is_secure)
     }
 
-    /// Authenticates a console request: copies the secret of its login cookie to `Authorization`.
+    /// Authenticates a console request: finds the login that the request's cookie identifies, and
+    /// sets the `Authorization` header to that login's API key or admin token.
     pub(crate) fn authorize(&self, headers: &mut HeaderMap) -> Option<Browser> {
         if !headers.contains_key(&FROM_CONSOLE) || headers.contains_key(AUTHORIZATION) {
             return None;

@@ -13,8 +13,9 @@ use crate::contract::problem::Problem;
 /// The maximum number of list responses per identity that are being built or sent. A response takes
 /// up to about 1 MiB, and the snapshot of an event stream about 4 MiB.
 const PER_IDENTITY_MAX: usize = 16;
-/// The maximum number of buffered listing pages on this node, across all identities. An identity may
-/// have at most as many as remain free. All operators together have [`PER_IDENTITY_MAX`] more.
+/// The maximum number of listing pages that this node buffers for all identities together. An
+/// identity gets another page only if it has fewer pages than are still free. Operators have a
+/// separate pool of [`PER_IDENTITY_MAX`] pages.
 const ALL_MAX: usize = 128;
 
 /// Counts the listing pages that are buffered in memory.
@@ -24,7 +25,8 @@ pub(crate) struct Pages(Mutex<Count>);
 #[derive(Default)]
 struct Count {
     all: usize,
-    /// The pages of each identity, and under `None` the operators' pages, which are not in `all`.
+    /// The number of buffered pages of each identity. The entry for `None` counts the pages of
+    /// operators, which the field `all` excludes.
     by_identity: HashMap<Option<IdentityId>, usize>,
 }
 

@@ -91,8 +91,8 @@ impl Rate<LicenceId> {
     }
 }
 
-/// The rate limit for extends and releases, as a multiple of the rate limit for acquires. Each
-/// acquired lock needs 3 extends per lease period, and a release.
+/// The rate limit for extends and releases, as a multiple of the rate limit for acquires. It is
+/// higher because each acquire is followed by 3 extends per lease period, and by a release.
 const KEEP_FACTOR: NonZeroU32 = NonZeroU32::new(10).expect("10 is not 0");
 /// The floor of the rate limit for extends and releases, so that short leases can still be renewed.
 const KEEP_PER_SECOND_MIN: NonZeroU32 = NonZeroU32::new(100).expect("100 is not 0");
@@ -124,9 +124,10 @@ impl LicenceRate {
     }
 }
 
-/// The rate limits for a licence's audited requests. They are not per address, because behind a
-/// proxy one tenant could then use up the limit of all. They are separate, so that a stolen API key
-/// cannot prevent its own deletion.
+/// The rate limits for a licence's audited requests: one for managing API keys, and one for uses of
+/// the `force` permission. The two are separate, so that a stolen API key cannot use up the limit
+/// that is needed to delete it. They apply per licence, not per address, because tenants behind the
+/// same proxy share an address.
 pub(crate) struct AuditedRate {
     keys: Rate<LicenceId>,
     forced: Rate<LicenceId>,

@@ -13,11 +13,12 @@ use crate::contract::problem::Problem;
 
 /// Counts the concurrent requests of each licence.
 ///
-/// A connection cannot be evicted while it serves an authenticated request. All licences together
-/// may therefore use 95 % of the connections. Their acquires, which can wait for minutes, may use
-/// 90 %, so that connections remain for releases. Beyond that, a licence may only take a small part
-/// of the free connections, which leaves room for further licences. The last 2 % are for operators,
-/// and for connections that have not sent a key yet.
+/// A connection cannot be evicted while it serves an authenticated request, so these requests must
+/// not take every connection. The requests of all licences together may use 95 % of the
+/// connections. Acquires, which can wait for minutes, may use only 90 %, so that connections remain
+/// for releases. Once these limits are reached, each licence may only use a small part of the
+/// connections that are still free, which leaves room for other licences. The last 2 % of the
+/// connections are reserved for operators, and for clients that have not sent a key yet.
 pub(crate) struct Shares {
     acquires_max: usize,
     requests_max: usize,
@@ -25,7 +26,8 @@ pub(crate) struct Shares {
     counts: Mutex<Counts>,
 }
 
-/// Beyond the common limits, a licence may use one connection for this many that remain free.
+/// Once all licences together have reached their concurrency limit, a licence may still use one
+/// connection for every `FREE_PER_USED` connections that are free.
 const FREE_PER_USED: usize = 4;
 
 #[derive(Default)]

@@ -31,13 +31,14 @@ const UNAUTHENTICATED_SHARE: usize = 50;
 ///
 /// If all slots are in use, a new connection evicts another connection:
 ///
-/// 1. The longest-idle unauthenticated connection of the address (for IPv6, the /64) that has the
-///    most of them, so that one address cannot lock others out.
-/// 2. If there are fewer unauthenticated connections than [`UNAUTHENTICATED_SHARE`] reserves: the
-///    longest-idle authenticated connection of any address.
+/// 1. Normally, an unauthenticated connection is evicted. The node picks the address (for IPv6, the
+///    /64) with the most unauthenticated connections, and evicts its longest-idle one. One address
+///    therefore cannot lock others out.
+/// 2. If unauthenticated connections use fewer slots than [`UNAUTHENTICATED_SHARE`] reserves for
+///    them, the longest-idle authenticated connection of any address is evicted instead.
 ///
-/// A connection is never evicted while it serves a request with a valid key: a wait may take
-/// minutes.
+/// A connection is never evicted while it serves a request with a valid key, because an acquire may
+/// wait for minutes.
 pub(crate) struct Slots {
     max: usize,
     /// The number of authenticated requests answered so far. A logical clock for `idle_since`.

@@ -18,7 +18,8 @@ const DIVISOR: u32 = 4;
 /// The amount by which large reads may overrun their time budget before they pause. Timers have a
 /// resolution of 1 ms, so pausing after every short read would waste most of the budget.
 const AHEAD_MAX: Duration = Duration::from_millis(8);
-/// The estimated time to write one step of a large read to a socket. Added to its measured time.
+/// The estimated time to write the output of one step of a large read, such as a listing, to a
+/// socket. Each step is charged this time in addition to its measured run time.
 const WRITE_COST: Duration = Duration::from_micros(20);
 /// The estimated time to accept a connection and read the request head. The first step of a large
 /// read is charged this overhead instead of `WRITE_COST`.
@@ -29,8 +30,9 @@ const STEP_COST_MAX: Duration = Duration::from_millis(50);
 
 /// Divides a node's time budget for large reads fairly between identities.
 pub(crate) struct TimeShares {
-    /// The time at which the budget has recovered from all earlier reads. Reads that wait for
-    /// budget queue on this mutex, in FIFO order.
+    /// The time at which the time budget will have recovered from the cost of all earlier large
+    /// reads. A read that has to wait for the budget waits for this mutex, so reads run in FIFO
+    /// order.
     paid_at: Mutex<Instant>,
     /// The FIFO queue of each identity; `None` is the operator. Bounded by the number of licences.
     identities: parking_lot::Mutex<HashMap<Option<IdentityId>, Arc<Mutex<()>>>>,
@@ -53,7 +55,8 @@ impl TimeShares {
         self.charge(identity, WRITE_COST, step).await
     }
 
-    /// Like [`Self::run`], for a request's first step: also charges `REQUEST_COST`. Cancel-safe.
+    /// Runs the first step of a large read. Works like [`Self::run`], but charges the time budget
+    /// `REQUEST_COST` instead of `WRITE_COST`. Cancel-safe.
     pub(crate) async fn begin<T>(
         &self,
         identity: Option<&IdentityId>,

@@ -7,7 +7,8 @@ use evermind_lock::command::KeyHash;
 
 use super::secrets::hash;
 
-/// The minimum length of an admin token: 128 bits in hexadecimal digits.
+/// The minimum length of an admin token, in characters. This many hexadecimal digits encode 128
+/// bits.
 const CHARS_MIN: usize = 32;
 /// The minimum number of distinct characters in a token. Rules out `aaaa…`.
 const SYMBOLS_MIN: usize = 8;
@@ -92,7 +93,8 @@ fn is_visible(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// Returns `true` if the token is long and varied enough to hold 128 random bits.
+/// Returns `true` if the token has enough characters, and enough distinct ones, to plausibly
+/// contain 128 random bits.
 fn is_strong(token: &str) -> bool {
     let mut symbols: Vec<u8> = token.bytes().collect();
     symbols.sort_unstable();

@@ -221,7 +221,7 @@ pub(crate) fn arrivals_reply(arrivals: &[Arrival]) -> Arrivals {
 pub(crate) struct OptimizeQuery {
     #[serde(default)]
     pub(crate) prefix: String,
-    /// `None` selects all advice.
+    /// Selects only the advice that serves this optimisation goal. `None` selects all advice.
     #[serde(default, deserialize_with = "goal")]
     pub(crate) goal: Option<Goal>,
 }

@@ -29,8 +29,9 @@ pub(crate) struct LockQuery {
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "LocksParameters")]
 pub(crate) enum LocksQuery {
-    /// One lock, selected by `key`. The path `/v1/locks/{key}` does not work for every key: clients
-    /// and proxies resolve `.` and `..`, and proxies decode `%2F`.
+    /// A query for the single lock that the `key` parameter names. This form exists because the
+    /// path `/v1/locks/{key}` does not work for every key: clients and proxies resolve `.` and
+    /// `..`, and proxies decode `%2F`.
     One(Key, Consistency),
     Page {
         prefix: String,
@@ -90,7 +91,7 @@ pub(crate) struct WaitersQuery {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SessionsQuery {
-    /// Only for the operator.
+    /// The identity whose sessions are listed. Only an operator can set this parameter.
     pub(crate) identity: Option<IdentityId>,
     /// The identity and the number of the last session on the previous page.
     #[serde(default, rename = "cursor", deserialize_with = "parse_session_cursor")]
@@ -110,7 +111,8 @@ pub(crate) struct ForceQuery {
 }
 
 impl ForceQuery {
-    /// Returns the reason from the query, or else from the body, which may be empty.
+    /// Returns the reason that the caller gave for a forced release: the `reason` query parameter,
+    /// or else the `reason` field of `body`. Both are optional, and `body` may be empty.
     pub(crate) fn reason(self, body: &[u8]) -> Result<Reason, Problem> {
         let mut text = self.reason;
         if text.is_none() && !body.is_empty() {

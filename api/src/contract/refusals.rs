@@ -181,8 +181,9 @@ fn other_limit(limit: u32) -> Problem {
     })
 }
 
-/// Returns the `max_hold` error. `writer` and `owner` are the ticket and the owner label of the
-/// waiter that limits a reader; `writer` is `None` if the limit is the holder's own `maxHold`.
+/// Returns the `max_hold` error for a refused extend. If a waiting exclusive request (a writer)
+/// limits how long a shared lock can be held, `writer` is that request's ticket and `owner` is its
+/// owner label. `writer` is `None` if the limit is the holder's own `maxHold`.
 pub(crate) fn max_hold(
     left_ms: u64,
     extendable_ms: u64,
@@ -295,7 +296,8 @@ fn member(refusal: MemberRefusal) -> Problem {
     }
 }
 
-/// Returns the `quota_exceeded` error. The caller adds `Retry-After`, which needs the node's clock.
+/// Returns the `quota_exceeded` error without a `Retry-After` header. The caller adds that header,
+/// because computing it requires the node's clock.
 fn quota(limit: u64, next_period_ms: Option<u64>) -> Problem {
     let next = next_period_ms.and_then(dates::format);
     let next = next.map_or_else(
@@ -392,8 +394,9 @@ fn limit(which: Limit) -> String {
     format!("limit reached: at most {max} {what}{}", limit_advice(which))
 }
 
-/// Returns the end of a `limit_reached` message. An identity can be refused below the stated
-/// maximum of a pool that all identities share.
+/// Returns the advice that ends a `limit_reached` message. Some limits apply to a pool that all
+/// identities share. For these, the advice explains that an identity is refused once it has used
+/// its share, even if the pool is not full.
 fn limit_advice(which: Limit) -> &'static str {
     match which {
         Limit::Waiters => ", and this identity has used its share: cancel waits, or retry later",

@@ -36,8 +36,9 @@ pub(crate) fn fingerprint(KeyId(key): KeyId, ttl_ms: u64, description: &Descript
         .finish()
 }
 
-/// Returns the response to an open or a keep-alive. `report` is `None` if the session has ended
-/// since. Omits force-released locks outside `prefix`, the prefix of the caller's API key.
+/// Returns the response to a request that opens a session or keeps it alive. `report` is `None` if
+/// the session ended after the request was applied. The response omits force-released locks whose
+/// keys do not start with `prefix`, the prefix to which the caller's API key is restricted.
 pub(crate) fn reply(
     id: SessionId,
     expires_in_ms: u64,

@@ -109,9 +109,9 @@ pub(crate) async fn authenticate<B: Backend>(
     }))
 }
 
-/// Looks up an API key or a licence key, to reject unknown keys early. The state machine checks the
-/// key again when it applies a command. `Ok(None)` means that a linearizable read within the last
-/// second did not find the key.
+/// Looks up an API key or a licence key, so that an unknown key is rejected before anything is
+/// proposed to Raft. The state machine checks the key again when it applies a command. Returns
+/// `Ok(None)` if the key is unknown, as confirmed by a linearizable read at most 1 s ago.
 pub(crate) async fn find_key<B: Backend, T>(
     state: &AppState<B>,
     unknown: &UnknownKeys,

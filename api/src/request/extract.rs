@@ -76,7 +76,8 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Keeper {
     }
 }
 
-/// Like [`Keeper`], for a request whose `softFail` field also applies to an inactive licence.
+/// An extractor like [`Keeper`], except that the error for an inactive licence is deferred until
+/// the body is read. The body's `softFail` field can then change the error's HTTP status.
 pub(crate) struct SoftKeeper(Authentication);
 
 impl SoftKeeper {
@@ -163,9 +164,10 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
 
 /// The caller and the session of `DELETE /v1/sessions/{id}`.
 pub(crate) enum TargetSession {
-    /// The path has the session's secret id.
+    /// The URL path identifies the session by its secret id.
     Id(Keeper, SessionId),
-    /// The path has the session's public name, with this number.
+    /// The URL path identifies the session by its public name. The `u64` is the number in that
+    /// name, for example 7 for `ses_7`.
     Name(Reader, u64),
 }
 

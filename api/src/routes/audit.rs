@@ -89,9 +89,10 @@ pub(crate) struct Record {
     sender: Sender,
     by: Actor,
     action: &'static str,
-    /// The target and the parameters of the change, as name-value pairs.
+    /// The object that an administrative change affects, and the change's parameters, as name-value
+    /// pairs.
     details: Vec<(&'static str, String)>,
-    /// The id of the licence, API key or node that the change created.
+    /// The id of the licence, API key or node that the audited change created, if any.
     created: Option<String>,
     outcome: &'static str,
 }
@@ -297,7 +298,8 @@ impl Record {
         }
     }
 
-    /// Formats a line of the audit file. `outcome` is `None` before the change.
+    /// Formats a line of the audit file. `outcome` is `None` for the line that is written before
+    /// the administrative change is made.
     fn line<B: Backend>(&self, state: &AppState<B>, outcome: Option<&str>) -> String {
         let line = json!({
             "time": dates::format(state.wall_ms()),

@@ -62,7 +62,8 @@ struct Feed<B> {
     browser: Option<Browser>,
     query: EventsQuery,
     format: Format,
-    /// The identity whose time budget for large reads this stream uses; `None` for an operator.
+    /// The identity that is charged for the time spent on reading this stream's events. `None` if
+    /// the client is an operator.
     identity: Option<IdentityId>,
     snapshot: Option<Snapshot>,
     subscription: Subscription,
@@ -71,7 +72,8 @@ struct Feed<B> {
     marked: Option<Instant>,
     /// The last time at which the node was ready.
     led: Instant,
-    /// The time of the next periodic check. Filtered-out events do not postpone it.
+    /// The time at which the stream next checks the node's readiness and the client's cursor.
+    /// Events that the client's filter excludes do not postpone this check.
     check_at: Instant,
     has_ended: bool,
 }
@@ -259,8 +261,9 @@ impl<B: Backend> Feed<B> {
         Ok(())
     }
 
-    /// Long-polls: responds with the next events, or with an empty batch at `until`. Responds early
-    /// with a newer cursor if the client's cursor is about to drop out of the event buffer.
+    /// Serves a long poll: responds with the next events, or with an empty batch at the deadline
+    /// `until`. If the client's cursor is about to drop out of the event buffer, responds early to
+    /// give the client a newer cursor.
     async fn poll(&mut self, until: Instant) -> Result<Response<Body>, Problem> {
         let (state, identity) = (Arc::clone(&self.state), self.identity.clone());
         loop {

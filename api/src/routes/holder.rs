@@ -73,8 +73,9 @@ pub(super) fn describe_holder<B: Backend>(
     }
 }
 
-/// Replaces the `owner` and `fifo` of a granted request with the values that are in force. They
-/// differ if the uuid already held the lock or waited for it, because its first request sets them.
+/// Sets `owner` and `fifo` in the response to a granted acquire to the values that the lock
+/// actually has. These can differ from the request's values if its uuid already held the lock or
+/// waited for it, because the first request with a uuid sets them.
 pub(super) fn show_terms_in_force<B: Backend>(
     state: &AppState<B>,
     identity: &IdentityId,

@@ -138,8 +138,9 @@ pub(crate) async fn delete<B: Backend>(
         .map_err(|problem| problem.soften(wanted.soft_fail))
 }
 
-/// Returns an active licence, and the hash of its key. An unknown key is refused here, before
-/// anything is proposed. Applies the licence's rate limit, or for an unknown key the address's.
+/// Looks up the active licence for the licence key `key`, and returns its id and the key's hash. An
+/// unknown key is refused here, before anything is proposed to Raft. The request counts towards the
+/// licence's rate limit, or towards the client address's rate limit if the key is unknown.
 async fn find_licence<B: Backend>(
     state: &AppState<B>,
     connection: &ClientConnection,

@@ -46,8 +46,9 @@ impl Principal {
         }
     }
 
-    /// Checks the `force` permission before a Raft proposal; the state machine checks it again.
-    /// Also applies the licence's rate limit, because every forced change is audited.
+    /// Checks that the caller has the `force` permission for the lock `key`, before the change is
+    /// proposed to Raft. The state machine checks the permission again. Also applies the licence's
+    /// rate limit for forced changes, because each of them is written to the audit log.
     pub(super) fn may_force<B>(&self, state: &AppState<B>, key: &str) -> Result<(), Problem> {
         let Self::Key(admitted) = self else {
             return Ok(());

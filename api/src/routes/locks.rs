@@ -43,8 +43,9 @@ use crate::request::state::AppState;
 
 const ADVICE: HeaderName = HeaderName::from_static("evermind-advice");
 
-/// An acquire that times out this long or more before its maximum wait is assumed to be a duplicate
-/// sent by request hedging, and is omitted from the retry statistics. Clients hedge after 1 s.
+/// The threshold for detecting hedged acquires: duplicates that a client sends after 1 s without a
+/// response. An acquire that times out at least this long before the end of its maximum wait is
+/// assumed to be such a duplicate, and is omitted from the retry statistics.
 const HEDGE_MIN: Duration = Duration::from_millis(500);
 
 /// Acquire a lock, or wait for it

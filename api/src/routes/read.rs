@@ -29,7 +29,8 @@ use crate::request::parameters as param;
 use crate::request::respond;
 use crate::request::state::AppState;
 
-/// Reading a lock with at most this many holders is cheap, so it skips the large-read throttle.
+/// A lock with at most this many holders is cheap to read, so reading it is not charged to the time
+/// budget that throttles large reads, such as listings.
 const FEW_HOLDERS: usize = 8;
 
 /// Read one lock
@@ -75,7 +76,8 @@ async fn one<B: Backend>(
     Ok(state.time_shares.run(Some(&caller.identity), encode).await)
 }
 
-/// Returns a held lock. Otherwise fails with `lock_not_found`, which reports any reservation.
+/// Returns the lock `resource` if it is held. Otherwise fails with `lock_not_found`. If the lock is
+/// reserved for a waiting multi-key request, the error names that request.
 pub(super) fn held_lock(table: &LockTable, resource: &Resource) -> Result<LockView, Problem> {
     table.lock(resource).ok_or_else(|| {
         let free = Problem::new(Code::LockNotFound, "the lock is free");
@@ -96,8 +98,8 @@ pub(super) fn prefix_of(caller: &FoundKey) -> &str {
     prefix.map_or("", Key::as_str)
 }
 
-/// Checks that the caller's API key has `permission` for the lock `key`. Reads bypass the state
-/// machine, so no later check protects them.
+/// Checks that the caller's API key has `permission` for the lock `key`. For a read, this is the
+/// only permission check, because reads do not pass through the state machine.
 pub(super) fn check_terms(
     caller: &FoundKey,
     permission: Permission,

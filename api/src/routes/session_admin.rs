@@ -23,8 +23,8 @@ use crate::request::parameters as param;
 use crate::request::respond;
 use crate::request::state::AppState;
 
-/// The prefix of every lock key. A session can hold any lock of its identity, so an API key must
-/// cover this prefix to list or close the sessions of other clients.
+/// The empty prefix, which matches every lock key. A session can hold any lock of its identity, so
+/// an API key needs access to all lock keys to list or close the sessions of other clients.
 const ALL_LOCKS: &str = "";
 
 /// List the open sessions
@@ -107,7 +107,8 @@ pub(crate) async fn close<B: Backend>(
     force_close(&state, &Principal::Operator(name), sender, identity, number).await
 }
 
-/// Closes the session with this public number, and audits the change.
+/// Closes a session by force, and records that in the audit log. `number` is the number in the
+/// session's public name, for example 7 for `ses_7`.
 pub(super) async fn force_close<B: Backend>(
     state: &Arc<AppState<B>>,
     who: &Principal,

@@ -139,12 +139,13 @@ pub(crate) async fn keep_alive_by_path<B: Backend>(
 
 /// Close a session by its name or its id
 ///
-/// With a public name (`ses_7`), closes any session of this identity by force, and force-releases
-/// its locks. That requires an API key with the `force` permission and without a prefix, and is
-/// recorded in the audit log.
+/// If the path contains a session's public name (`ses_7`), the request closes that session by force
+/// and force-releases its locks. This works for any session of the caller's identity, and is
+/// recorded in the audit log. It requires an API key that has the `force` permission and is not
+/// restricted to a prefix.
 ///
-/// With a session id, use `POST /v1/sessions/close` instead: the id is a secret, and proxies log
-/// paths.
+/// To close a session by its id, prefer `POST /v1/sessions/close`: the id is a secret, and proxies
+/// log paths.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/sessions/{id}", operation_id = "closeSessionByPath", tag = "sessions",
     params(param::SessionIdOrName),

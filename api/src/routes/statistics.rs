@@ -53,10 +53,10 @@ pub(crate) async fn keys<B: Backend>(
 
 /// Get advice on lock settings
 ///
-/// `settings` covers the waits that this node has served, and suggests retry settings that wait
-/// equally long but are charged fewer attempts. `evermind optimize` sums these over all nodes.
-/// `locks` covers the whole cluster, and lists the locks whose lease, maximum wait or key should
-/// change.
+/// The response has two parts. `settings` covers the waiting acquires that this node has served. It
+/// suggests retry settings that wait equally long but use less quota. `evermind optimize` combines
+/// this part from all nodes. `locks` covers the whole cluster, and lists the locks whose lease,
+/// maximum wait or key should change.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/optimize", operation_id = "getRetryCosts", tag = "reads",
     params(param::Prefix, param::AdviceGoal),

@@ -30,8 +30,8 @@ struct State {
     give_up_at: Option<Instant>,
     /// Set while the socket's send buffer is full.
     blocked: Option<Blocked>,
-    /// The lock that the current response grants after a wait. The lock is released if the response
-    /// cannot be written.
+    /// The grant in the current response, if the client had to wait for the lock. The lock is
+    /// released if the response cannot be written.
     grant: Option<UndeliveredGrant>,
 }
 

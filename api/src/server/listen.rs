@@ -30,7 +30,8 @@ impl Socket for TcpStream {
         matches!(poll(&mut polled, Some(&at_once)), Ok(1..))
     }
 
-    /// Peeks at the socket, and so detects a closed connection only if no unread bytes remain.
+    /// Returns `true` if the client has closed the connection. This version peeks at the socket, so
+    /// it detects the close only after all received bytes have been read.
     #[cfg(not(target_os = "linux"))]
     fn has_ended(&self) -> bool {
         use nix::errno::Errno;

@@ -71,7 +71,8 @@ impl<S: Socket> ObservedStream<S> {
         written
     }
 
-    /// Fails if the response grants a lock after a wait, but the client has already disconnected.
+    /// Fails if the response that is about to be written grants a lock to a client that has
+    /// disconnected. Only applies if the client had to wait for the lock.
     fn before_write(&self) -> io::Result<()> {
         if self.phase.has_grant() && (self.phase.is_half_closed() || self.stream.has_ended()) {
             return Err(io::ErrorKind::ConnectionAborted.into());

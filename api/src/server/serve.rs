@@ -57,11 +57,11 @@ const TIMEOUT: &[u8] = b"HTTP/1.1 408 Request Timeout\r\nserver: evermind\r\ncon
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Serving,
-    /// Close after the next response.
+    /// Each connection closes after its next response.
     Leaving,
-    /// Close after the current request, or immediately if there is none.
+    /// Each connection closes after its current request, or immediately if it has none.
     Draining,
-    /// Close immediately, even during a request.
+    /// Each connection closes immediately, even during a request.
     Closing,
 }
 

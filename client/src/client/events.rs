@@ -158,7 +158,8 @@ impl LockEvents<'_> {
         }
     }
 
-    /// Connects to a node. Returns a `lagged` event if no node has the events after the cursor.
+    /// Connects to a node. Returns a `lagged` event if the stream cannot resume, because no node
+    /// still has the events that follow the last event received.
     async fn connect(&mut self) -> Result<Option<ReceivedEvent>, Error> {
         let nodes = &self.client.nodes;
         let since = Moment::now();

@@ -19,8 +19,8 @@ const CHECK_AFTER: Duration = Duration::from_millis(800);
 /// Readiness probes stop this long after a call starts. The call then relies on normal retries.
 const CHECK_UNTIL: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
-/// The time to wait for a ready node if a majority is unreachable. This time plus [`CHECK_AFTER`]
-/// is below 3 s, the limit for a fail-fast call.
+/// The time to wait for a ready node if a majority is unreachable. The wait starts after
+/// [`CHECK_AFTER`], and must end within the 3 s that a fail-fast call may take.
 const SILENT_MAX: Duration = Duration::from_millis(1_600);
 /// The time to wait for a ready node if a majority responds, and so may be electing a leader.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);

@@ -38,7 +38,8 @@ impl Client {
     }
 
     /// Creates a token that lets new nodes join the cluster. Fails if the admin token is rejected
-    /// or the request is invalid. Servers of version 0.1.0 reject `replaces` and `no_replace`.
+    /// or the request is invalid. Servers of version 0.1.0 reject a request that sets the field
+    /// `replaces` or `no_replace`.
     pub async fn create_join_token(
         &self,
         request: &JoinTokenRequest,

@@ -13,7 +13,8 @@ use triomphe::Arc;
 
 pub(crate) use read::Entries;
 
-/// The step by which a list's capacity grows, in entries. It shrinks once two steps are unused.
+/// The number of entries by which a leaf's capacity grows. The capacity shrinks when twice this
+/// number of slots are unused.
 const ROOM: usize = 4;
 
 /// An ordered map whose nodes have at most `WIDTH` entries or children.
@@ -21,8 +22,9 @@ const ROOM: usize = 4;
 pub(crate) enum AdaptiveMap<K, V, const WIDTH: usize = 32> {
     List(Vec<(K, V)>),
     Tree {
-        /// Non-empty maps of equal depth. The key of each but the first is at most the child's
-        /// first key, and above all keys of the earlier children.
+        /// The child maps, each with a separator key. All children are non-empty and have the same
+        /// depth. A separator is at most its child's first key, and greater than all keys of
+        /// earlier children. The first child's separator is exempt from this rule.
         children: Vec<(K, Arc<Self>)>,
         /// The number of entries in all children.
         len: usize,
@@ -67,9 +69,9 @@ impl<K: Ord + Clone, V: Clone, const WIDTH: usize> AdaptiveMap<K, V, WIDTH> {
         self.edit(key, |list, found| Some(take(list, found.ok()?)))
     }
 
-    /// Calls `change` on a key as it is stored and on its value (the default if absent), and keeps
-    /// the entry if `change` says so. Returns the result of `change`, and whether the key existed
-    /// before and after.
+    /// Calls `change` with the stored key and its value, or with `key` and a default value if the
+    /// key is absent. `change` returns a result, and `true` to keep the entry. Returns that result,
+    /// whether the key existed before the call, and whether it exists afterwards.
     pub(crate) fn alter<T>(
         &mut self,
         key: &K,
@@ -124,8 +126,8 @@ impl<K: Ord + Clone, V: Clone, const WIDTH: usize> AdaptiveMap<K, V, WIDTH> {
         }
     }
 
-    /// Calls `change` on the list that a key belongs in, with the key's position. `change` may add
-    /// or remove that key.
+    /// Calls `change` with the leaf in which `key` belongs, and the result of a binary search for
+    /// `key` in that leaf. `change` may add or remove that key.
     #[inline]
     fn edit<T>(
         &mut self,
@@ -215,7 +217,8 @@ impl<K: Ord + Clone, V: Clone, const WIDTH: usize> AdaptiveMap<K, V, WIDTH> {
         (key, Arc::new(second))
     }
 
-    /// Appends the child `at` to the one before it, if both exist and fill at most half a node.
+    /// Merges the child at index `at` into its left sibling, if both exist and together fill at
+    /// most half a node.
     fn merge_if_small(siblings: &mut Vec<(K, Arc<Self>)>, at: usize) {
         if at == 0
             || at >= siblings.len()

@@ -10,14 +10,15 @@ pub(crate) type At = (u64, u64);
 
 const CHUNK_LEN: usize = 64;
 
-/// The step by which a chunk's capacity grows, in entries. It shrinks once two steps are unused.
+/// The number of entries by which a chunk's capacity grows. The capacity shrinks when twice this
+/// number of slots are unused.
 const ROOM: usize = 4;
 
 /// A map ordered by deadline. An insert or a removal costs a search and a shift within one chunk.
 #[derive(Debug)]
 pub(crate) struct ChunkedMap<V> {
-    /// The chunks, none of them empty. A chunk's key is a lower bound for its own entries, and is
-    /// greater than every entry in the preceding chunks.
+    /// The entries, divided into non-empty chunks. Each chunk is stored under a key that is at most
+    /// its first entry's key, and greater than all keys in the preceding chunks.
     chunks: BTreeMap<At, Vec<(At, V)>>,
 }
 

@@ -17,7 +17,8 @@ const SHARDS_PER_GROUP: usize = 128;
 /// copying one takes about 10 us and a batch of 64 log entries may copy 64 shards.
 pub(crate) const SHARDS: usize = GROUPS * SHARDS_PER_GROUP;
 
-/// Maximum entries in one list of a shard. Up to about 1,200,000 entries, each shard is one list.
+/// Maximum number of entries that a shard stores as a single sorted list; a larger shard becomes a
+/// tree. Shards stay within this size until the whole map has about 1,200,000 entries.
 const SHARD_WIDTH: usize = 96;
 
 type Shard<K, V> = AdaptiveMap<K, V, SHARD_WIDTH>;
@@ -176,7 +177,7 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         groups.flat_map(|group| group.shards())
     }
 
-    /// Every entry, shard by shard: in a fixed order, but not in key order.
+    /// Returns all entries, shard by shard. The order is fixed, but is not the key order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.shards().flat_map(AdaptiveMap::iter)
     }

@@ -5,8 +5,8 @@ use std::ops::{Deref, DerefMut};
 use serde::{Deserialize, Serialize};
 use triomphe::Arc;
 
-/// A `Vec` that becomes copy-on-write when it is changed while it has several items. Most have one
-/// item or none, and need no second allocation.
+/// A `Vec` that switches to copy-on-write storage when it is modified while it has several items.
+/// Most instances have at most one item, and so avoid the extra allocation of an `Arc`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(from = "Vec<T>")]
 pub(crate) enum CowVec<T> {

@@ -80,7 +80,8 @@ impl<G: Ord + Clone, T: Ord + Clone> FairQueue<G, T> {
         Some((group, *deadline_ms, item))
     }
 
-    /// Returns [`Self::first`] if its deadline is before `now_ms`.
+    /// Returns the earliest item, as [`Self::first`] does, but only if its deadline is before
+    /// `now_ms`.
     #[inline]
     pub(crate) fn due(&self, group: Option<&G>, now_ms: u64) -> Option<(&G, u64, &T)> {
         let first = self.first(group);

@@ -19,8 +19,8 @@ use crate::state::locks::grant::Origin;
 use crate::state::{State, Subject};
 use crate::transition::Transition;
 
-/// Grants a lock, queues the request, or refuses it. If the request resumes an interrupted wait, it
-/// joins the tail of the queue, and `progress` has the time and the quota already used.
+/// Grants a lock, queues the request, or refuses it. A request that resumes an interrupted wait
+/// joins the tail of the queue; `progress` contains the time and the quota that it already used.
 pub(super) fn run(
     t: &mut Transition<'_>,
     operation: OpId,
@@ -219,8 +219,9 @@ fn wait(
     Ok(Outcome::Queued)
 }
 
-/// Checks the session and the quota of a new acquire. Returns its lease in ms and its owner label
-/// and metadata. A session supplies the lease (its TTL) and defaults for the rest.
+/// Checks the session and the quota of a new acquire. Returns the acquire's lease in ms, and its
+/// owner label and metadata. If the acquire uses a session, the lease is the session's TTL, and the
+/// owner label and metadata default to the session's.
 #[inline]
 fn admit(state: &State, request: &Request<'_>) -> Result<(u64, Description), Refusal> {
     let claim = &request.acquire.claim;

@@ -106,8 +106,8 @@ fn availability(lock: Option<&Lock>, mode: LockMode) -> Result<(bool, usize), Re
     Ok((is_free, lock.queue.len()))
 }
 
-/// Seeded bug: tells a client that it holds a key, although that key is the second or a later key
-/// of another client's multi-key grant.
+/// Seeded bug: reports a successful acquire of a key that another client holds as part of a
+/// multi-key grant. Affects every key of that grant except the first.
 #[cfg(evermind_mutants)]
 fn as_if_free(
     state: &State,

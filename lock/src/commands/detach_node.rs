@@ -3,7 +3,8 @@
 use crate::ids::NodeId;
 use crate::transition::Transition;
 
-/// Marks a node's waiting requests as disconnected in constant time. Queues are updated lazily.
+/// Marks all waiting requests of a node as disconnected. Takes constant time, because the lock
+/// queues are updated later.
 pub(super) fn run(t: &mut Transition<'_>, node: NodeId, incarnation: u64) {
     let state = &mut *t.state;
     let Some(record) = state.node_records.get(node) else {

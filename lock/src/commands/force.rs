@@ -79,7 +79,8 @@ pub(super) fn evict(t: &mut Transition<'_>, evict: EvictWaiter) -> Result<(), Re
     Ok(())
 }
 
-/// Sets a semaphore's limit. Holders keep their permits; waits that exceed the limit are refused.
+/// Sets a semaphore's limit. Current holders keep their permits. Waiters that request more permits
+/// than the new limit are refused.
 pub(super) fn set_limit(t: &mut Transition<'_>, set: SetLimit) -> Result<Outcome, Refusal> {
     let (resource, _) = authorized(t, set.caller, set.resource)?;
     let limit = set.limit.clamp(1, PERMITS_MAX);
@@ -108,8 +109,9 @@ pub(super) fn set_limit(t: &mut Transition<'_>, set: SetLimit) -> Result<Outcome
     Ok(Outcome::LimitSet { permits })
 }
 
-/// Checks authorisation: an API key is confined to its identity, an operator is not. Returns the
-/// lock, and the caller unless it is an operator.
+/// Checks that the caller may administer a lock. An operator may access any tenant's locks; an API
+/// key needs the `force` permission and is confined to its own tenant. Returns the lock's full name
+/// and the authenticated caller (`None` for an operator).
 fn authorized(
     t: &mut Transition<'_>,
     caller: Option<KeyId>,

@@ -55,8 +55,8 @@ impl Request<'_> {
         }
     }
 
-    /// Refuses a request because the lock is held and the request cannot wait. Charges the quota
-    /// for the first try and for all requested retries.
+    /// Refuses a request because the lock is held and the request cannot wait. Charges the quota as
+    /// if the client had made its first attempt and every retry that the request allows.
     pub(super) fn refuse(&self, t: &mut Transition<'_>) -> Refusal {
         let attempts = self.bill.attempts(self.acquire.retry_attempts);
         t.charge(self.bill, attempts);

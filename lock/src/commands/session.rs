@@ -69,7 +69,8 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
     }
 }
 
-/// Closes a session by its public number, for an operator or with the `force` permission.
+/// Closes a session, identified by its public number. The caller must be an operator or an API key
+/// with the `force` permission.
 pub(super) fn force_close(t: &mut Transition<'_>, command: CloseSession) -> Result<(), Refusal> {
     let mut identity = command.identity;
     if let Some(key) = command.caller {
@@ -119,8 +120,8 @@ fn open(
     Ok(opened(t, expires_in_ms))
 }
 
-/// Returns the outcome for an open session. Also records the session's remaining time as a lease,
-/// because recent lease lengths determine how long to pause grants after a restore.
+/// Returns the outcome for an open session. Also adds the session's remaining time to the recent
+/// lease lengths, which determine how long grants are paused after a restore from a backup.
 fn opened(t: &mut Transition<'_>, expires_in_ms: u64) -> Outcome {
     t.state.hold_off.note_lease(t.state.now_ms, expires_in_ms);
     Outcome::SessionOpen { expires_in_ms }

@@ -15,9 +15,9 @@ pub struct ClientOperation {
     /// The operations that the client has acknowledged or abandoned. They are never applied again,
     /// and their outcomes are deleted.
     pub settled: Settled,
-    /// The cluster time at which a node received the request, in ms. Set only if the request may
-    /// register a new client. Registration is refused if the request is older than
-    /// [`crate::limits::CLIENT_OPENING_MS`].
+    /// The cluster time at which a node received the request, in ms. Set only if the request is
+    /// allowed to create the deduplication record of a new client. The record is not created if the
+    /// request is older than [`crate::limits::CLIENT_OPENING_MS`].
     pub opened_ms: Option<u64>,
     /// True if this is the client's last operation.
     pub closes: bool,
@@ -82,8 +82,9 @@ impl Settled {
         }
     }
 
-    /// Merges `other` into this set, and returns `true` if the set grew. If the union has too many
-    /// ranges, only the sequence numbers below `other.below` are added.
+    /// Merges `other` into this set, and returns `true` if the set grew. If the union would have
+    /// too many ranges, ignores the ranges of `other` and adds only the numbers below its
+    /// threshold.
     pub(crate) fn merge(&mut self, other: &Self) -> bool {
         // The usual case: one operation after the other.
         let mark = self.below.max(other.below);

@@ -24,19 +24,20 @@ pub use crate::session::{CloseSession, SessionCommand, SessionStep};
 pub struct Stamp {
     /// The cluster time (the replicated monotonic clock by which leases expire), in ms.
     pub cluster_ms: u64,
-    /// The leader's Raft term. The stamp is ignored if the entry is appended in a different term.
+    /// The leader's Raft term when it read its clocks. The timestamps are ignored if the log entry
+    /// is appended in a different term.
     pub term: u64,
     /// The wall clock, in ms since 1970. Used for licences, API keys and audits, never for leases.
     pub wall_ms: u64,
 }
 
-/// The deduplication id of a command, which makes it take effect at most once.
+/// The id of a command, used to deduplicate it so that it takes effect at most once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
     /// The operation's id, unique in the cluster.
     pub id: OpId,
-    /// The proposing node no longer needs the outcomes of its operations below this sequence
-    /// number. Those outcomes are deleted, and late duplicates are ignored.
+    /// A sequence number below which the proposing node no longer needs the outcomes of its
+    /// operations. Those outcomes are deleted, and late duplicates of the operations are ignored.
     pub answered_below: u64,
 }
 
@@ -131,14 +132,15 @@ pub enum Action {
         /// The API key to delete.
         key: KeyId,
     },
-    /// Puts an acquire back in the queue, at the tail, after its queue entry expired because its
-    /// node was unreachable.
+    /// Puts an acquire back at the tail of the queue. Used when the acquire's queue entry expired
+    /// while the node that serves the request was unreachable.
     Resume(Resume),
     /// Adds a joining node under a new, never used node id.
     AddMember(AddMember),
     /// Sets a member's desired role. The leader then changes the Raft membership.
     ChangeMember(ChangeMember),
-    /// Removes a leaving member that no longer receives the log. Its id is rejected from then on.
+    /// Removes a member that is marked as leaving and no longer receives the Raft log. The member's
+    /// node id is rejected from then on.
     RemoveMember(NodeId),
     /// Raises the cluster version, if every member supports the new version.
     RaiseLevel(ClusterVersion),
@@ -228,7 +230,8 @@ pub struct Acquire {
     /// The holder's id (`uuid` in the API).
     pub holder: Holder,
     /// The client's retry count, up to [`crate::limits::RETRY_ATTEMPTS_MAX`]. Used only for
-    /// billing: a wait is charged as if the client had retried this often, evenly over `window_ms`.
+    /// billing: a wait is charged as if the client had polled, with its retries spread evenly over
+    /// `window_ms`.
     pub retry_attempts: u32,
     /// The maximum wait in ms, up to [`crate::limits::WINDOW_MS_MAX`]; 0 does not wait.
     pub window_ms: u64,
@@ -246,7 +249,8 @@ pub struct Resume {
     pub acquire: Acquire,
     /// The time already spent waiting, in ms.
     pub waited_ms: u64,
-    /// The quota units charged before the wait was interrupted: at least 1 for each lock key.
+    /// The quota units that the acquire was charged before its wait was interrupted: at least 1 for
+    /// each lock key.
     pub attempts: u32,
 }
 
@@ -315,8 +319,9 @@ pub struct SetLimit {
     pub caller: Option<KeyId>,
     /// The semaphore to change. It need not have holders or waiters yet.
     pub resource: Resource,
-    /// The new total permits, clamped to between 1 and [`crate::limits::PERMITS_MAX`]. Overrides
-    /// the limit in acquires until the semaphore is unused for [`crate::limits::PINNED_LIMIT_MS`].
+    /// The semaphore's new limit, clamped to between 1 and [`crate::limits::PERMITS_MAX`]. It
+    /// overrides the limit that acquire requests specify, until the semaphore has been unused for
+    /// [`crate::limits::PINNED_LIMIT_MS`].
     pub limit: u32,
 }
 
@@ -346,8 +351,8 @@ pub struct UpdateLicence {
     pub licence: LicenceId,
     /// The new display name.
     pub name: Option<LicenceName>,
-    /// The new quota per period; `Some(None)` is unlimited. A quota at or below the current usage
-    /// refuses further acquires.
+    /// The new quota per period; `Some(None)` is unlimited. If the new quota is at or below the
+    /// current usage, further acquires are refused.
     pub limit: Option<Option<u64>>,
     /// The new expiry in ms since 1970; `Some(None)` removes it. A future date renews an expired
     /// licence, and a past date expires it.

@@ -61,8 +61,8 @@ impl LockKeys {
 }
 
 impl Resource {
-    /// Returns the locks of a request in key order: one per key in `keys`, or only `self` if
-    /// `None`.
+    /// Returns the locks of a request in key order: one lock for each key in `keys`, or only `self`
+    /// if `keys` is `None`.
     #[inline]
     pub(crate) fn each<'a>(
         &'a self,
@@ -83,8 +83,8 @@ impl Resource {
         others.iter().map(|key| self.with_key(key))
     }
 
-    /// Returns the first lock of a claim, under which the claim is stored: the first of `keys`, or
-    /// this lock if `None`.
+    /// Returns the lock under which a grant or a wait is stored: the lock of the first key in
+    /// `keys`, or `self` if `keys` is `None`.
     #[inline]
     pub(crate) fn lead(&self, keys: Option<&KeySet>) -> Cow<'_, Self> {
         keys.map_or(Cow::Borrowed(self), |keys| {
@@ -145,7 +145,7 @@ impl KeySet {
         &self.0[0]
     }
 
-    /// Returns `true` if `resource` has the first key of this set, in byte order.
+    /// Returns `true` if the key of `resource` is the first key of this set, in byte order.
     #[inline]
     pub(crate) fn is_led_by(&self, resource: &Resource) -> bool {
         *self.first() == resource.key

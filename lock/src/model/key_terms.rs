@@ -79,9 +79,11 @@ impl KeyTerms {
             .is_some_and(|expires_ms| expires_ms <= wall_ms)
     }
 
-    /// Checks that the API key has `permission`, and that the lock `key` (if any) has its prefix.
+    /// Checks that the API key has `permission`. If a lock `key` is given, also checks that it
+    /// starts with the prefix to which the API key is restricted.
     ///
     /// # Errors
+    ///
     /// [`Refusal::Forbidden`] if the permission is missing or `key` lacks the required prefix.
     pub fn check(&self, permission: Permission, key: Option<&str>) -> Result<(), Refusal> {
         if !self.permissions.allow(permission) {

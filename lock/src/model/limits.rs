@@ -6,8 +6,8 @@ pub const IDENTITY_BYTES_MAX: usize = 64;
 pub const KEY_BYTES_MAX: usize = 512;
 /// Maximum keys that one request locks together.
 pub const KEYS_PER_REQUEST_MAX: usize = 64;
-/// Maximum bytes in all keys of one request, if it has several. Keeps the record of a full queue
-/// below 128 MiB.
+/// Maximum total bytes in the keys of a multi-key request. This keeps the stored record of a lock
+/// below 128 MiB even if its queue is full.
 pub const KEY_SET_BYTES_MAX: usize = 4_096;
 /// Maximum wait of a multi-key request, in ms. The limit is short because, while the request waits
 /// for some of its keys, other clients cannot acquire the rest.
@@ -57,21 +57,24 @@ pub const WAITERS_PER_RESOURCE_MAX: usize = 10_000;
 pub const WAITERS_PER_IDENTITY_MAX: usize = 131_072;
 /// Maximum waiters in total, from cluster version 2. A multi-key waiter counts once for each key.
 pub const WAITERS_MAX: usize = 262_144;
-/// Maximum bytes of memory for all grants and waiters, from cluster version 2: 2 GiB. Each counts
-/// as the [`text_bytes`] of its key plus [`LEASE_BYTES`], [`HOLDING_BYTES`] or [`WAITER_BYTES`].
-/// `cargo xtask bounds memory` checks these numbers.
+/// Maximum bytes of memory for all grants and waiters, from cluster version 2: 2 GiB. Each grant or
+/// waiter is counted as the size of its key ([`text_bytes`]) plus a fixed overhead:
+/// [`LEASE_BYTES`], [`HOLDING_BYTES`] or [`WAITER_BYTES`]. `cargo xtask bounds memory` checks these
+/// numbers.
 pub const CLAIM_BYTES_MAX: usize = 2 << 30;
 /// Bytes counted towards [`CLAIM_BYTES_MAX`] for an exclusive lease without options. If the holder
 /// id is not a UUID, its length is added.
 pub const LEASE_BYTES: usize = 384;
 /// Bytes counted for each key of a grant with options, such as a session or a shared mode.
 pub const HOLDING_BYTES: usize = 1_536;
-/// Bytes counted for each key of a waiter. More than for a grant, so a grant never adds bytes.
+/// Bytes of memory counted for each key of a waiter. A waiter counts for more than a grant, so
+/// granting a lock to a waiter never increases the total.
 pub const WAITER_BYTES: usize = 5_120;
-/// The last 1/16 of every pool that tenants share is reserved for tenants with little usage.
+/// Reserves 1/16 of each cluster-wide limit that tenants share. Once the other 15/16 are in use,
+/// only tenants with little usage can get more.
 pub const POOL_RESERVE_DIVISOR: usize = 16;
-/// Defines a small tenant: one that uses at most 1/16,384 of a cluster-wide limit. Only small
-/// tenants may use that limit's reserve (see [`POOL_RESERVE_DIVISOR`]).
+/// A tenant counts as small if it uses at most 1/16,384 of a cluster-wide limit. Only small tenants
+/// may use the reserved part of that limit (see [`POOL_RESERVE_DIVISOR`]).
 pub const SMALL_TENANT_DIVISOR: usize = 16_384;
 /// Minimum session TTL, in ms.
 pub const SESSION_MS_MIN: u64 = 1_000;
@@ -97,11 +100,11 @@ pub const PINNED_LIMITS_PER_IDENTITY_MAX: usize = 16_384;
 pub const HOLDERS_PER_RESOURCE_MAX: usize = 2_048;
 /// Maximum lock delay after a lease expires, in ms.
 pub const LOCK_DELAY_MS_MAX: u64 = 60_000;
-/// The time for which a reader can hold a shared lock while a writer waits, in multiples of the
-/// reader's lease. Never less than [`MAX_HOLD_MS_MIN`].
+/// Limit on how long a reader may hold a shared lock while a writer waits, as a multiple of the
+/// reader's lease. The resulting limit is at least [`MAX_HOLD_MS_MIN`].
 pub const MAX_HOLD_LEASES: u64 = 10;
-/// Lower bound, in ms, on the time for which a reader can hold a shared lock while a writer waits.
-/// See [`MAX_HOLD_LEASES`].
+/// Minimum for the limit on how long a reader may hold a shared lock while a writer waits, in ms.
+/// Applies if [`MAX_HOLD_LEASES`] would give a shorter limit.
 pub const MAX_HOLD_MS_MIN: u64 = 60_000;
 /// Maximum locks held per tenant identity.
 pub const LOCKS_PER_IDENTITY_MAX: usize = 2_097_152;
@@ -122,8 +125,9 @@ pub const LICENCES_MAX: usize = 16_384;
 pub const API_KEYS_MAX: usize = 65_536;
 /// Maximum API keys of one licence.
 pub const API_KEYS_PER_LICENCE_MAX: usize = 1_024;
-/// Deleted API keys remembered per licence, to make deletion idempotent. A built-in licence
-/// remembers [`API_KEYS_PER_LICENCE_MAX`], as deleted keys may remain in the node configuration.
+/// Number of deleted API keys that each licence remembers, to make deletion idempotent. A built-in
+/// licence remembers up to [`API_KEYS_PER_LICENCE_MAX`] instead, because its deleted keys may still
+/// be listed in the node configuration and must not be added again.
 pub const DELETED_KEYS_REMEMBERED: usize = 16;
 /// Maximum past usage periods retained per licence: two years of monthly periods.
 pub const PAST_PERIODS_MAX: usize = 24;
@@ -155,7 +159,7 @@ pub const FORCED_RELEASES_MAX: usize = 16_384;
 pub const FORCED_RELEASES_PER_IDENTITY_MAX: usize = 4_096;
 /// Maximum forced-release records per lock.
 pub const FORCED_RELEASES_PER_LOCK_MAX: usize = 16;
-/// Maximum cluster members. Each node must have capacity for their connections.
+/// Maximum cluster members. Every node must be able to accept connections from this many members.
 pub const MEMBERS_MAX: usize = 64;
 /// Maximum increase of a node's start count or acknowledged sequence number in one command. Without
 /// this limit, one forged command could make all of the node's later commands look outdated.
@@ -178,20 +182,22 @@ pub const COMMAND_BUDGET: u32 = 16;
 
 /// Maximum keep-alives in one log entry.
 pub const KEEP_ALIVES_PER_ENTRY_MAX: usize = 1_000;
-/// Maximum expired grants and waits that a command may remove before it runs, counted per lock key.
-/// If more would have to be removed, the command is refused with
+/// Maximum expired grants and waits that may be removed before a command runs. A multi-key grant or
+/// wait counts once per key. If more would have to be removed, the command is refused with
 /// [`crate::outcome::Limit::Cleanup`].
 pub const CLEANUP_BUDGET: u32 = 64;
-/// Number of holders for which one unit of work is charged when a batch first changes their lock,
-/// because that change may copy some of the holders for a snapshot in progress.
+/// Number of a lock's holders that can be copied for one unit of the work budget. The first time
+/// that a batch of expiries changes a lock, it is charged for such a copy, because a snapshot in
+/// progress may still share the holders (copy-on-write).
 pub const HOLDERS_PER_COPY_UNIT: usize = 64;
-/// Maximum tenants taken from each queue of overdue work for one round of round-robin cleanup.
+/// Maximum tenants that each queue of overdue work contributes to one round of cleanup. Cleanup
+/// serves tenants in round-robin order.
 pub const TURNS_PER_ROUND_MAX: usize = 64;
 /// Maximum forced releases in the response to one keep-alive.
 pub const FORCED_RELEASES_REPORTED_MAX: usize = 64;
 
-/// Returns the bytes counted for a text of `len` bytes. The allocator rounds sizes up by at most
-/// 25 %.
+/// Returns the memory counted for a text of `len` bytes: `len` plus 25 %, which is the most that
+/// the allocator adds when it rounds up a size.
 pub const fn text_bytes(len: usize) -> usize {
     len + len / 4
 }

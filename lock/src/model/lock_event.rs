@@ -30,8 +30,8 @@ pub struct AcquireParams {
     pub since_ms: u64,
     /// The lease in ms; 0 if the lock lasts as long as a session.
     pub lease_ms: u32,
-    /// The maximum wait in ms. If several requests share the queue entry, this is the time from the
-    /// entry's creation to the newest request's timeout.
+    /// The maximum wait in ms. If several requests share one queue entry, the wait is measured from
+    /// the creation of the entry until the newest request times out.
     pub window_ms: u32,
     /// The request's retry count. A wait is billed as if the client had retried instead of waiting.
     pub retry_attempts: u32,

@@ -42,7 +42,8 @@ pub struct Member {
     pub info: NodeInfo,
     /// The desired role.
     pub role: Role,
-    /// The member that this node replaces. Both changes happen in one Raft membership change.
+    /// The existing member that this node replaces. A single Raft membership change adds this node
+    /// and removes that member.
     pub replaces: Option<NodeId>,
     /// The id of the join token.
     pub token: Option<u64>,
@@ -81,6 +82,7 @@ pub struct ChangeMember {
     pub node: NodeId,
     /// The desired role.
     pub role: Role,
-    /// The member that this node replaces. Both changes happen in one Raft membership change.
+    /// The existing member that this node replaces. A single Raft membership change adds this node
+    /// and removes that member.
     pub replaces: Option<NodeId>,
 }

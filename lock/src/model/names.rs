@@ -115,7 +115,7 @@ name!(
     |text| (1..=KEY_NAME_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
 name!(
-    /// A text of the audit log: up to 512 bytes of UTF-8, no control characters.
+    /// A text field of an audit event: up to 512 bytes of UTF-8, no control characters.
     AuditText,
     AuditText,
     |text| text.len() <= AUDIT_TEXT_BYTES_MAX && !text.chars().any(char::is_control)

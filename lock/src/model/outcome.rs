@@ -56,7 +56,8 @@ pub enum Outcome {
     },
     /// The semaphore's limit was set.
     LimitSet {
-        /// The permits in use when the limit changed. The count can exceed a lowered limit.
+        /// The number of permits in use when the limit changed. May exceed the new limit, because
+        /// holders keep their permits.
         permits: u64,
     },
     /// The result of each keep-alive, in order: the ms until its session expires, or a refusal.
@@ -116,8 +117,8 @@ pub enum Refusal {
     /// The client's deduplication record is missing or has expired. This request was not applied,
     /// but an earlier transmission of it may have been.
     ClientExpired,
-    /// The operation was not applied: its client already acknowledged or abandoned it, or shut
-    /// down.
+    /// The operation was not applied, because its client has already acknowledged or abandoned the
+    /// operation, or has shut down.
     OperationStale,
     /// The request duplicates a successful one, but that grant has since expired or been released.
     GrantEnded {
@@ -172,7 +173,8 @@ pub enum Refusal {
     LimitMismatch {
         /// The semaphore's limit.
         limit: u32,
-        /// The attempts charged to the quota, if the limit was lowered while the request waited.
+        /// The attempts charged to the quota. Applies to a request that was already waiting when
+        /// the semaphore's limit was lowered.
         attempts: u32,
     },
     /// The holder id already holds or waits for the lock with a different mode, session or key set.
@@ -182,7 +184,8 @@ pub enum Refusal {
     WouldDeadlock,
     /// The session does not exist, has expired or was closed.
     SessionNotFound {
-        /// The attempts charged to the quota, if the session ended while the request waited.
+        /// The attempts charged to the quota. Applies to a request that was already waiting when
+        /// its session expired or was closed.
         attempts: u32,
     },
     /// The lock lasts as long as its session: it has no lease to extend.
@@ -193,8 +196,9 @@ pub enum Refusal {
         left_ms: u64,
         /// The largest allowed extension, in ms.
         extendable_ms: u64,
-        /// The queue ticket of the waiting writer that limits this reader; `None` if the limit is
-        /// the claim's own maximum hold time. The limit is lifted if the writer stops waiting.
+        /// The queue ticket of the waiting writer, if the extension was refused to keep that writer
+        /// from starving. This restriction is lifted if the writer stops waiting. `None` if the
+        /// extension would exceed the maximum hold time that the acquire requested.
         writer: Option<u64>,
     },
 }
@@ -223,9 +227,10 @@ pub enum MemberRefusal {
     TokenUsed,
     /// The node still has waiting client requests.
     HasWaits,
-    /// A member's binary does not support the cluster version.
+    /// A member's binary does not support the requested cluster version.
     TooOld {
-        /// The lowest node id whose binary does not support the requested cluster version.
+        /// The member that does not support the requested cluster version. If there are several,
+        /// the member with the lowest id.
         node: NodeId,
         /// The highest cluster version that the member supports.
         level: u8,
@@ -254,7 +259,8 @@ pub enum HeldReason {
     ReleasedWhileWaiting,
     /// The client was disconnected for longer than [`crate::limits::DETACHED_MS`].
     Detached,
-    /// The waiter was removed from the queue by an operator or with the `force` permission.
+    /// The waiter was removed from the queue by an operator or by an API key with the `force`
+    /// permission.
     Evicted,
 }
 
@@ -319,11 +325,11 @@ pub enum Limit {
     /// The tenant's grants and waiters have used its share of the memory limit,
     /// [`crate::limits::CLAIM_BYTES_MAX`].
     ClaimBytes,
-    /// The outcome depends on more than [`crate::limits::CLEANUP_BUDGET`] expired grants or waits.
-    /// The next log entries remove them, so a retry succeeds shortly.
+    /// More than [`crate::limits::CLEANUP_BUDGET`] expired grants or waits must be removed before
+    /// the command can be decided. The next log entries remove them, so retry shortly.
     Cleanup,
-    /// An API key that is restricted to a prefix has too many sessions. Such a key cannot open
-    /// another once its session count reaches the number that its tenant can still open.
+    /// An API key that is restricted to a prefix has too many sessions. Such a key may open a
+    /// session only while it has fewer sessions than its tenant has unused session slots.
     SessionsPerApiKey,
 }
 

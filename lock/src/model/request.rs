@@ -11,13 +11,13 @@ use crate::names::{IdempotencyKey, IdentityId, Key};
 /// The id and the fingerprint by which retries of a request are deduplicated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Idempotency {
-    /// The client's id for an operation.
+    /// The id that the client gave this operation: an idempotency key or a sequence number.
     pub name: RequestName,
-    /// A digest of the request. Reusing the id with another digest is refused.
+    /// A digest of the request. A request that reuses `name` with a different digest is refused.
     pub fingerprint: [u8; 16],
 }
 
-/// The client's id for an operation.
+/// The id that a client gives an operation, so that retries can be recognised.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RequestName {
     /// An `Idempotency-Key`.
@@ -41,9 +41,10 @@ impl From<IdempotencyKey> for RequestName {
 pub struct KeyDigest(pub [u8; 16]);
 
 impl KeyDigest {
-    /// Returns the digest of an idempotency key that was sent with an API key with this `prefix`.
-    /// Each prefix has its own idempotency keys, so that a restricted API key can neither block nor
-    /// replay the requests of other API keys.
+    /// Returns the digest of an idempotency key. `prefix` is the lock key prefix to which the
+    /// caller's API key is restricted, if any. The prefix is part of the digest, so that a
+    /// restricted API key can neither block nor replay requests that were sent with another prefix
+    /// or none.
     pub fn of(key: &IdempotencyKey, prefix: Option<&Key>) -> Self {
         let mut hash = Sha256::new();
         if let Some(prefix) = prefix {
@@ -120,7 +121,8 @@ pub struct IdempotencyId {
 /// The digest of an idempotency key, scoped by identity and operation. Since cluster version 2.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DigestId {
-    /// The digest of the idempotency key. First field, so that comparisons finish early.
+    /// The digest of the idempotency key. Declared first because fields are compared in order, and
+    /// this field usually differs.
     pub digest: KeyDigest,
     /// The tenant identity that owns the API key.
     pub identity: IdentityId,
@@ -130,7 +132,7 @@ pub struct DigestId {
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DedupId {
-    /// The text of the idempotency key. Cluster version 1 identifies records this way.
+    /// Identifies a record by the text of its idempotency key, as cluster version 1 does.
     Text(IdempotencyId),
     Digest(DigestId),
 }
@@ -174,7 +176,8 @@ impl ShardKey for DedupId {
 /// A client id, scoped by identity.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ClientKey {
-    /// The client id. First field, so that comparisons finish early.
+    /// The client id. Declared first because fields are compared in order, and this field usually
+    /// differs.
     pub client: ClientId,
     /// The tenant identity that owns the API key.
     pub identity: IdentityId,

@@ -93,9 +93,10 @@ impl Session {
         }
     }
 
-    /// Returns the session as restored from a backup, or `None` if it had ended. The session gets a
-    /// full TTL, as its client may have renewed it after the backup. Further keep-alives are
-    /// refused, so that the client learns that locks acquired after the backup are lost.
+    /// Returns the session as restored from a backup, or `None` if it had expired or been closed.
+    /// The session gets a full TTL, because its client may have renewed it after the backup.
+    /// Further keep-alives are refused: this tells the client that any locks that it acquired after
+    /// the backup are lost.
     pub(crate) fn restored(self, now_ms: u64) -> Option<Self> {
         let ends_ms = now_ms.saturating_add(self.ttl_ms);
         (self.over_ms() > now_ms).then_some(Self {

@@ -31,8 +31,8 @@ pub struct PageSize {
 }
 
 impl PageSize {
-    /// Returns the page limits of a listing: `locks` locks, 1 MiB, [`GRANTS_SHOWN_MAX`] holders
-    /// each.
+    /// Returns the page limits for listing locks: at most `locks` locks, 1 MiB in total, and
+    /// [`GRANTS_SHOWN_MAX`] holders per lock.
     pub fn listing(locks: usize) -> Self {
         Self {
             locks,
@@ -42,7 +42,8 @@ impl PageSize {
         }
     }
 
-    /// Returns the page limits of a watch's initial state: `locks` locks, 4 MiB, and all holders.
+    /// Returns the page limits for the snapshot that starts a watch: at most `locks` locks and 4
+    /// MiB in total, with no limit on holders per lock.
     pub fn snapshot(locks: usize) -> Self {
         Self {
             locks,
@@ -73,14 +74,15 @@ pub enum GrantStatus {
 pub struct LockView {
     /// The locked key.
     pub key: Key,
-    /// The unexpired grants, oldest first: at least one, and at most what [`PageSize`] allows.
+    /// The unexpired grants, oldest first. Contains at least one grant; [`PageSize`] sets the
+    /// maximum.
     pub grants: Vec<GrantView>,
     /// The number of holders; 0 if the lease has expired and only its lock delay blocks the lock.
     pub holders: u64,
     /// The permits of a semaphore that are held; 0 for a lock.
     pub permits: u64,
-    /// For a shared lock, the first fencing token issued since the lock was last free: lower tokens
-    /// are stale. `None` for other modes.
+    /// For a shared lock, the first fencing token issued since the lock was last free. A protected
+    /// resource should reject lower tokens. `None` for other lock modes.
     pub fence_from: Option<u64>,
     /// The number of waiters with a connected client.
     pub waiting: u64,
@@ -105,7 +107,8 @@ pub struct GrantView {
     pub held_ms: Option<u64>,
     /// The API key that acquired the lock; `None` if it did so below cluster version 2.
     pub api_key: Option<KeyId>,
-    /// True if the holder has released the lock with a delay, which ends in `expires_in_ms`.
+    /// True if the holder has released the lock with a delay. The lock becomes free after
+    /// `expires_in_ms`.
     pub is_released: bool,
 }
 
@@ -172,7 +175,7 @@ pub struct SessionView {
     pub expires_in_ms: u64,
     /// The time since the session was opened, in ms.
     pub open_ms: u64,
-    /// The number of the session's grants and waits. A multi-key claim counts once.
+    /// The number of the session's grants and waits. A multi-key grant or wait counts once.
     pub claims: u64,
     /// The owner label and metadata.
     pub description: Description,
@@ -187,7 +190,7 @@ pub struct SessionsPage {
     pub next_after: Option<(IdentityId, u64)>,
 }
 
-/// The facts about a session that the response to a keep-alive reports.
+/// The session details that are included in the response to a keep-alive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionReport {
     /// The session's public number: see [`SessionView::number`].

@@ -153,7 +153,8 @@ impl Accounts {
         Some(&licence.identity)
     }
 
-    /// Checks that the quota covers an acquire's first try. Passes if that was already charged.
+    /// Checks that the licence has enough quota left for the first attempt of an acquire. Always
+    /// succeeds if that attempt has already been charged.
     pub(crate) fn check_quota(&self, bill: Bill, wall_ms: u64) -> Result<(), Refusal> {
         if bill.paid > 0 {
             return Ok(());

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// The possible presence of a record in the last checkpoint.
+/// Indicates whether the last checkpoint may contain a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum InCopy {
     Maybe,
-    /// The record is newer than the checkpoint, so deleting it needs no write.
+    /// The record was created after the last checkpoint, so deleting the record requires no change
+    /// to the checkpoint.
     No,
 }
 
@@ -31,7 +32,8 @@ impl<K: Ord> Changed<K> {
         self.0.entry(key).or_insert(InCopy::No);
     }
 
-    /// Marks a record as deleted, or unmarks it if it was created since the last checkpoint.
+    /// Records a deletion for the next checkpoint. If the deleted record was created after the last
+    /// checkpoint, forgets its key instead, because there is nothing to delete on disk.
     pub(crate) fn dropped(&mut self, key: K) {
         match self.0.entry(key) {
             Entry::Occupied(entry) if *entry.get() == InCopy::No => {

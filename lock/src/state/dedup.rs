@@ -57,7 +57,8 @@ impl Requests {
         }
     }
 
-    /// Returns `true` if the client of a waiting numbered acquire has abandoned it.
+    /// Returns `true` if this acquire is still queued although its client no longer awaits the
+    /// response. Only requests that carry a client sequence number can be in this state.
     pub(crate) fn is_settled(&self, resource: &Resource, id: &RequestId) -> bool {
         let At::Client(client, sequence) = At::of(resource, id) else {
             return false;
@@ -169,8 +170,9 @@ impl Requests {
         }
     }
 
-    /// Removes one expired idempotency record, or checks one idle client for expiry. Returns the
-    /// units of work that this took, or `None` if nothing is due.
+    /// Removes one expired idempotency record or, if there is none, checks whether one idle client
+    /// has expired. Returns the cost in units of cleanup work, or `None` if there was nothing to
+    /// do.
     pub(crate) fn remove_expired(&mut self, now_ms: u64) -> Option<usize> {
         if let Some(id) = self.keys.first_expired(now_ms).cloned() {
             self.keys.remove(&id);

@@ -33,7 +33,8 @@ pub(crate) use index::{Due, LockQueue};
 use index::{Index, Indexed};
 use usage::Usage;
 
-/// A change in whether clients wait for a lock whose oldest holder belongs to a session.
+/// Records that a session's grant has started or stopped blocking a connected waiter. Only the
+/// oldest grant of each lock is tracked.
 #[derive(Debug)]
 pub(crate) struct Contention {
     pub(crate) session: SessionId,
@@ -48,7 +49,8 @@ pub(crate) struct Locks {
     next_ticket: u64,
     pub(crate) index: Index,
     pub(crate) changed: Changed<Resource>,
-    /// Changes in lock contention, pending for the session index. Empty between log entries.
+    /// Grants that have started or stopped blocking a waiter, and are not yet updated in the
+    /// session index. Emptied before the next log entry is applied.
     pub(crate) contentions: Vec<Contention>,
 }
 
@@ -146,7 +148,8 @@ impl Locks {
         }
     }
 
-    /// Makes the exclusive holder of a lock a shared one. `origin` is used if the grant has none.
+    /// Converts an exclusive grant to a shared grant. If the grant does not record its API key and
+    /// grant time, takes them from `origin`.
     pub(crate) fn downgrade(&mut self, resource: &Resource, origin: Option<Origin>) {
         let next_ticket = self.next_ticket;
         self.change(resource, |lock| lock.grants.downgrade(origin, next_ticket));
@@ -217,7 +220,8 @@ impl Locks {
         }
     }
 
-    /// Prevents a disconnect from releasing a grant. Used once a second request has received it.
+    /// Keeps a lock held even if the client that acquired it disconnects. Called when the same
+    /// grant is also returned to a second request.
     pub(crate) fn keep_on_disconnect(&mut self, resource: &Resource, holder: &Holder) {
         self.change_grant(resource, holder, |grant| grant.release_on_disconnect = None);
     }
@@ -265,7 +269,8 @@ impl Locks {
         Some(changed)
     }
 
-    /// Sets a semaphore's limit. Holders keep their permits; waits that exceed the limit expire.
+    /// Sets a semaphore's limit. Current holders keep their permits. Waiters that need more permits
+    /// than the new limit time out.
     pub(crate) fn set_limit(&mut self, resource: &Resource, limit: u32, now_ms: u64) {
         let ended = self.change(resource, |lock| {
             lock.grants.set_limit(limit);

@@ -23,8 +23,8 @@ use crate::session::Session;
 
 mod claims;
 
-/// All sessions. An expired or closed session is kept until its claims are removed, which can take
-/// several log entries.
+/// All sessions. An expired or closed session is kept until its grants and waits are removed, which
+/// can take several log entries.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     records: CowMap<SessionId, Session>,
@@ -36,7 +36,7 @@ pub(crate) struct Sessions {
 pub(crate) struct Index {
     /// All sessions, ordered by the last cluster time (in ms) at which each is still open.
     pub(crate) ends: FairQueue<IdentityId, SessionId>,
-    /// The subset of `ends` with the sessions whose cleanup may unblock a waiting client.
+    /// The sessions in `ends` whose cleanup may unblock a waiting client.
     pub(crate) urgent: FairQueue<IdentityId, SessionId>,
     by_number: BTreeMap<(IdentityId, u64), SessionId>,
     claims: BTreeMap<SessionId, Claims>,
@@ -202,7 +202,8 @@ impl Sessions {
         Some(session)
     }
 
-    /// Returns the next claim to remove from an expired or closed session; `None` if none is left.
+    /// Returns the next grant or wait to remove from an expired or closed session; `None` if none
+    /// is left.
     pub(crate) fn next_claim(&self, id: SessionId) -> Option<Due> {
         self.index.claims.get(&id)?.next()
     }

@@ -20,7 +20,8 @@ pub(super) fn has_room(own: usize, total: usize, new: usize, capacity: usize) ->
             || own + new <= capacity / SMALL_TENANT_DIVISOR)
 }
 
-/// The usage of one pool, in total and for each user `K`.
+/// The usage of a limited capacity that several users share, in total and per user. `K` identifies
+/// a user, which by default is a tenant.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Shares<K = IdentityId> {
     all: usize,

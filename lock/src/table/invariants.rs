@@ -19,7 +19,8 @@ impl LockTable {
         }
     }
 
-    /// Checks all invariants if the table is small enough to do so after every entry.
+    /// Checks all invariants, but only if the table is small enough for a full check after every
+    /// log entry.
     #[cfg(debug_assertions)]
     pub(super) fn check_if_small(&self, has_budget: bool) {
         let state = &self.state;

@@ -16,7 +16,8 @@ use crate::view::{
     GRANTS_SHOWN_MAX, GrantStatus, LockView, PAGE_BYTES, WaiterView, WaitersPage, shown_bytes,
 };
 
-/// The state of one acquire, for a node that installed a snapshot and so missed events.
+/// The state of one acquire request. A node reads this after installing a Raft snapshot, because it
+/// has missed the events of the log entries that the snapshot covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AttachmentState {
     /// The request is waiting. An event will follow.
@@ -191,7 +192,8 @@ impl LockTable {
         lock.grants.fence_from()
     }
 
-    /// Returns `true` if the acquire of a grant required FIFO order; `None` if the grant has ended.
+    /// Returns whether the grant with `fencing_token` was requested with strict FIFO order; `None`
+    /// if the grant no longer exists.
     pub fn is_fifo(&self, resource: &Resource, fencing_token: u64) -> Option<bool> {
         let lock = self.state.locks.get(resource)?;
         Some(lock.grants.with_token(fencing_token)?.fifo)
@@ -256,8 +258,9 @@ impl LockTable {
         Some(self.waiter_view(resource, self.state.locks.waiter(resource, ticket)?))
     }
 
-    /// Returns the multi-key waiter for which a lock is reserved: the waiter is first in the lock's
-    /// queue, and needs other locks too. `None` if the lock has no such waiter, or if it is held.
+    /// Returns the multi-key waiter for which a free lock is reserved. Such a waiter is first in
+    /// the lock's queue, but is still waiting for its other locks. Returns `None` if the lock is
+    /// held or has no such waiter.
     pub fn reservation(&self, resource: &Resource) -> Option<WaiterView> {
         let lock = self.state.locks.get(resource)?;
         let first = lock.queue.at(lock.queue.first_attached()?)?;
@@ -325,8 +328,9 @@ impl LockTable {
         Some(record.incarnation())
     }
 
-    /// Returns each node that has waiting requests, with its latest start count among them. The
-    /// leader proposes [`crate::command::Action::DetachNode`] for each unreachable node.
+    /// Returns each node that has waiting requests, paired with the highest node start count
+    /// (incarnation) in those requests. The leader uses this list to propose
+    /// [`crate::command::Action::DetachNode`] for the nodes that are unreachable.
     pub fn attached_nodes(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.state.attachments.nodes()
     }

@@ -19,7 +19,8 @@ fn resource(identity: &IdentityId, key: &Key) -> Resource {
 }
 
 impl State {
-    /// Returns the next urgent work of one identity, or of any if `identity` is `None`.
+    /// Returns the next overdue grant or expiry that a client is waiting for. Searches only
+    /// `identity`, or all identities if it is `None`.
     #[inline]
     fn urgent(&self, identity: Option<&IdentityId>) -> Option<Due> {
         let index = &self.locks.index;
@@ -61,8 +62,9 @@ impl State {
 struct Round(Vec<IdentityId>);
 
 impl Round {
-    /// Returns the next piece of work, taking tenants in round-robin order. When a round ends, the
-    /// next is built from `identities`, sorted by name. `log_index` selects its first tenant.
+    /// Returns the next piece of work, taking tenants in round-robin order. Each new round consists
+    /// of the tenants that `identities` returns, sorted by name. `log_index` determines which
+    /// tenant starts the round.
     fn next<T>(
         &mut self,
         log_index: u64,
@@ -128,8 +130,9 @@ impl Transition<'_> {
         }
     }
 
-    /// Processes one waiter with a request whose node has failed, whose API key is no longer valid,
-    /// or whose client has abandoned it. Returns `false` if there is none.
+    /// Processes one waiter that has a cancelled request. A request is cancelled if its node has
+    /// failed, its API key is no longer valid, or its client has abandoned it. Returns `false` if
+    /// there is no such waiter.
     #[inline]
     fn end_cancelled_request(&mut self) -> bool {
         let state = &*self.state;
@@ -172,8 +175,9 @@ impl Transition<'_> {
         })
     }
 
-    /// Performs one overdue grant or expiry. The first change to a lock with many holders may copy
-    /// them all, which costs extra budget. `copied` lists the locks already charged for that copy.
+    /// Performs one overdue grant or expiry. The first change to a lock with many holders may have
+    /// to copy the holders (copy-on-write), so it is charged extra units of the work budget.
+    /// `copied` lists the locks for which that charge was already made.
     fn process(&mut self, due: Due, copied: &mut Vec<Resource>) {
         match due {
             Due::Grant(resource) => drop(self.grant_next(&resource, None)),

@@ -29,7 +29,8 @@ impl Transition<'_> {
         !self.is_cleanup_pending
     }
 
-    /// Refuses the command if expired grants or waits that may affect its outcome remain.
+    /// Refuses the command if cleanup has not yet removed all expired grants and waits that could
+    /// affect the command's outcome.
     pub(crate) fn check_cleanup(&self) -> Result<(), Refusal> {
         if self.is_cleanup_pending {
             return Err(Refusal::LimitReached(Limit::Cleanup));
@@ -37,8 +38,9 @@ impl Transition<'_> {
         Ok(())
     }
 
-    /// Refuses a claim that the holders of a lock admit, if the first wait in the lock's queue is
-    /// overdue for removal. Cluster version 1 reports such a lock as held.
+    /// Refuses an acquire that is compatible with a lock's current holders, if the first waiter in
+    /// the lock's queue has expired but is not yet removed. Does nothing in cluster version 1,
+    /// which reports such a lock as held.
     pub(crate) fn check_queues(&self, lead: &Resource, claim: &Claim) -> Result<(), Refusal> {
         let is_blocked = |resource: &Resource| {
             let lock = self.state.locks.get(resource);
@@ -52,8 +54,8 @@ impl Transition<'_> {
         Ok(())
     }
 
-    /// Applies overdue expiries to a lock and the holder's wait before a command reads them, and
-    /// grants the lock if it becomes free.
+    /// Processes the overdue expiries of a lock and of `holder`'s queue entry, so that a command
+    /// sees their current state. If the lock becomes free, grants it to the next waiter.
     pub(crate) fn expire_due(&mut self, caller: KeyId, key: &Key, holder: &Holder) {
         if !self.state.is_behind() {
             return;
@@ -163,7 +165,8 @@ impl Transition<'_> {
         may_clean
     }
 
-    /// Removes a grant whose lease or session has ended, reporting whichever happened first.
+    /// Removes a grant whose lease has expired or whose session has expired or been closed. If both
+    /// apply, the lock event reports the earlier cause.
     pub(super) fn end_over(&mut self, resource: &Resource, fencing_token: u64) {
         let lock = self.state.locks.get(resource);
         let grant = lock.and_then(|lock| lock.grants.with_token(fencing_token));
@@ -229,7 +232,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes one wait of an invalid API key. If no wait is left, deletes the revocation record.
+    /// Removes one waiting request of an invalid API key. If the key has none left, deletes the
+    /// record that marks the key's waits for removal.
     pub(super) fn end_wait_of_key(&mut self, key: KeyId) {
         let wait = self.state.attachments.first_of_key(key).cloned();
         if let Some((resource, ticket)) = wait {

@@ -66,8 +66,9 @@ impl Transition<'_> {
         }
     }
 
-    /// After a multi-key grant ends, grants each of its keys to the next waiter, oldest waiter
-    /// first, within the work budget. The oldest waiter is served even if the budget is used up.
+    /// After a multi-key grant is removed, offers each freed key to the next waiter in that key's
+    /// queue. Serves the oldest waiter first, and stops when the work budget is used up. The oldest
+    /// waiter is always served, even without budget.
     fn grant_each(&mut self, lead: &Resource, keys: &KeySet) {
         let locks = &self.state.locks;
         let next = lead.each(Some(keys)).filter_map(|resource| {
@@ -107,7 +108,8 @@ impl Transition<'_> {
     }
 
     /// Grants a lock to successive compatible waiters until the log entry's work budget is used up.
-    /// If the request with the id `answering` gets a grant, returns it. Other requests get events.
+    /// If the request with the id `answering` is among them, its grant is returned. All other
+    /// granted requests are notified through events.
     pub(crate) fn grant_next(
         &mut self,
         resource: &Resource,
@@ -154,8 +156,8 @@ impl Transition<'_> {
         answer
     }
 
-    /// Returns `true` if a wait has timed out and one of its keys is still held, so that no overdue
-    /// expiry can lead to its grant.
+    /// Returns `true` if a wait has timed out while one of its keys is still held. Such a wait
+    /// cannot be granted, even after all overdue expiries are processed.
     fn has_missed_its_window(&self, lead: &Resource, ticket: u64) -> bool {
         let state = &*self.state;
         let is_held = |lock| state.shown(lock).is_some();
@@ -165,8 +167,8 @@ impl Transition<'_> {
         })
     }
 
-    /// Grants a lock to a client that has left the queue or never joined it, and whose first try is
-    /// already charged to the quota. `ticket` is its former queue ticket, if any.
+    /// Grants a lock to a client that is not in the queue. The client's first attempt must already
+    /// be charged to the quota. If the client waited, `ticket` is the queue ticket that it had.
     pub(crate) fn grant(
         &mut self,
         resource: &Resource,

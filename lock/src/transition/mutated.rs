@@ -28,7 +28,8 @@ impl Transition<'_> {
         attached.last().map_or(ticket, |waiter| waiter.ticket)
     }
 
-    /// Seeded bug: tells the second waiter that it holds the lock that the first is about to get.
+    /// Seeded bug: reports a grant to the second waiter, although the lock goes to the first
+    /// waiter.
     pub(super) fn wake_second(&mut self, resource: &Resource) {
         let lock = self.state.locks.get(resource);
         let second = lock.and_then(|lock| lock.queue.at(lock.queue.first_attached()?));

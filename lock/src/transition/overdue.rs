@@ -25,11 +25,12 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Returns `true` if a waiter can be granted without cleanup first: its session is open, and
-    /// none of its requests has a pending disconnect or cancellation.
+    /// Returns `true` if a waiter can be given the lock without prior cleanup: its session is open,
+    /// and none of its requests has a pending disconnect or cancellation.
     ///
-    /// From cluster version 2, an overdue timeout is ignored. Timeouts are processed in time order,
-    /// so a waiter that is still queued when the lock becomes free gets the lock.
+    /// From cluster version 2, the waiter qualifies even if its timeout has passed. Timeouts and
+    /// lease expiries are processed in time order, so a waiter that is still queued had not timed
+    /// out when the lock became free.
     pub(super) fn is_current(&self, resource: &Resource, ticket: u64) -> bool {
         let waiter = self.state.locks.waiter(resource, ticket);
         waiter.is_some_and(|waiter| self.is_waiter_current(resource, waiter))
@@ -85,8 +86,9 @@ impl Transition<'_> {
         }
     }
 
-    /// Refuses a waiter's requests whose sequence numbers the client has abandoned. As after a
-    /// disconnect, the queue position is kept for a new request with the same holder id.
+    /// Refuses those requests of a waiter whose sequence numbers the client has abandoned. The
+    /// waiter keeps its queue position for a short time, as it does after a disconnect, so that a
+    /// new request with the same holder id can take over the position.
     fn end_settled_requests(&mut self, resource: &Resource, ticket: u64) {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return;
@@ -122,8 +124,9 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes a waiter that timed out, lost its session or stayed disconnected for too long. Does
-    /// nothing if one of its API keys became invalid before that. Returns `true` if it is gone.
+    /// Removes a waiter that timed out, lost its session or stayed disconnected for too long,
+    /// unless one of the waiter's API keys became invalid first. Returns `true` if the waiter is no
+    /// longer queued.
     fn end_if_due(&mut self, resource: &Resource, ticket: u64) -> bool {
         let Some(waiter) = self.state.locks.waiter(resource, ticket) else {
             return true;
@@ -184,7 +187,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Refuses a disconnected request that was dropped because its queue entry had too many.
+    /// Refuses a disconnected request that was dropped from its queue entry because the entry had
+    /// too many disconnected requests.
     fn refuse_displaced(&mut self, resource: &Resource, ticket: u64, operation: OpId) {
         let waiter = self.state.locks.waiter(resource, ticket);
         let attempts = waiter.map_or(1, |waiter| waiter.attempts(self.now_ms()));

@@ -43,8 +43,9 @@ impl Transition<'_> {
         true
     }
 
-    /// Applies overdue expiries to waits for more than `limit` permits, as far as the cleanup budget
-    /// allows, so that a later limit change cannot alter their outcome.
+    /// Processes the overdue expiries of waiters that request more than `limit` permits, as far as
+    /// the cleanup budget allows. Call this before changing a semaphore's limit, so that the new
+    /// limit does not change the outcome of a wait that has already expired.
     pub(crate) fn clean_waits_above(&mut self, resource: &Resource, limit: u32) {
         let lock = self.state.locks.get(resource);
         let waiters = lock.into_iter().flat_map(|lock| lock.queue.iter());

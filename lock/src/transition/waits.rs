@@ -17,7 +17,8 @@ use crate::state::locks::waiter::{Waiter, WaitingRequest};
 use crate::state::sessions::SessionClaim;
 
 impl Transition<'_> {
-    /// Deletes the forced-release records of a holder id that acquires the same locks again.
+    /// Deletes the records of earlier forced releases for the waiter's holder id and locks. Called
+    /// when that holder acquires the locks again.
     pub(super) fn forget_forced_releases(&mut self, resource: &Resource, waiter: &Waiter) {
         if !self.state.forced_releases.records().is_empty() {
             for resource in resource.each(waiter.keys()) {
@@ -97,8 +98,9 @@ impl Transition<'_> {
     /// Marks a waiting request as disconnected. If its queue entry has no connected request left,
     /// the entry expires at `expires_ms`.
     ///
-    /// If `may_return` is set, the request can reconnect, as its node may only be partitioned. If
-    /// the entry then has too many disconnected requests, evicts and returns the oldest.
+    /// Set `may_return` if the request's node may only be partitioned: the entry then keeps the
+    /// request so that it can reconnect. If the entry now has too many disconnected requests, the
+    /// oldest is evicted and returned.
     pub(crate) fn detach(
         &mut self,
         operation: OpId,
@@ -246,7 +248,8 @@ impl Transition<'_> {
         })
     }
 
-    /// If a lock has several holders, returns the token and remaining ms of the first to expire.
+    /// Returns the fencing token and the remaining time in ms of the grant that expires first.
+    /// Returns `None` unless the lock has several holders.
     fn first_to_end(&self, lock: &Lock) -> Option<(u64, u64)> {
         if lock.grants.count() < 2 {
             return None;

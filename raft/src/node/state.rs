@@ -118,7 +118,8 @@ impl NodeState {
         })
     }
 
-    /// Records that log replay after startup has finished: timestamps applied from now on are new.
+    /// Records that this node has finished replaying its log after startup. Entries applied from
+    /// now on are recent, so their timestamps can be used to estimate the current time.
     pub(crate) fn caught_up(&self) {
         self.clock.caught_up(self.table.read(LockTable::wall_ms));
     }

@@ -227,7 +227,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         }
     }
 
-    /// With TLS, a peer's certificate must match its node id. A joining node has no id yet.
+    /// Fails if the connection uses TLS and the peer's certificate is not valid for its node id.
+    /// Skips the check for a joining node, which has no id yet.
     fn check_certificate(&self, theirs: &Hello) -> Result<(), PeerRejection> {
         match &self.session {
             Some(session) if theirs.node != 0 && !(session.is_node)(theirs.node) => {

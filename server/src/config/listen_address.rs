@@ -14,7 +14,8 @@ pub(crate) struct ListenAddress {
 }
 
 impl ListenAddress {
-    /// Resolves `host:port`, blocking on DNS. Bad syntax is a usage error; a DNS failure is not.
+    /// Resolves `host:port`, and blocks during the DNS lookup. Fails with the exit code for invalid
+    /// arguments if the syntax is wrong, and with the general exit code if the lookup fails.
     pub(super) fn resolve(flag: &'static str, text: String) -> Result<Self, Failure> {
         let is_valid = text.rsplit_once(':').is_some_and(|(host, port)| {
             !host.is_empty() && !host.contains(['/', ' ']) && port.parse::<u16>().is_ok()

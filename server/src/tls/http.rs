@@ -41,7 +41,8 @@ impl Handshakes {
         Ok(Self(handle))
     }
 
-    /// Runs a handshake on the thread. Dropping the future cancels it.
+    /// Runs a TLS handshake on the dedicated handshake thread. Dropping the future cancels the
+    /// handshake.
     async fn run(&self, handshake: Accept<TcpStream>) -> io::Result<TlsStream<TcpStream>> {
         let mut task = JoinSet::new();
         task.spawn_on(handshake, &self.0);

@@ -60,8 +60,9 @@ fn moves(dir: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     Ok(out.chain(up).collect())
 }
 
-/// Cleans up after `replace`, even after a crash. If all new files are in place, returns the
-/// directory with the old files; otherwise moves the old files back. Safe to interrupt and repeat.
+/// Cleans up after a call to `replace` that finished or crashed. If all new files are in place,
+/// returns the directory with the old files; otherwise moves the old files back. This function is
+/// safe to interrupt and repeat.
 pub(super) fn settle(dir: &Path) -> Result<Option<PathBuf>, Failure> {
     let work = dir.join(IN_PLACE_DIR);
     let settle = || {

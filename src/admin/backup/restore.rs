@@ -127,7 +127,8 @@ fn read(dir: &Path, temp: &Path) -> Result<OldState, Failure> {
     old.map_err(|error| failed(&error))
 }
 
-/// Creates a new cluster from a stopped node's data directory. `action` is for the audit log.
+/// Creates a new cluster from a stopped node's data directory. `action` is the name under which the
+/// audit log records this operation.
 pub(super) fn in_place(dir: &Path, terms: &Terms, action: &str) -> Result<ExitCode, Failure> {
     let plan = |old: &OldState| {
         let made_ms = old.table.wall_ms();

@@ -27,7 +27,8 @@ pub(super) fn date(wall_ms: u64) -> String {
 }
 
 impl Summary {
-    /// Summarises a backup from its header only. Loading the locks takes as much memory as a node.
+    /// Summarises a backup from its header only. The locks are not loaded, because that would need
+    /// as much memory as a running node uses.
     pub(super) fn of_header(path: &Path, backup: &BackupFile) -> Result<Self, Failure> {
         let bytes = backup.bytes().map_err(|error| damaged(path, &error))?;
         let header = backup.header();

@@ -96,8 +96,9 @@ fn given_floor(floor: u64, next_token: u64) -> Result<u64, Failure> {
 }
 
 /// Computes a restored cluster's first fencing token, higher than any token of the old cluster.
-/// `made_ms` is the Unix time of the backup. The result is derived from the clock and rises faster
-/// than tokens can be granted, so restores of one backup at least 2 s apart never share a token.
+/// `made_ms` is the Unix time of the backup. The result grows with the current time, faster than a
+/// cluster can grant tokens. Two clusters that are restored from one backup at least 2 s apart
+/// therefore never grant the same token.
 fn floor(next_token: u64, made_ms: u64, now_ms: u64, random: u64) -> Result<u64, Failure> {
     let Some(age_ms) = now_ms.checked_sub(made_ms) else {
         return Err(Failure::new(format!(

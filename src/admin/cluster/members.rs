@@ -39,8 +39,8 @@ pub(super) enum Command {
         /// Time until the token expires
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
         ttl: Duration,
-        /// Id of the member that the new node replaces after staying caught up for 10 s; their
-        /// addresses may differ
+        /// Id of the member to replace. The new node replaces it once the new node has stayed
+        /// caught up with the leader for 10 s. The two nodes may have different addresses
         #[arg(long, value_name = "NODE", conflicts_with_all = ["uses", "no_replace"])]
         replaces: Option<u64>,
         /// Reject a new node that has the address of an existing member
@@ -135,8 +135,8 @@ pub(super) struct Change {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Anyway {
-    /// Proceed even if too few other voters are up; the command takes effect once they form a
-    /// quorum
+    /// Proceed even if the other voters that are up do not form a quorum; the change takes effect
+    /// once enough voters are up
     #[arg(long)]
     force: bool,
 }

@@ -86,7 +86,8 @@ impl Quorum {
         })
     }
 
-    /// Returns the voters that are down, if removing `voter` would leave no live majority.
+    /// Checks that a majority of the remaining voters would be up after `voter` is removed. Returns
+    /// `None` if so, and otherwise the ids of the remaining voters that are down.
     pub(crate) fn too_few_without(&self, voter: u64) -> Option<Vec<u64>> {
         let rest = self.voters - 1;
         let down = self.missing.iter().copied().filter(|id| *id != voter);
@@ -95,8 +96,9 @@ impl Quorum {
     }
 }
 
-/// Counts the unresponsive addresses that may belong to a voter. If every address that responded is
-/// in `advertised` (the voters' own addresses), only addresses in that set are counted.
+/// Counts the unresponsive addresses that may belong to a voter. `advertised` holds the addresses
+/// that the voters advertise. If all responses came from that set, addresses outside it are assumed
+/// not to be voters. Otherwise every unresponsive address is counted.
 fn silent(views: &[View], advertised: &BTreeSet<String>) -> usize {
     let is_advertised = |(endpoint, _): &&View| advertised.contains(&endpoint.to_string());
     let (up, silent): (Vec<_>, Vec<_>) = views.iter().partition(|(_, view)| view.is_ok());

@@ -10,7 +10,8 @@ use evermind_process::say;
 
 use super::all_pages;
 
-/// Timeout of the duplicate name check. It is short, because the change has already succeeded.
+/// Timeout of the check for another licence with the same name. It is short, because the check only
+/// adds a warning after a licence has been created or updated.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn warn(client: &Client, id: &str, name: &str) {

@@ -20,8 +20,9 @@ use super::watchdog::{
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Maximum sleep between lease checks. Timers stop while the machine is suspended; leases do not.
 const TICK: Duration = Duration::from_millis(200);
-/// Time to wait for the watchdog (the child process that kills the command) after SIGKILL was due,
-/// before assuming that the watchdog is hung. Exceeds the watchdog's own 2 s timeout.
+/// Time to wait for the watchdog (the child process that kills the command) before assuming that it
+/// is hung, counted from when it should have sent SIGKILL. This exceeds the 2 s for which the
+/// watchdog itself waits for killed processes to exit.
 const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(3);
 const NO_RESPONSE: &str = "no response in time";
 
@@ -196,8 +197,8 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// Suspends this process after the command was suspended (Ctrl-Z), so that the shell regains
-    /// the terminal. If it stays suspended, the command is killed just before the lease expires.
+    /// Suspends `lock run` after its command was suspended (Ctrl-Z), so that the shell regains the
+    /// terminal. Unless they are resumed, the command is killed just before the lease expires.
     fn stop_with_command(&mut self, signal: i32) {
         let Ok(signal) = Signal::try_from(signal) else {
             return;

@@ -12,7 +12,7 @@ const TERM_GRACE_MAX: Duration = Duration::from_secs(5);
 /// Upper bound on the safety margin between sending SIGKILL to the command and the lease's expiry.
 const KILL_GRACE_MAX: Duration = Duration::from_millis(250);
 
-/// The holder's view of a lease.
+/// The lease of a held lock, as the holder tracks it on its own clock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HeldLease {
     lease: Duration,
@@ -41,7 +41,8 @@ impl HeldLease {
     }
 
     /// Returns when to extend the lease: when 2/3 of it remains, which leaves time for two retries.
-    /// This may be in the past, because a long wait for the lock makes `deadline` more cautious.
+    /// This may be in the past after a long wait for the lock, because the allowance for clock
+    /// drift grows with the wait and makes `deadline` earlier.
     pub(super) fn extend_at(&self) -> Moment {
         self.deadline.minus(self.lease * 2 / 3)
     }

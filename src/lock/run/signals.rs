@@ -139,8 +139,8 @@ pub(super) fn die_of(signal: Signal) -> ExitCode {
     ExitCode::from(128_u8.saturating_add(u8::try_from(signal as i32).unwrap_or(0)))
 }
 
-/// Raises a signal with its default action, which terminates or stops this process. Also consumes a
-/// pending instance of that signal.
+/// Raises a signal with its default action, which terminates or stops this process. If the same
+/// signal is already pending, it is delivered only once.
 pub(super) fn take_default_action(signal: Signal) {
     let mut set = SigSet::empty();
     set.add(signal);

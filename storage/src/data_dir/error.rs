@@ -44,7 +44,7 @@ pub enum DataDirError {
     Unsupported {
         /// The file.
         path: PathBuf,
-        /// The kind of binary that wrote the file.
+        /// The reason why this binary cannot read the file.
         reason: Unsupported,
     },
     /// The directory has data, but lacks the `node` file that stores its node id and cluster id.

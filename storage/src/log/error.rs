@@ -53,7 +53,7 @@ pub enum LogOpenError {
     Unsupported {
         /// The segment file that contains the entry.
         path: PathBuf,
-        /// The kind of binary that wrote the entry.
+        /// The reason why this binary cannot read the entry.
         reason: Unsupported,
     },
 }

@@ -165,8 +165,9 @@ impl Memory {
         true
     }
 
-    /// Dequeues the next batch to write. Adds the latest commit index to the batch only if that
-    /// entry is in the batch or on disk: the stored index must never be beyond the end of the log.
+    /// Dequeues the next batch to write, and adds the latest commit index to it. The commit index
+    /// is left out unless the committed entry is in this batch or already on disk, because a stored
+    /// commit index must never point beyond the end of the log.
     pub(super) fn take(&mut self) -> Option<Batch> {
         let mut batch = self.queue.pop_front()?;
         // The commit point was not known when the batch was created.

@@ -150,8 +150,8 @@ fn rewrite(
 struct Scan {
     log: Recovered,
     cache_bytes_max: usize,
-    /// The log index that follows the last entry of the deleted segments. Recovery checks that the
-    /// entries in those segments were purged or truncated, and not lost.
+    /// The log index after the last entry of the segment files that no longer exist. Recovery uses
+    /// it to check that the entries in those files were purged or truncated, and not lost.
     missing_end: u64,
 }
 

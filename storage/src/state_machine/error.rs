@@ -50,7 +50,7 @@ pub enum StateOpenError {
     Unsupported {
         /// The snapshot, or the directory of the checkpoint.
         path: PathBuf,
-        /// The kind of binary that wrote it.
+        /// The reason why this binary cannot read the snapshot or checkpoint.
         reason: Unsupported,
     },
     /// The checkpoint is in use, or an empty checkpoint cannot be created.

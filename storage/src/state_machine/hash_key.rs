@@ -4,9 +4,10 @@ use std::sync::OnceLock;
 
 use evermind_lock::collections::HashKey;
 
-/// Returns the hash key of this process.
+/// Returns this process's random seed for the hash that assigns keys to shards.
 ///
 /// # Panics
+///
 /// If the system provides no randomness.
 pub(super) fn hash_key() -> HashKey {
     static KEY: OnceLock<HashKey> = OnceLock::new();

@@ -53,8 +53,8 @@ pub(super) fn check_supported(meta: &[u8]) -> Result<(), Unsupported> {
     Ok(())
 }
 
-/// Reads the cluster version from an encoded meta record, without decoding a table. In the frozen
-/// layout it follows the version byte, the tag and ten integers.
+/// Reads the cluster version from an encoded meta record, without decoding the whole record. The
+/// field's position never changes: it follows the version byte, the record tag and ten integers.
 fn cluster_version(meta: &[u8]) -> Option<u8> {
     type Start = (u8, u32, [u64; 10], u8);
     let decoded = bincode::decode_from_slice::<Start, _>(meta, bincode::config::standard());

@@ -33,8 +33,9 @@ impl Unauthenticated {
         self.take(connection.network, connection.order()).is_some()
     }
 
-    /// Removes the longest-idle connection from the client network that has the most connections.
-    /// In a tie, prefers `newcomer`, the network of the connection that needs the slot.
+    /// Removes the longest-idle connection of the client network that has the most connections.
+    /// `newcomer` is the network of the new connection that needs a slot. If it ties for the most
+    /// connections, the connection is removed from that network.
     pub(super) fn evict_one(&mut self, newcomer: IpAddr) -> Option<Arc<Connection>> {
         let &(most, _, largest) = self.sizes.last()?;
         let own = self.by_network.get(&newcomer).map_or(0, BTreeMap::len);

@@ -12,9 +12,9 @@ use super::{AdaptiveMap, child_of, find};
 /// The entries of a map, in the order of their keys. Needs no allocation.
 pub(crate) struct Entries<'a, K, V, const WIDTH: usize> {
     map: &'a AdaptiveMap<K, V, WIDTH>,
-    /// The rest of the current list.
+    /// The remaining entries of the leaf being read.
     list: slice::Iter<'a, (K, V)>,
-    /// The last key of the current list, if another list may follow.
+    /// The last key of the leaf being read, used to find the next leaf; `None` if none can follow.
     last: Option<&'a K>,
 }
 
@@ -113,7 +113,8 @@ impl<K: Ord, V, const WIDTH: usize> AdaptiveMap<K, V, WIDTH> {
         self.entries(self.list_from(start))
     }
 
-    /// Returns the first entry from `start` on, with the rest of its list.
+    /// Returns the entries from the bound `start` to the end of the first leaf that has such
+    /// entries.
     fn list_from(&self, start: Bound<&K>) -> &[(K, V)] {
         match (self, start) {
             (_, Bound::Unbounded) => self.first_list(),

@@ -32,7 +32,7 @@ pub enum NameError {
     /// The name of an API key is 1 to 128 bytes of UTF-8 without control characters.
     #[error("must be 1 to {KEY_NAME_BYTES_MAX} bytes of UTF-8 without control characters")]
     KeyName,
-    /// A text of the audit log is up to 512 bytes of UTF-8 without control characters.
+    /// A text field of an audit event is up to 512 bytes of UTF-8 without control characters.
     #[error("must be up to {AUDIT_TEXT_BYTES_MAX} bytes of UTF-8 without control characters")]
     AuditText,
     /// An owner is 1 to 128 bytes of UTF-8 without control characters.

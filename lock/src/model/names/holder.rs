@@ -15,8 +15,8 @@ use crate::limits::HOLDER_BYTES_MAX;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Holder(Form);
 
-/// The representation of a holder id. A uuid is stored inline in 16 bytes, without allocation. Each
-/// text has exactly one representation, so comparing representations is correct.
+/// The storage format of a holder id. A UUID is stored inline in 16 bytes, without allocation. Each
+/// id has exactly one stored form, so two ids are equal exactly when their forms are equal.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Form {
     /// A uuid in canonical text form (RFC 9562, section 4): 36 characters, lower case.
@@ -50,7 +50,8 @@ impl Holder {
         Self(Form::Uuid(bytes))
     }
 
-    /// Returns the anonymous id that holds the grant with this token after a delayed release.
+    /// Returns the placeholder id that replaces the holder of the grant with `fencing_token` during
+    /// a delayed release. The placeholder keeps the lock held until the delay has elapsed.
     pub fn released(fencing_token: u64) -> Self {
         Self(Form::Text(format!("{RELEASED}{fencing_token}").into()))
     }

@@ -38,8 +38,8 @@ impl Accounts {
         self.add_licence(licence, wall_ms)
     }
 
-    /// Returns the licence that owns a tenant's API keys from the node configuration, or creates
-    /// it.
+    /// Returns a tenant's built-in licence, creating it if necessary. This licence owns the API
+    /// keys that are defined in the node configuration.
     pub(super) fn built_in(
         &mut self,
         identity: &IdentityId,
@@ -101,7 +101,8 @@ impl Accounts {
         Ok(())
     }
 
-    /// Returns the API keys of an expired licence that this update would renew; otherwise none.
+    /// If `update` makes an expired licence active again, returns that licence's API keys.
+    /// Otherwise returns an empty set.
     pub(crate) fn keys_renewed_by(&self, update: &UpdateLicence, wall_ms: u64) -> BTreeSet<KeyId> {
         let licence = self.licences.get(&update.licence);
         let has_expired = licence.is_some_and(|licence| {

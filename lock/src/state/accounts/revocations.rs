@@ -28,7 +28,8 @@ impl Revocations {
         self.0.get(&key).copied()
     }
 
-    /// Returns one of the first [`TURNS_PER_ROUND_MAX`] keys: the first for turn 0, and so on.
+    /// Selects an invalidated API key in round-robin order. As `turn` increases, the result cycles
+    /// through the first [`TURNS_PER_ROUND_MAX`] keys.
     #[inline]
     pub(crate) fn in_turn(&self, turn: u64) -> Option<KeyId> {
         let at = turn.checked_rem(self.0.len().min(TURNS_PER_ROUND_MAX) as u64)?;

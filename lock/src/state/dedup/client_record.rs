@@ -25,8 +25,8 @@ pub struct ClientRecord {
     /// The cluster time of the client's last activity, in ms. The record's retention starts here.
     last_ms: u64,
     settled: Settled,
-    /// The sequence number of the client's final operation, or the maximum if it has not sent one.
-    /// Operations with higher numbers are never applied.
+    /// The sequence number of the operation that the client marked as its last; until then,
+    /// `CLIENT_SEQUENCE_MAX`. Operations with higher numbers are never applied.
     last_sequence: u64,
     /// The stored operations, by sequence number. An operation is deleted once the client
     /// acknowledges it, unless it still waits for a lock. The `Arc` makes snapshots cheap.

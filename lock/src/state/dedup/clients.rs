@@ -31,9 +31,9 @@ pub(crate) struct LogGap {
 }
 
 impl LogGap {
-    /// Returns the latest time at which a request with the timestamp `stamped_ms` can have arrived.
-    /// Cluster time advances only with log entries, so a request that arrives while the log is idle
-    /// gets the timestamp of the last entry.
+    /// Returns the latest cluster time at which a request with the timestamp `stamped_ms` may have
+    /// arrived. This can be later than the timestamp: cluster time advances only with log entries,
+    /// so a request that arrives while the log is idle is stamped with the time of the last entry.
     fn arrival_ms(self, stamped_ms: u64) -> u64 {
         if stamped_ms == self.from_ms {
             self.until_ms.max(stamped_ms)
@@ -192,8 +192,9 @@ impl Clients {
         })))
     }
 
-    /// Registers a client. `opened_ms` is the time at which a node received the request. An old
-    /// request is refused, because it may be a late duplicate from a client whose record expired.
+    /// Creates a client's deduplication record. `opened_ms` is the time at which a node received
+    /// the client's first request. If that is too long ago, the request is refused: it may be a
+    /// delayed duplicate from a client whose record has already expired.
     fn open(
         &mut self,
         client: &ClientKey,

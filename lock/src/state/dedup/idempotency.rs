@@ -85,9 +85,9 @@ impl IdempotencyRecords {
         self.next_sequence
     }
 
-    /// Returns the record id for an idempotency key. The id holds the key's text in cluster version
-    /// 1 or if such a record exists, and otherwise its digest. A `prefix` always selects the
-    /// digest.
+    /// Returns the id of the deduplication record for an idempotency key. The id normally contains
+    /// a digest of the key. It contains the key's text instead if `prefix` is `None`, and either
+    /// the cluster version is 1 or a record is already stored under that text.
     pub(super) fn id_of(&self, id: IdempotencyId, prefix: Option<&Key>, level: u8) -> DedupId {
         // Expired records count too: a disconnect can renew one, which would leave two records for
         // a key.

@@ -190,8 +190,8 @@ impl NodeRecords {
         self.get(node).map_or(0, NodeRecord::generation)
     }
 
-    /// Returns `true` if a disconnected request can no longer return to its queue entry, because
-    /// its node restarted or was unreachable for too long.
+    /// Returns `true` if a disconnected request can no longer reconnect to its queue entry, because
+    /// its node has restarted or has been unreachable for too long.
     pub(crate) fn is_lost(&self, detached: OpId, now_ms: u64) -> bool {
         self.get(detached.node).is_none_or(|record| {
             let expires_ms = record.detached_ms.saturating_add(DETACHED_MS);
@@ -247,7 +247,9 @@ impl NodeRecords {
         None
     }
 
-    /// Returns `true` if the node's counters advanced by at most [`NODE_STEP_MAX`].
+    /// Returns `true` if the start count and the acknowledged sequence number in `operation` each
+    /// exceed the stored value by at most [`NODE_STEP_MAX`], and the operation does not acknowledge
+    /// itself.
     fn is_plausible(&self, operation: Operation) -> bool {
         let incarnation = operation.id.incarnation;
         let (known, answered) = match self.get(operation.id.node) {
@@ -262,7 +264,8 @@ impl NodeRecords {
             && operation.answered_below.saturating_sub(answered) <= NODE_STEP_MAX
     }
 
-    /// Starts a fresh record for a new or restarted node, and disconnects its earlier requests.
+    /// Creates an empty deduplication record for a new or restarted node. After a restart, calls
+    /// `detach_below` to mark the node's earlier waiting requests as disconnected.
     fn begin(
         &mut self,
         node: NodeId,

@@ -75,7 +75,8 @@ impl Answer {
 }
 
 pub(crate) enum Lookup {
-    /// The request is not a retry. Contains `None` if it has no deduplication id.
+    /// The request is not a retry. Contains the key under which to store its result, or `None` if
+    /// the request has no deduplication id.
     New(Option<RequestSlot>),
     /// The original acquire is still waiting. Contains its lock, holder and request id.
     Open(Resource, Holder, RequestId),
@@ -86,7 +87,8 @@ pub(crate) enum Lookup {
 pub(super) enum Found {
     Open(Resource, Holder),
     Answered(Answer),
-    /// The acquire must run again. Contains the attempts already charged to the quota for it.
+    /// The acquire must be executed again, because its client never received the grant. Contains
+    /// the number of attempts already charged to the quota for it.
     Paid(u32),
 }
 

@@ -14,8 +14,8 @@ use crate::state::dedup::node_records::NodeRecord;
 /// Identifies a queue entry: the lock, and the entry's queue sequence number (ticket).
 pub(crate) type Wait = (Resource, u64);
 
-/// The queue entries of one node's requests since a given failure or restart of that node, and
-/// until the next. The map key is the node's start count and the request's sequence number.
+/// The queue entries of the requests that one node added between two of its failures or restarts.
+/// The map key identifies a request by the node's start count and the request's sequence number.
 type Generation = BTreeMap<(u64, u64), Wait>;
 
 /// An index from HTTP requests to their queue entries. A request is attached to its entry while its
@@ -111,7 +111,8 @@ impl Attachments {
             .find_map(|(_, generation)| generation.get(&at))
     }
 
-    /// Returns the queue entry of a request whose node was considered dead, if it may still return.
+    /// Returns the queue entry of a request that was disconnected because its node was considered
+    /// dead; `None` if the request can no longer reconnect.
     pub(crate) fn detached(&self, operation: OpId) -> Option<&Wait> {
         self.detached.get(&operation)
     }

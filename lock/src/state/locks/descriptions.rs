@@ -55,7 +55,8 @@ impl Descriptions {
         self.changed.added(id);
     }
 
-    /// Returns the description of a holder or a waiter. `resource` is the first lock of its claim.
+    /// Returns the owner label and metadata of a holder or waiter. For a multi-key grant or wait,
+    /// `resource` must be the lock of the first key.
     pub(crate) fn get(&self, resource: &Resource, holder: &Holder) -> Option<&Description> {
         // Most clusters have none: skip the hashing.
         if self.records.len() == 0 {

@@ -31,7 +31,8 @@ pub struct ForcedRelease {
     pub(crate) session: Option<SessionId>,
 }
 
-/// The recent forced releases, by lock and holder id. When full, evicts the first record to expire.
+/// The recent forced releases, by lock and holder id. When the store is full, the record that would
+/// expire soonest is evicted.
 #[derive(Debug, Default)]
 pub(crate) struct ForcedReleases {
     records: Arc<BTreeMap<ClaimId, ForcedRelease>>,
@@ -76,7 +77,8 @@ impl ForcedReleases {
         self.changed.added(id);
     }
 
-    /// Returns the record to evict if the lock, the identity or the cluster is at its limit.
+    /// Returns the record to evict before a forced release of the lock `new` is recorded. Eviction
+    /// is needed if that lock, its tenant or the cluster has reached its limit of such records.
     fn displaced_by<'a>(&'a self, new: &Resource) -> Option<&'a ClaimId> {
         let first = |identity| self.ends.first(identity).map(|(_, _, (_, id))| id);
         let identity = &new.identity;
@@ -129,7 +131,8 @@ impl ForcedReleases {
         (release.until_ms >= now_ms).then(|| Refusal::ForceReleased(release.reason.clone()))
     }
 
-    /// Returns the forced release of a grant, for responding to a retry.
+    /// Returns the record that the grant with this fencing token was force-released, unless the
+    /// record has expired. Used to answer a retried request.
     pub(crate) fn of_grant(
         &self,
         resource: &Resource,
@@ -141,7 +144,8 @@ impl ForcedReleases {
             .find(|release| release.fencing_token == fencing_token && release.until_ms >= now_ms)
     }
 
-    /// Deletes a holder's forced-release record, for when the holder acquires the lock again.
+    /// Deletes the record that a holder's lock was force-released. Called when that holder acquires
+    /// the lock again.
     pub(crate) fn forget(&mut self, resource: &Resource, holder: &Holder) {
         self.remove(&ClaimId::new(resource, holder));
     }

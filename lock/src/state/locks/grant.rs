@@ -115,7 +115,8 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// Returns `None` if `api_key` is 0, an id that is never issued.
+    /// Creates the record of which API key obtained a grant, and when. Returns `None` if `api_key`
+    /// is 0, which is not a valid API key id.
     pub(crate) fn new(api_key: KeyId, granted_ms: u64) -> Option<Self> {
         Some(Self {
             api_key: NonZeroU64::new(api_key.0)?,

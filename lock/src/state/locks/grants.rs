@@ -11,8 +11,8 @@ use crate::key_set::KeySet;
 use crate::limits::{HOLDING_BYTES, LEASE_BYTES, text_bytes};
 use crate::names::Holder;
 
-/// Maximum holders examined when searching for an unexpired grant to report in a refusal. A lock
-/// has more expired holders than this only while cleanup is behind.
+/// Maximum number of holders to examine when a refused request must be told about an unexpired
+/// grant. A lock has more expired holders than this only if their removal is delayed.
 const SEARCHED_MAX: usize = 16;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -90,12 +90,14 @@ impl Grants {
         }
     }
 
-    /// Returns the grant with this fencing token and its acquire options; `None` if it has none.
+    /// Returns the grant that has this fencing token, with its acquire options. Returns `None` if
+    /// there is no such grant, or if the lock was acquired without options.
     pub(super) fn holding(&self, fencing_token: u64) -> Option<&Holding> {
         self.holders()?.with_token(fencing_token)
     }
 
-    /// Returns the oldest grant and its acquire options; `None` for a lease without options.
+    /// Returns the oldest grant with its acquire options. Returns `None` if the lock is not held,
+    /// or was acquired without options.
     pub(super) fn first(&self) -> Option<&Holding> {
         self.holders()?.iter().next()
     }
@@ -211,8 +213,8 @@ impl Grants {
         }
     }
 
-    /// Returns the bytes that the grants count towards [`crate::limits::CLAIM_BYTES_MAX`], for a key
-    /// of `key_bytes`.
+    /// Returns the size of these grants in bytes, as counted towards
+    /// [`crate::limits::CLAIM_BYTES_MAX`]. `key_bytes` is the size of the lock key.
     #[inline]
     pub(super) fn bytes(&self, key_bytes: usize) -> usize {
         match self {

@@ -19,8 +19,9 @@ pub(crate) struct HoldOff {
 }
 
 impl HoldOff {
-    /// Returns the state after a restore: grants are paused for `hold_off_ms`. Keeps the longest
-    /// recent lease lengths, which a later restore needs.
+    /// Returns the state after a restore, in which grants are paused for `hold_off_ms`. The length
+    /// of the longest recent lease is kept, because it determines the pause after any later
+    /// restore.
     pub(crate) fn restored(self, now_ms: u64, hold_off_ms: u64) -> Self {
         let longest_ms = self.longest_ms(now_ms).max(hold_off_ms);
         crate::mutant!(RestoreSkipsHoldOff: let hold_off_ms = 0);

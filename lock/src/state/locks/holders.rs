@@ -22,7 +22,7 @@ impl Holding {
         self.grant.origin.map_or(0, |origin| origin.granted_ms)
     }
 
-    /// Returns the cluster time at which the claim's maximum hold time ends, if it has one.
+    /// Returns the cluster time at which this grant reaches its maximum hold time, if it has one.
     pub(super) fn max_hold_end_ms(&self) -> Option<u64> {
         Some(self.granted_ms().saturating_add(self.options.max_hold_ms?))
     }
@@ -39,8 +39,9 @@ impl Holding {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Holders {
     by_token: AdaptiveMap<u64, Arc<Holding>>,
-    /// Shared requests with a lower queue sequence number may overtake exclusive requests, because
-    /// they were already waiting when the lock was granted to its first current holder.
+    /// The next queue sequence number at the time when the lock stopped being free or exclusive.
+    /// Shared requests with a lower number were already waiting then, so they may overtake
+    /// exclusive requests.
     pub(crate) phase_below: u64,
     /// The fencing token of the first grant since the resource was free.
     pub(crate) fence_from: u64,
@@ -106,8 +107,8 @@ impl Holders {
         self.by_token.get(&fencing_token).map(AsRef::as_ref)
     }
 
-    /// Returns the earliest end of a lease in cluster ms, with its fencing token. A grant that lasts
-    /// as long as its session has no lease.
+    /// Returns the earliest lease expiry (cluster time in ms) and that lease's fencing token.
+    /// Ignores grants that have no lease because they last as long as their session.
     pub(super) fn first_end(&self) -> Option<(u64, u64)> {
         let (first, ()) = self.ends.first()?;
         (first.0 < u64::MAX).then_some(*first)

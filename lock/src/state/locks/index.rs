@@ -7,24 +7,26 @@ use super::usage::{Usage, Usages};
 use crate::collections::{ChunkedMap, CowMap, FairQueue};
 use crate::names::{IdentityId, Key, Resource};
 
-/// A per-tenant queue of pending grants or expiries that a client is waiting for. Each item is a
-/// lock key with a fencing token (for a grant) or a queue ticket (for a waiter).
+/// A per-tenant queue of lock work, ordered by deadline, on which a client's response depends. Each
+/// item is a lock key with a fencing token (for a lease) or a queue ticket (for a waiter).
 pub(crate) type LockQueue = FairQueue<IdentityId, (u64, Key)>;
 
-/// Indexes over all locks. A deadline is inclusive: it passes when cluster time exceeds it.
+/// Indexes over all locks. A deadline in these indexes has passed only when the cluster time is
+/// strictly greater than it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
-    /// For each lock that has a connected waiter, the first lease to expire.
+    /// The earliest lease expiry of each lock that has a connected waiter.
     pub(crate) contended: LockQueue,
     /// The timeout of each waiter.
     pub(crate) waits: LockQueue,
     /// The waiters that can be granted their locks now. They are due at once, so deadlines are 0.
     pub(crate) grantable: LockQueue,
-    /// For each lock that has no connected waiter, the first lease to expire.
+    /// The earliest lease expiry of each lock that has no connected waiter.
     uncontended: ChunkedMap<Resource>,
     /// Disconnected waiters, ordered by the time at which they lose their queue position.
     tickets: ChunkedMap<Resource>,
-    /// The free keys for which each multi-key waiter is first in the queue, by the waiter's ticket.
+    /// Maps the ticket of each multi-key waiter to the keys that it could take now: the keys that
+    /// are free and have this waiter first in their queue.
     ready: BTreeMap<u64, BTreeSet<Key>>,
     pub(super) multi_key: usize,
     pub(super) usages: Usages,
@@ -58,15 +60,15 @@ impl Indexed {
 /// The deadlines of one waiter: its timeout and, if disconnected, the loss of its queue position.
 pub(super) type WaiterDeadlines = (u64, Option<u64>);
 
-/// A piece of overdue work on one lock.
+/// A pending action on one lock: granting it, or cleaning up a lease or a waiter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Due {
     /// The lock can be granted to a waiter.
     Grant(Resource),
     /// The lease or the session of the grant with this fencing token has ended.
     Lease(Resource, u64),
-    /// The waiter with this queue ticket has timed out, its session has ended, or one of its
-    /// requests was disconnected or cancelled.
+    /// The waiter with this queue ticket needs cleanup: it has timed out, its session has ended, or
+    /// one of its requests was disconnected or cancelled.
     Wait(Resource, u64),
 }
 
@@ -170,7 +172,8 @@ impl Index {
         }
     }
 
-    /// Returns the first expired disconnected waiter, or expired lease that nobody waits for.
+    /// Returns cleanup that is due but blocks no client: a disconnected waiter that has expired, or
+    /// else an expired lease on a lock that has no connected waiter.
     pub(crate) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
         first_due(&self.tickets, now_ms, Due::Wait)
             .or_else(|| first_due(&self.uncontended, now_ms, Due::Lease))

@@ -53,9 +53,9 @@ impl Lock {
         self.grantable_of(self.queue.first_attached()?)
     }
 
-    /// Returns the ticket of the waiter that can be granted now, given the `first` connected
-    /// waiter. Shared requests that were queued when a shared lock was granted may overtake
-    /// `first`.
+    /// Returns the ticket of the waiter that can be granted now. `first` is the ticket of the first
+    /// connected waiter. While the lock is shared, a shared request may overtake that waiter if it
+    /// was already queued when the lock was granted.
     #[inline]
     pub(super) fn grantable_of(&self, first: u64) -> Option<u64> {
         if self.grants.is_empty() {
@@ -76,7 +76,8 @@ impl Lock {
         self.grants.is_in_phase(shared).then_some(shared)
     }
 
-    /// Returns the session and fencing token of the oldest holder, if a connected client waits.
+    /// Returns the session and fencing token of the lock's oldest holder. Returns `None` if that
+    /// holder has no session, or if no connected client is waiting for the lock.
     #[inline]
     pub(crate) fn contended_session(&self) -> Option<(SessionId, u64)> {
         let held = self.grants.oldest_session()?;
@@ -89,7 +90,8 @@ impl Lock {
         self.grants.mode().or_else(first)
     }
 
-    /// Checks that a request matches the key's current use: a lock, or a semaphore of equal limit.
+    /// Checks that a request uses the key in the same way as its current holders and waiters:
+    /// either as a lock, or as a semaphore with the same limit.
     pub(crate) fn check_kind(&self, mode: LockMode) -> Result<(), Refusal> {
         crate::mutant!(LimitNotChecked: if mode.limit().is_some() { return Ok(()) });
         match (self.mode().map(LockMode::limit), mode.limit()) {

@@ -39,8 +39,9 @@ impl Lock {
     }
 }
 
-/// Reverses [`Lock::without_copies`]: copies the multi-key claims in the stored locks `leads` to
-/// their other keys. Fails if a copy conflicts with the other key's own record.
+/// Reverses [`Lock::without_copies`]. `leads` holds the stored locks that are the first key of a
+/// multi-key grant or waiter; each such grant or waiter is copied to its other keys. Fails if a
+/// copy conflicts with the state already stored for one of those keys.
 pub(crate) fn add_copies(
     locks: &mut CowMap<Resource, SharedLock>,
     leads: Vec<(Resource, SharedLock)>,

@@ -28,7 +28,7 @@ struct Waiters {
     multi_key: AdaptiveMap<u64, ()>,
     /// The number of waiters that request more than a plain exclusive lease on one key.
     with_options: usize,
-    /// Derived: the number of waiters for which [`Waiter::adds_lease`] is true.
+    /// The number of waiters for which [`Waiter::adds_lease`] is true. Computed from the queue.
     adding_leases: usize,
 }
 

@@ -15,7 +15,7 @@ use crate::names::{IdentityId, Resource};
 use crate::outcome::Limit;
 use crate::state::shares::has_room;
 
-/// The resources that one lock, one identity or the whole table uses.
+/// The number of leases, waiters and bytes used by one lock, one tenant or the whole lock table.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Usage {
     pub(super) leases: usize,
@@ -143,7 +143,8 @@ impl Locks {
         }
     }
 
-    /// Returns the limit that a claim would exceed, if it takes `each_bytes` for each of its keys.
+    /// Returns the memory limit that a new grant or waiter would exceed, if any. For each of its
+    /// keys, it needs `each_bytes` plus the size of the key.
     #[inline]
     pub(crate) fn byte_limit(
         &self,

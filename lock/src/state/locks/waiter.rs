@@ -34,13 +34,16 @@ pub(crate) struct Waiter {
     pub(crate) licence: LicenceId,
     /// The queue sequence number: unique in the cluster, and increasing in order of arrival.
     pub(crate) ticket: u64,
-    /// The cluster time at which the waiter joined the queue, in ms. Billing counts from here.
+    /// The cluster time at which the waiter joined the queue, in ms. The quota charge for waiting
+    /// is calculated from this time.
     pub(crate) joined_ms: u64,
     /// The time from `joined_ms` to the newest request's timeout, in ms.
     pub(crate) window_ms: u64,
-    /// The newest request's retry count. The wait is billed as if the client had retried instead.
+    /// The number of retries that the newest request asked for. The server queues the request
+    /// instead of retrying, but charges the quota as if these retries took place.
     pub(crate) retry_attempts: u32,
-    /// The billable retries that had accrued when the newest request joined this queue entry.
+    /// The number of retries already counted for billing when the newest request joined this queue
+    /// entry. A wait is billed as if the client had retried instead of waiting.
     pub(crate) polled: u32,
     /// The retry attempts paid for before the waiter joined the queue, which are not charged again.
     pub(crate) credit: u32,
@@ -84,7 +87,8 @@ impl Waiter {
         self.keys().map_or(1, KeySet::count)
     }
 
-    /// Returns the billing state, in which the acquire's first try counts as already charged.
+    /// Returns the licence to charge for this waiter and the amount already paid. That amount
+    /// includes the acquire's first attempt, which is charged on joining the queue.
     pub(crate) fn bill(&self) -> Bill {
         Bill {
             licence: self.licence,
@@ -139,7 +143,8 @@ impl Waiter {
         self.bill().attempts(self.polls(now_ms))
     }
 
-    /// Returns the retries to bill by `now_ms`, as if they were spread evenly over the wait.
+    /// Returns the number of retries to bill for waiting until `now_ms`. A wait is billed as if the
+    /// client had made its retries at even intervals until the timeout.
     pub(crate) fn polls(&self, now_ms: u64) -> u32 {
         let waited_ms = now_ms.saturating_sub(self.joined_ms);
         retries(waited_ms, self.retry_attempts, self.window_ms).max(self.polled)
@@ -155,7 +160,7 @@ impl Waiter {
         self.window_ms = end_ms - self.joined_ms;
     }
 
-    /// Returns the quota attempts to charge if the wait lasts until its timeout.
+    /// Returns the number of attempts to charge to the licence's quota if this wait times out.
     pub(crate) fn attempts_max(&self) -> u32 {
         self.bill().attempts(self.retry_attempts.max(self.polled))
     }

@@ -39,7 +39,7 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    /// Returns the claims of every session that has any.
+    /// Collects the grants and waits of each session from `locks`. Omits sessions that have none.
     pub(super) fn of(locks: &CowMap<Resource, SharedLock>) -> BTreeMap<SessionId, Self> {
         let mut claims: BTreeMap<SessionId, Self> = BTreeMap::new();
         for (resource, lock) in locks.iter() {

@@ -33,7 +33,8 @@ struct Heard {
     leader: NodeId,
     term: u64,
     at: Instant,
-    /// The commit index at time `target_since`. Apply lag is the time taken to apply up to it.
+    /// The commit index that was known at time `target_since`. Until this node has applied that
+    /// index, its apply lag is the time elapsed since `target_since`.
     target: u64,
     target_since: Instant,
 }

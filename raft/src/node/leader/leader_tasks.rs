@@ -191,8 +191,9 @@ impl LeaderTasks {
         is_accepted.then_some(receiver)
     }
 
-    /// Proposes an action of the leader's own. Calls `then` when the proposal finishes, unless Raft
-    /// stops first. Returns `false` if the action could not be proposed.
+    /// Proposes an action that originates from the leader rather than from a client. Calls `then`
+    /// when the proposal finishes, unless Raft stops first. Returns `false` if the action could not
+    /// be proposed.
     async fn propose(
         &self,
         term: u64,
@@ -214,7 +215,8 @@ impl LeaderTasks {
         propose(&self.state, &self.raft, term, command, on_result).await
     }
 
-    /// Proposes the cluster settings and member details that are missing or stale in the table.
+    /// Proposes commands that record the cluster settings and member details, if they are missing
+    /// or outdated in the replicated state.
     async fn record(&self, term: u64) {
         let mut reports = self.state.peers.reports();
         reports.push(self.bootstrap.report.clone());
@@ -269,7 +271,8 @@ impl LeaderTasks {
         }
     }
 
-    /// Marks queued acquires as disconnected if their node is unreachable or has restarted.
+    /// Marks queued acquires as disconnected if the node that received them from the client is
+    /// unreachable or has restarted.
     async fn detach_silent(&self, term: u64, leading_since: Instant) {
         // Their positions in the queue are kept for a while.
         for (node, incarnation) in self.silent(leading_since) {

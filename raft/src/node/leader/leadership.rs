@@ -18,8 +18,8 @@ use crate::node::lifecycle::shutdown::StopReason;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 
-/// Delay before warning that the leader cannot reach this node. It covers connection setup after a
-/// start.
+/// Delay before warning that the leader cannot reach this node. The delay gives the leader time to
+/// connect after this node starts.
 const WARN_UNREACHED_AFTER: Duration = Duration::from_secs(3);
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -243,7 +243,8 @@ impl LeaderWatch {
     }
 }
 
-/// Returns the time since this leader's last contact with a quorum. `since` is its election time.
+/// Returns the time since this leader's last contact with a quorum. The argument `since` is the
+/// time at which this node was elected.
 fn leader_silence(metrics: &RaftMetrics<TypeConfig>, since: Instant) -> Duration {
     // The only voter of a cluster is its own majority.
     if metrics.membership_config.membership().voter_ids().count() == 1 {

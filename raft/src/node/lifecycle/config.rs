@@ -124,8 +124,9 @@ pub struct Timing {
     ///
     /// Must exceed both `silence` and openraft's `quorum_loss_probe_interval`.
     pub dead: Duration,
-    /// Factor for the number of operations that one identity may have in progress on a node. The
-    /// same throughput needs more of them if a commit takes longer. At least 1.
+    /// Multiplier (at least 1) for the limits on the operations that one identity may have in
+    /// progress on a node. If commits are slow, higher limits are needed to reach the same
+    /// throughput.
     pub lane_scale: usize,
     /// Timeouts of peer connections.
     pub peers: &'static PeerConfig,

@@ -53,7 +53,7 @@ pub(crate) struct Newcomer<'a> {
     pub(crate) join: Option<&'a JoinConfig>,
     pub(crate) disk: &'a dyn Disk,
     pub(crate) dir: Mutex<&'a mut DataDir>,
-    /// The peer transport used until this node has a cluster id.
+    /// The transport for connections to peers, used only until this node has a cluster id.
     pub(crate) endpoint: &'a PeerEndpoint,
     /// Rejects peer connections, and records any peer that lists this node as a member.
     pub(crate) nobody: &'a NoMembers,

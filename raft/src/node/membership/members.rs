@@ -94,7 +94,8 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, terms: Terms) {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Followed {
     pub(crate) lag: u64,
-    /// Time since the last response; `None` if there was none in this term.
+    /// Time since the follower last responded to this leader; `None` if it has not responded in
+    /// this term.
     pub(crate) silence: Option<Duration>,
 }
 
@@ -300,7 +301,8 @@ impl Leader<'_> {
             .map_err(|_| "timed out replicating to a majority of the new voters".to_owned())
     }
 
-    /// Changes openraft's membership. Demoted voters remain learners.
+    /// Changes openraft's membership. A node that is removed from the voters stays in the cluster
+    /// as a learner.
     async fn change(&self, change: Change) -> Result<(), String> {
         let changed = self.raft.change_membership(change, true).await;
         changed.map(drop).map_err(|error| match error {

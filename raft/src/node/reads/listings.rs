@@ -44,7 +44,7 @@ impl ListingQueue {
         waiting.await.map_err(|_| NodeError::Stopping)
     }
 
-    /// Passes the permit to the next request whose client is still connected.
+    /// Lets the next queued list request run, skipping requests whose clients have disconnected.
     fn release(self: &Arc<Self>) {
         loop {
             let Some(next) = self.0.lock().next() else {

@@ -12,8 +12,9 @@ use crate::node::membership::history_store::HistoryStore;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 
-/// Interval at which a node reports its newest durable log entry to its peers. The reports let them
-/// detect if the node restarts from a copy of its data directory more than two intervals old.
+/// Interval at which a node reports its newest durable log entry to its peers. With these reports,
+/// the peers can detect that the node has restarted from an outdated copy of its data directory, if
+/// the copy is more than two intervals old.
 const EVERY: Duration = Duration::from_millis(500);
 
 /// Reports this node's newest durable, committed entry to the peers, and saves their reports. Runs

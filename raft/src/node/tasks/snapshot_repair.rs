@@ -11,7 +11,8 @@ use tokio::time::{Instant, sleep};
 use crate::node::consensus::Raft;
 use crate::node::state::NodeState;
 
-/// Minimum interval between snapshot verifications. Transfers can fail ten times a second.
+/// Minimum interval between snapshot verifications. Each failed snapshot transfer requests a
+/// verification, and transfers can fail ten times a second.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 
 /// Verifies the snapshot after each failed transfer. Runs until consensus stops.

@@ -71,7 +71,8 @@ impl ClusterClock {
         self.applied_ms.store(progress.now_ms, Ordering::Release);
     }
 
-    /// Records that log replay after startup has finished: timestamps applied from now on are new.
+    /// Records that this node has finished replaying its log after startup. Entries applied from
+    /// now on are recent, so their timestamps can be used to estimate the current time.
     pub(crate) fn caught_up(&self, table_wall_ms: u64) {
         self.wall.lock().start(table_wall_ms);
     }

@@ -29,12 +29,14 @@ pub(crate) struct WallClock {
 }
 
 impl WallClock {
-    /// Records that log replay has finished. `wall_ms` is the lock table's wall-clock time then.
+    /// Records that log replay has finished. `wall_ms` is the replicated wall-clock time at the end
+    /// of the replay, in ms since 1970.
     pub(crate) fn start(&mut self, wall_ms: u64) {
         self.replayed_ms = Some(wall_ms);
     }
 
-    /// Estimates the replicated wall-clock time: the newest applied timestamp plus the time since.
+    /// Estimates the replicated wall-clock time: the newest applied timestamp, plus the time
+    /// elapsed since that timestamp was applied.
     fn expected_ms(&self, since_boot: Duration) -> Option<u64> {
         let (newest_ms, at) = self.newest?;
         Some(newest_ms.saturating_add(millis(since_boot.saturating_sub(at))))

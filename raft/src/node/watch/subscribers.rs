@@ -11,8 +11,9 @@ use super::ring::EventPosition;
 
 /// Maximum number of lock event subscribers on one node, not counting holders of the admin token.
 pub const SUBSCRIBERS_MAX: usize = 1_024;
-/// Maximum number of lock event subscribers for one identity (tenant) on one node. An identity may
-/// also have at most as many as remain free, which leaves room for further identities.
+/// Maximum number of lock event subscribers for one identity (tenant) on one node. In addition, an
+/// identity cannot add a subscriber once it uses as many subscriber slots as the node has free.
+/// This leaves slots for other identities.
 pub const SUBSCRIBERS_PER_IDENTITY_MAX: usize = SUBSCRIBERS_MAX / 4;
 /// Maximum number of event subscribers on one node that use the admin token.
 const OPERATORS_MAX: usize = 64;
@@ -58,7 +59,8 @@ pub(super) struct Subscribers {
     /// The subscribers that watch the locks of all identities (operators with the admin token).
     all: Signals,
     pub(super) of_identity: HashMap<IdentityId, ByPrefix>,
-    /// The number of subscribers in `of_identity`.
+    /// The total number of subscribers that watch a single identity. They are stored in the
+    /// `of_identity` field.
     with_key_count: usize,
 }
 

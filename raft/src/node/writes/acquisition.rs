@@ -37,7 +37,8 @@ pub struct Acquisition {
 enum Stage {
     /// The request was refused before it was submitted.
     Refused(NodeError),
-    /// The identity's lane is full. The future waits for a permit, and then submits the request.
+    /// The identity (tenant) is at its limit of acquires in progress. The future waits for
+    /// capacity, and then submits the request.
     Admitting(BoxFuture<'static, Result<OperationHandle, NodeError>>),
     Open {
         operation: OperationHandle,
@@ -62,8 +63,9 @@ impl Stage {
 }
 
 impl Acquisition {
-    /// Submits an acquire as soon as `gate` admits it. Below cluster version 2, drops its
-    /// description and refuses lock options.
+    /// Submits an acquire as soon as the tenant's concurrency limit (`gate`) allows. If the cluster
+    /// version is below 2, the acquire's description is discarded, and an acquire with lock options
+    /// is refused.
     pub(crate) fn start(
         state: &Arc<NodeState>,
         mut acquire: Acquire,
@@ -124,7 +126,9 @@ impl Acquisition {
         }
     }
 
-    /// Requeues an acquire whose wait ended with `answer`, if [`Resumable::resume`] allows it.
+    /// Resubmits an acquire that the leader dropped from a lock's queue. `answer` is the result of
+    /// the dropped attempt. Returns `None` unless [`Resumable::resume`] allows a resubmission and
+    /// the resubmission succeeds.
     fn resume(&self, state: &Arc<NodeState>, answer: &Answer) -> Option<OperationHandle> {
         let resumable = self.resumable.as_ref()?;
         let waited = state.clock.since_boot().saturating_sub(resumable.since);

@@ -57,8 +57,8 @@ impl KeepAlives {
         Self { queue, is_busy }
     }
 
-    /// Adds a session keep-alive to the next batch, and returns the result for that session. Keeps
-    /// `permit` until the batch is decided, even if the client disconnects.
+    /// Adds a session keep-alive to the next batch, and returns the result for that session. Holds
+    /// `permit` until the batch has a result, even if the client disconnects.
     pub(crate) async fn keep(&self, caller: KeyId, id: SessionId, permit: Permit) -> Answer {
         let (sender, answer) = oneshot::channel();
         match self.queue.try_send(((caller, id), (sender, permit))) {

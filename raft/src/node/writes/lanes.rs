@@ -26,26 +26,31 @@ use crate::node::state::NodeState;
 
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The capacity of the lanes for lock operations, in keys. 256 clients that use one key each never
-/// wait, and fill the leader's batches.
+/// Maximum number of lock keys that one tenant's operations in progress may cover, counted
+/// separately for acquires and for extends and releases. The limit admits 256 single-key requests
+/// at once, which is enough to fill the leader's batches.
 const KEYS_MAX: usize = 256;
 
-/// The capacity of the lane for forced changes. A limit change takes all of it, because it may visit
-/// every waiter of its lock.
+/// Maximum number of administrative actions, such as forced releases, that one tenant may have in
+/// progress. Changing a lock's limit counts as this many actions, because it may process every
+/// request that waits for the lock.
 const FORCED_MAX: u32 = 16;
 
-/// A class of operations. Each has its own queue, so a release never waits behind acquires.
+/// A class of operations with its own per-tenant concurrency limit and queue. The queues are
+/// separate so that a release never waits behind acquires.
 #[derive(Clone, Copy)]
 enum Lane {
     Acquire,
-    /// Extends, releases and cancelled acquires, and opening and closing sessions.
+    /// Lease extensions, lock releases, cancellations of acquires, and requests to open or close a
+    /// session.
     Keep,
     KeepAlive,
-    /// Forced changes with an API key.
+    /// Administrative actions that a tenant requests with an API key, such as a forced release.
     Force,
 }
 
-/// The capacity of each [`Lane`]. The keep-alives of one identity fill at most half a log entry.
+/// One tenant's concurrency limit for each class of operations ([`Lane`]). The limit for
+/// keep-alives is half the number that fit in one log entry.
 const CAPACITIES: [usize; 4] = [
     KEYS_MAX,
     KEYS_MAX,
@@ -53,32 +58,36 @@ const CAPACITIES: [usize; 4] = [
     FORCED_MAX as usize,
 ];
 
-/// The lanes of all identities on this node.
+/// The concurrency limits of all identities (tenants) on this node: one semaphore per identity and
+/// class of operations.
 pub(crate) struct Lanes {
     scale: usize,
     by_identity: Mutex<BTreeMap<IdentityId, [Arc<Semaphore>; 4]>>,
 }
 
-/// The lane of an operation, and the operation's weight in it.
+/// The concurrency limit that an operation must pass before it is submitted: one of its tenant's
+/// semaphores, and the number of units that the operation takes from that semaphore.
 #[derive(Clone)]
 pub(crate) struct Gate {
     lane: Arc<Semaphore>,
-    /// The identity's lane for releases.
+    /// The tenant's semaphore for releases, which is also used to cancel an acquire.
     keep: Arc<Semaphore>,
     weight: u32,
 }
 
-/// Room in a lane for one operation. Dropping it admits the next. The default is for operations of
-/// the operator and of the node, which have no lane.
+/// A reservation for one operation within its tenant's concurrency limit. Dropping the permit
+/// admits the next queued operation. `Permit::default()` reserves nothing; it is used for the
+/// operator's and the node's own operations, which are not limited.
 #[derive(Default)]
 pub(crate) struct Permit {
     _room: Option<OwnedSemaphorePermit>,
-    /// The time spent in the lane's queue. It counts towards the operation's timeouts.
+    /// The time that the operation waited for this permit. It counts towards the operation's
+    /// timeouts.
     pub(crate) waited: Duration,
 }
 
 impl Lanes {
-    /// Creates lanes with `scale` times the base capacity.
+    /// Creates the per-tenant concurrency limits, with each default limit multiplied by `scale`.
     pub(crate) fn new(scale: usize) -> Self {
         Self {
             scale,
@@ -86,12 +95,14 @@ impl Lanes {
         }
     }
 
-    /// Returns the gate for an acquire of `key_count` keys.
+    /// Returns the `Gate` (the tenant's concurrency limit) that an acquire of `key_count` keys must
+    /// pass before it is submitted.
     pub(crate) fn for_acquire(&self, identity: &IdentityId, key_count: u32) -> Gate {
         self.gate(identity, Lane::Acquire, key_count)
     }
 
-    /// Returns the gate for a tenant's action other than an acquire.
+    /// Returns the `Gate` (the tenant's concurrency limit) that `action` must pass before it is
+    /// submitted. For acquires, use `for_acquire`.
     pub(crate) fn for_action(&self, identity: &IdentityId, action: &Action) -> Gate {
         let (lane, weight) = match action {
             Action::Extend(extend) => (Lane::Keep, extend.keys.count()),
@@ -124,7 +135,8 @@ impl Lanes {
     }
 }
 
-/// Returns the identity of a forced change that was requested with an API key.
+/// If `action` is an administrative action, such as a forced release, that was requested with an
+/// API key, returns the identity (tenant) that it affects. Otherwise returns `None`.
 pub(crate) fn forcing_tenant(action: &Action) -> Option<&IdentityId> {
     match action {
         Action::ForceRelease(force) => force.caller.map(|_| &force.resource.identity),
@@ -136,14 +148,16 @@ pub(crate) fn forcing_tenant(action: &Action) -> Option<&IdentityId> {
 }
 
 impl Gate {
-    /// Returns the gate for cancelling this acquire. It is in the lane for releases, so that a later
-    /// release cannot grant the lock to a client that has already disconnected.
+    /// Returns the concurrency limit that applies to cancelling this acquire. Cancellations share a
+    /// queue with releases, so a later release cannot overtake the cancellation and grant the lock
+    /// to a client that has already disconnected.
     pub(crate) fn for_cancelling(self) -> Self {
         let lane = Arc::clone(&self.keep);
         Self { lane, ..self }
     }
 
-    /// Returns a permit if the lane has room, and no other operation waits for it.
+    /// Returns a permit without waiting. Returns `None` if the tenant is at its concurrency limit,
+    /// or if other operations are already queued for a permit.
     pub(crate) fn try_enter(&self) -> Option<Permit> {
         let room = Arc::clone(&self.lane).try_acquire_many_owned(self.weight);
         Some(Permit {
@@ -152,7 +166,8 @@ impl Gate {
         })
     }
 
-    /// Waits for a permit. Dropping the future leaves the queue.
+    /// Waits until the tenant's concurrency limit admits the operation. Dropping the future removes
+    /// the operation from the queue of waiting operations.
     ///
     /// # Errors
     /// After [`LEADER_WAIT_MAX`]: [`NodeError::NoLeader`] if this node cannot serve requests,

@@ -16,7 +16,8 @@ use super::operations::{Answer, AnswerReceiver};
 use crate::api::NodeError;
 use crate::node::state::NodeState;
 
-/// A request with no result this long after its wait timeout fails with "outcome unknown".
+/// Extra time to wait for a result after a request's own timeout for waiting on the lock. The
+/// request then fails with "outcome unknown".
 const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct OperationHandle {
@@ -27,7 +28,8 @@ pub(crate) struct OperationHandle {
     ends: Instant,
     /// True if the acquire was cancelled while queued. If it is granted anyway, it is released.
     left_queue: bool,
-    /// For an acquire, the gate for the command that removes it from the lock's queue.
+    /// The tenant's concurrency limit that applies to cancelling this operation, if it is an
+    /// acquire. Cancelling submits a command that removes the acquire from the lock's queue.
     gate: Option<Gate>,
 }
 
@@ -71,8 +73,8 @@ impl OperationHandle {
         })
     }
 
-    /// Makes the removal of this acquire from a lock's queue pass `gate`, because thousands of
-    /// waiting clients can disconnect at once.
+    /// Applies the concurrency limit `gate` to the command that removes this acquire from a lock's
+    /// queue. The limit is needed because thousands of waiting clients can disconnect at once.
     pub(crate) fn leaving_through(mut self, gate: Gate) -> Self {
         self.gate = Some(gate);
         self

@@ -34,8 +34,9 @@ pub(crate) struct OperationTracker {
     log_throttle: PeerLogThrottle,
 }
 
-/// The input queues of the task that proposes commands to Raft. `unsent` and `rejected` are
-/// unbounded channels, but the limits on pending operations and forwarded commands bound them.
+/// The input queues of the task that proposes commands to Raft. The channels `unsent` and
+/// `rejected` have no size limit of their own. They stay small because the numbers of pending
+/// operations and of forwarded commands are limited.
 pub(crate) struct ProposerQueue {
     /// Sequence numbers of this node's new operations.
     pub(crate) unsent: mpsc::UnboundedReceiver<u64>,
@@ -141,7 +142,8 @@ impl OperationTracker {
         self.forwarded.send(command).await.is_ok()
     }
 
-    /// Requeues a forwarded command that Raft rejected, since its sender considers it accepted.
+    /// Requeues a forwarded command that Raft rejected. The leader must retry it, because the node
+    /// that forwarded the command considers it accepted.
     pub(crate) fn retry_forwarded(&self, command: Forwarded) {
         let _ = self.rejected.send(command);
     }

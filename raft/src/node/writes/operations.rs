@@ -47,7 +47,7 @@ struct OpenOperation {
     /// The leader to which the operation was last sent, and when; `None` if it needs sending.
     sent: Option<(LeaderHint, Duration)>,
     sendings: u32,
-    /// True if an earlier send may have reached a Raft log.
+    /// True if an earlier attempt to send this operation may have added it to a node's Raft log.
     maybe_logged: bool,
     /// Deadline for sending the operation, as time since boot; `None` for internal commands.
     expires: Option<Duration>,
@@ -75,7 +75,8 @@ struct Wait {
     attachment: Attachment,
     key: KeyId,
     caller: oneshot::Sender<Answer>,
-    /// True if the wait's outcome may have been missed, after a snapshot or a deduplicated resend.
+    /// True if this node may have missed the result of this queued acquire, because it installed a
+    /// snapshot or because a resend of the acquire was deduplicated.
     is_unconfirmed: bool,
 }
 
@@ -184,16 +185,19 @@ impl Operations {
         }
     }
 
-    /// Keeps `permit` until the operation has its first decision.
+    /// Keeps `permit`, the operation's share of its tenant's concurrency limit, until the state
+    /// machine first returns a result for the operation. For an acquire, being queued counts as a
+    /// result.
     pub(crate) fn hold(&mut self, sequence: u64, permit: Permit) {
         if let Some(open) = self.slot(sequence) {
             open.permit = permit;
         }
     }
 
-    /// Returns the command for an operation and marks it as sent to `leader`. `None` if it has
-    /// finished or expired, or if it is a client's request and this node is not serving clients.
-    /// Read `now` just before the call: an earlier reading could miss time spent suspended.
+    /// Returns the command for an operation, and marks the operation as sent to `leader`. Returns
+    /// `None` if the operation has finished or expired, or if it comes from a client while this
+    /// node is not serving clients. The caller must read `now` just before the call: an older value
+    /// would omit any time for which the machine has since been suspended.
     pub(crate) fn send(
         &mut self,
         sequence: u64,
@@ -321,8 +325,8 @@ impl Operations {
         None
     }
 
-    /// Removes and returns the cancelled acquires that may have taken effect without this node
-    /// noticing.
+    /// Removes and returns the acquires that were cancelled before their result was known. Each may
+    /// have obtained a lock or a queue position.
     pub(crate) fn take_cancelled(&mut self) -> Vec<Attachment> {
         std::mem::take(&mut self.cancelled).into_values().collect()
     }

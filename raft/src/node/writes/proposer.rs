@@ -19,8 +19,9 @@ use crate::node::leader::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
 use crate::peer::{ForwardError, PeerClient};
 
-/// Interval for resending overdue and rejected operations. A leader rejects writes briefly after
-/// its election, and when it has had no quorum for an election timeout.
+/// Interval for resending operations that timed out or were rejected. Rejections are temporary: a
+/// leader rejects writes just after its election, and after an election timeout without contact
+/// with a quorum.
 const SWEEP_EVERY: Duration = Duration::from_millis(25);
 
 const BATCH_MAX: usize = 1024;
@@ -148,7 +149,8 @@ fn due(state: &NodeState, queue: &mut ProposerQueue) -> Vec<u64> {
 }
 
 /// Proposes a command forwarded by another node. Drops the command if this node is no longer the
-/// leader of that term; the other node then resends it to the new leader.
+/// leader of the term in which it accepted the command. The other node then resends the command to
+/// the new leader.
 async fn propose_forwarded(
     state: &Arc<NodeState>,
     raft: &Raft,

@@ -51,8 +51,8 @@ pub enum PeerRejection {
     /// The peer's certificate was issued for another node.
     #[error("its certificate does not match its node id")]
     WrongCertificate,
-    /// The node runs a development build before 0.2.0 at cluster version 2. Such a build cannot
-    /// decode this variant, and is sent [`PeerRejection::TooOld`] instead.
+    /// The node runs a development build older than 0.2.0, and the cluster version is 2. Such a
+    /// build cannot decode this rejection, so [`PeerRejection::TooOld`] is sent to it instead.
     #[error(
         "it runs a development build before 0.2.0, whose cluster version 2 had other layouts and \
          rules; hint: run that build on all nodes, or create a new cluster"
@@ -61,7 +61,8 @@ pub enum PeerRejection {
 }
 
 impl PeerRejection {
-    /// Returns `true` if the rejected node must stop, provided that the sender is authenticated.
+    /// Returns `true` if a node that is rejected for this reason must stop. This applies only if
+    /// the rejection came from an authenticated peer.
     pub(crate) fn is_final(self) -> bool {
         matches!(self, Self::DiskRefused | Self::OlderCopy | Self::Removed)
     }
@@ -96,7 +97,8 @@ pub trait Admission: Send + Sync + 'static {
     /// Called when a snapshot for `node` could not be read, or `node` rejected it.
     fn on_snapshot_failed(&self, _node: NodeId, _reason: &str) {}
 
-    /// Called when this node has no cluster yet, but an unauthenticated peer dials it as a member.
+    /// Called when this node belongs to no cluster, but an unauthenticated peer connects and
+    /// addresses this node as a member of the peer's cluster.
     fn on_claimed(&self, _by: NodeId) {}
 
     /// Returns the cluster version as seen by this node: see [`evermind_lock::level`].

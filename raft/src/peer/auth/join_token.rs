@@ -95,7 +95,8 @@ impl JoinToken {
         self.terms.replaces
     }
 
-    /// Sets the member to replace after deserialising, because serde skips that field.
+    /// Sets the member that the joining node replaces. Call this after deserialising a token,
+    /// because serde skips the `replaces` field.
     pub(crate) fn with(mut self, replaces: Replaces) -> Self {
         self.terms.replaces = replaces;
         self

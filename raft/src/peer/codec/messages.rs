@@ -343,7 +343,8 @@ pub(crate) struct Forward {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Forwarded {
     pub id: u64,
-    /// The leader's timestamp, in ms since it accepted the connection. Pongs carry the same clock.
+    /// The leader's timestamp, in ms since it accepted the connection. The timestamps in the
+    /// leader's replies to pings use the same clock.
     pub clock_ms: u64,
     pub verdict: ForwardVerdict,
 }

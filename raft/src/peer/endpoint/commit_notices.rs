@@ -21,8 +21,8 @@ type Request = AppendEntriesRequest<TypeConfig>;
 /// of watch events and stale reads on a follower.
 const DELAY_MAX: Duration = Duration::from_millis(5);
 
-/// For each append stream, the follower and the highest log index whose commit must be reported to
-/// that follower without delay.
+/// One entry per append stream: the follower's id, and the highest log index that the follower is
+/// waiting for. The follower is notified as soon as that index is committed.
 #[derive(Default)]
 pub(crate) struct CommitNotices(Mutex<Vec<(NodeId, watch::Sender<u64>)>>);
 

@@ -26,8 +26,8 @@ impl Role {
 }
 
 /// The exact bytes of both sides' hello messages. Each side proves that it has the cluster secret
-/// with an HMAC over these bytes, the handshake step and the verdict, so a proof cannot be
-/// replayed.
+/// with an HMAC over these bytes, the handshake step, and its decision to accept or reject the
+/// peer. The HMAC is therefore useless in any other handshake.
 pub(super) struct Transcript {
     pub(super) dialer: Vec<u8>,
     pub(super) acceptor: Vec<u8>,

@@ -210,7 +210,8 @@ struct Receiver {
     frames: FrameReader<ReadHalf<PeerStream>>,
     liveness: LivenessRecorder,
     idle: Duration,
-    /// Interval of unsolicited pongs, sent as keep-alives while data arrives from the peer.
+    /// Interval at which this node sends pong frames without being pinged. They act as keep-alives
+    /// while data arrives from the peer.
     pong_every: Duration,
     clock: ConnectionClock,
     replies: FrameWriter,
@@ -255,7 +256,8 @@ impl Receiver {
     }
 }
 
-/// Handles calls concurrently, and replies to each when it is done.
+/// Handles the RPCs on a control connection concurrently, and sends each reply as soon as it is
+/// ready.
 async fn control(
     from: NodeId,
     handler: &dyn PeerHandler,

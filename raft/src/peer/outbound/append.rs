@@ -142,13 +142,14 @@ struct Pipeline<S> {
     connection: Arc<Appends>,
     stream: u64,
     replies: mpsc::UnboundedReceiver<AppendResult>,
-    /// `None` once the input is exhausted.
+    /// The stream of append requests to send; `None` once that stream has ended.
     input: Option<S>,
     unsent: VecDeque<Vec<u8>>,
     /// A slot within the limit on in-flight requests, reserved for the next frame.
     permit: Option<OwnedSemaphorePermit>,
     outstanding: usize,
-    /// When the last reply arrived, or the first outstanding frame was sent.
+    /// The time from which the reply timeout is measured: when the last reply arrived, or when a
+    /// frame was sent while no other frame was outstanding.
     progress_at: Instant,
     idle: Duration,
 }

@@ -11,7 +11,8 @@ pub(super) struct InFlight<T>(Mutex<Table<T>>);
 struct Table<T> {
     next: u64,
     max: usize,
-    /// `None` once the connection has closed.
+    /// The reply channel of each in-flight request, by request id; `None` once the connection has
+    /// closed.
     open: Option<BTreeMap<u64, oneshot::Sender<T>>>,
 }
 

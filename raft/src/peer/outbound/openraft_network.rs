@@ -88,7 +88,7 @@ type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 type AppendStream<'s> = BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>;
 
 impl<S: SnapshotSource> PeerNetwork<S> {
-    /// Sends a call on the control connection, with the soft timeout of `option`.
+    /// Sends an RPC on the control connection. The timeout is `option.soft_ttl()`.
     async fn call(&self, call: Call, action: RPCTypes, option: &RPCOption) -> RpcResult<Reply> {
         let within = option.soft_ttl();
         let deadline = Instant::now() + within;

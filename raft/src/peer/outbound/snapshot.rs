@@ -64,7 +64,8 @@ impl OutboundProtocol for Snapshots {
         }
     }
 
-    /// Always returns `true`: a reply is outstanding until the connection closes.
+    /// Always returns `true`, because a snapshot transfer is waiting for a reply for as long as its
+    /// connection is open.
     fn is_waiting(&self) -> bool {
         true
     }

@@ -63,10 +63,11 @@ struct Supervisor {
     session: Pid,
     schedule: KillSchedule,
     has_exited: bool,
-    /// True if `lock run` has died or the lock is lost. All descendants must exit, even daemons.
+    /// True if `lock run` has died or the lock is lost. In either case, all of the command's
+    /// descendants are terminated, including daemons.
     is_lost: bool,
     kill_leftovers_at: Option<Moment>,
-    /// The time to stop waiting for killed processes.
+    /// The time at which the watchdog gives up waiting for processes to exit after SIGKILL.
     give_up_at: Option<Moment>,
     leftovers: Leftovers,
 }
@@ -231,7 +232,8 @@ impl Supervisor {
             || self.kill_leftovers_at.is_some_and(|at| now >= at)
     }
 
-    /// Records the processes still running: daemons, and the unkillable `stuck`. Returns `true`.
+    /// Records the processes that are still running: those in `stuck` as unkillable, and all others
+    /// as daemons. Always returns `true`, which means that the watchdog can exit.
     fn finish(&mut self, stuck: Vec<ProcessStat>) -> bool {
         self.leftovers.stuck = stuck.into_iter().map(|stat| stat.process).collect();
         let stuck = &self.leftovers.stuck;
@@ -356,8 +358,8 @@ fn receive(mut socket: &UnixStream, received: &mut Vec<u8>) -> bool {
     }
 }
 
-/// Sends SIGCONT to `lock run` when the command is resumed, because `lock run` cannot extend the
-/// lock while it is stopped.
+/// Resumes the parent `lock run` process with SIGCONT when the command is resumed. While `lock run`
+/// is stopped, it cannot extend the lock.
 fn continue_guard() {
     let guard = getppid();
     if is_stopped(guard) {

@@ -28,8 +28,8 @@ pub(in crate::state_machine) struct CheckpointOnDisk {
     pub(in crate::state_machine) store: Box<dyn TableStore>,
     /// The lock table loaded from the checkpoint; `None` if the checkpoint is empty or unfinished.
     pub(in crate::state_machine) table: Option<RestoredTable>,
-    /// The newest entry covered by the last completed checkpoint. It is set even if a later
-    /// checkpoint is unfinished. The log or a snapshot from a leader must reach this entry.
+    /// The newest log entry covered by the last completed checkpoint, even if a later checkpoint is
+    /// unfinished. This entry must also be covered by the log, or by a snapshot from a leader.
     pub(in crate::state_machine) covered: Option<LogId>,
 }
 

@@ -27,7 +27,8 @@ struct Control {
     signal: Arc<Signal>,
     mode: AtomicU8,
     requested: AtomicU64,
-    /// The value of the `requested` counter at the last run that found nothing to write.
+    /// The number of checkpoints that had been requested when the checkpointer last found nothing
+    /// to write.
     unchanged: AtomicU64,
 }
 

@@ -171,13 +171,15 @@ impl View {
         member.role == Role::Voter && !self.voters.contains(&member.node)
     }
 
-    /// Returns the joining members that are to replace `node`; several if an earlier one failed.
+    /// Returns the joining members that are to replace `node`. There can be several if an earlier
+    /// replacement attempt failed.
     fn successors(&self, node: NodeId) -> BTreeSet<NodeId> {
         self.wanted(|member| member.replaces == Some(node) && self.is_joining(member))
     }
 
-    /// Returns the old members that `member` is to replace, usually because it joined at their peer
-    /// address, and that are not yet marked as leaving.
+    /// Returns the old members that `member` is to replace, excluding any already marked as
+    /// leaving. Usually, `member` replaces an old member because it joined with the same peer
+    /// address.
     fn predecessors(&self, member: &Member) -> impl Iterator<Item = NodeId> {
         let is_joining = self.is_joining(member);
         let others = self.members.values().filter(move |old| {

@@ -134,7 +134,8 @@ impl Operations {
         }
     }
 
-    /// Marks all pending operations for rechecking: a received snapshot may hold their results.
+    /// Marks all pending operations for rechecking after this node installs a snapshot. The
+    /// snapshot may include operations whose results this node never saw.
     pub(crate) fn mark_all_unconfirmed(&mut self) {
         for wait in self.waits.values_mut() {
             wait.is_unconfirmed = true;
