@@ -352,12 +352,13 @@ export interface paths {
         post?: never;
         /**
          * Close a session by its name or its id
-         * @description With a public name (`ses_7`), closes any session of this identity by force, and force-releases
-         *     its locks. That requires an API key with the `force` permission and without a prefix, and is
-         *     recorded in the audit log.
+         * @description If the path contains a session's public name (`ses_7`), the request closes that session by force
+         *     and force-releases its locks. This works for any session of the caller's identity, and is
+         *     recorded in the audit log. It requires an API key that has the `force` permission and is not
+         *     restricted to a prefix.
          *
-         *     With a session id, use `POST /v1/sessions/close` instead: the id is a secret, and proxies log
-         *     paths.
+         *     To close a session by its id, prefer `POST /v1/sessions/close`: the id is a secret, and proxies
+         *     log paths.
          */
         delete: operations["closeSessionByPath"];
         options?: never;
@@ -438,10 +439,10 @@ export interface paths {
         };
         /**
          * Get advice on lock settings
-         * @description `settings` covers the waits that this node has served, and suggests retry settings that wait
-         *     equally long but are charged fewer attempts. `evermind optimize` sums these over all nodes.
-         *     `locks` covers the whole cluster, and lists the locks whose lease, maximum wait or key should
-         *     change.
+         * @description The response has two parts. `settings` covers the waiting acquires that this node has served. It
+         *     suggests retry settings that wait equally long but use less quota. `evermind optimize` combines
+         *     this part from all nodes. `locks` covers the whole cluster, and lists the locks whose lease,
+         *     maximum wait or key should change.
          */
         get: operations["getRetryCosts"];
         put?: never;
@@ -925,8 +926,9 @@ export interface components {
             /** @description True if the request required FIFO order. */
             fifo: boolean;
             /**
-             * @description Set if the request had `owner`: the owner label that other clients see. That is the label of
-             *     the uuid's first request, if the uuid already held the lock or waited for it.
+             * @description The owner label that other clients see. Set only if the request had `owner`. If the
+             *     request's uuid already held the lock or waited for it, this is the label from the first
+             *     request with that uuid.
              */
             owner?: string;
             /**
@@ -1081,8 +1083,9 @@ export interface components {
             expiresIn: number;
             /**
              * Format: int64
-             * @description The time that the request waited in the queue, in ms. 0 if the uuid already held the lock.
-             *     Can exceed the maximum wait, if the lock became free in time but was granted later.
+             * @description The time that the request waited in the queue, in ms. 0 if the request's uuid already held
+             *     the lock. The time can exceed the request's maximum wait, if the lock became free before
+             *     that deadline but was only granted after it.
              */
             waited: number;
             /**
@@ -1175,8 +1178,9 @@ export interface components {
             lasted: number;
             /**
              * Format: int32
-             * @description The number of times that the client retried after a refusal, with the same owner or uuid.
-             *     The field `end` has the outcome of the last attempt.
+             * @description The number of times that the client repeated this acquire after it was refused. A later
+             *     acquire counts as a repeat if it has the same owner label or uuid. The field `end` has the
+             *     outcome of the last attempt.
              */
             repeats: number;
             /**
@@ -1294,7 +1298,8 @@ export interface components {
             timing: "lan" | "wan";
             /**
              * Format: int64
-             * @description The time in ms until a cluster restored from a backup starts granting locks; otherwise 0.
+             * @description The remaining time in ms for which the cluster grants no locks, because it was just restored
+             *     from a backup. 0 at all other times.
              */
             holdOffMs: number;
             /**
@@ -1491,8 +1496,9 @@ export interface components {
             ttl?: number | null;
             /**
              * Format: int64
-             * @description The id of an existing member to replace, once the new node has caught up with the log.
-             *     Requires `uses` to be 1. By default, a new node replaces a failed member at its address.
+             * @description The id of an existing member that the new node replaces after it has caught up with the log.
+             *     Requires `uses` to be 1. If this field is absent and a failed member has the same address as
+             *     the new node, that member is replaced.
              */
             replaces?: number | null;
             /**
@@ -1597,17 +1603,18 @@ export interface components {
             /** @description The hold times of the grants that were never extended. */
             holds: components["schemas"]["Times"];
             /**
-             * @description The wait times of acquires; 0 if the lock was free. For a failed acquire, the time until it
-             *     failed counts as a lower bound (a censored sample).
+             * @description The wait times of acquires. An acquire that found the lock free counts as 0. For an acquire
+             *     that failed, the time until the failure counts as a lower bound of the wait that it would
+             *     have needed (a censored sample).
              */
             waits: components["schemas"]["Times"];
             /** @description The intervals between a holder's consecutive requests (acquire, each extend, release). */
             extensions: components["schemas"]["Times"];
             /**
              * Format: int64
-             * @description The leader failover time that lease advice assumes, in ms: the longest recent failover, but
-             *     at least the estimate for the timing profile (`lan` or `wan`). A recommended lease is at
-             *     least twice this time.
+             * @description The duration of a leader failover, in ms, that the lease recommendations assume. It is the
+             *     longest recent failover, or the estimate for the timing profile (`lan` or `wan`) if that is
+             *     longer. A recommended lease is at least twice this duration.
              */
             failover: number;
             /** @description The recommended changes, most important first. Empty with fewer than 200 acquires. */
@@ -1782,7 +1789,7 @@ export interface components {
             value?: number | null;
             /** @description A human-readable explanation. */
             why: string;
-            /** @description The property that the change improves: `latency` or `safety`. */
+            /** @description The property that the recommended change improves: `latency` or `safety`. */
             goal: string;
             /**
              * @description The confidence in the advice: `high` if it is based on at least 2,000 grants, enough to
@@ -1920,7 +1927,10 @@ export interface components {
              * @description The number of requests waiting for the lock.
              */
             waiting: number;
-            /** @description Set if the request had `keys`: the first of those keys that is held. */
+            /**
+             * @description Set if the request was for several locks (`keys`): the key of the first of these locks that
+             *     is held.
+             */
             key?: string;
             /** @description The holder's owner label, if it sent one. */
             owner?: string;
@@ -1981,7 +1991,10 @@ export interface components {
              *     before cluster version 2.
              */
             apiKey?: string;
-            /** @description True if the holder has released the lock with `after`: it stays closed for `expiresIn` ms. */
+            /**
+             * @description True if the holder has released the lock with a delay (the `after` field of the release). No
+             *     client can acquire the lock for another `expiresIn` ms.
+             */
             released?: boolean;
             /**
              * Format: int64
@@ -2174,13 +2187,14 @@ export interface components {
              */
             maxHoldLeft?: number;
             /**
-             * @description Set for `max_hold` if a waiting writer limits this reader, not the reader's own `maxHold`.
-             *     The limit is lifted if the writer stops waiting, so retry the extend while the lease lasts.
+             * @description The waiting exclusive request (writer) that prevents the extension of a shared lock. Set for
+             *     `max_hold`, unless the cause is the holder's own `maxHold`. The extension becomes possible
+             *     if the writer stops waiting, so retry it while the lease lasts.
              */
             writer?: components["schemas"]["BlockingWaiter"];
             /**
-             * @description Set for `lock_held` and `lock_not_found` if the lock has no holder, but is reserved for this
-             *     multi-key request, which still waits for its other locks.
+             * @description The multi-key request for which the lock is reserved while that request waits for its other
+             *     locks. Set for `lock_held` and `lock_not_found` if the lock is reserved and has no holder.
              */
             reserved?: components["schemas"]["BlockingWaiter"];
             /**
@@ -2270,8 +2284,9 @@ export interface components {
             uuid: string;
             /**
              * Format: int64
-             * @description Keeps the lock closed to all clients for this many ms, up to 24 h, but never beyond its
-             *     lease or its session. The uuid stops holding the lock immediately.
+             * @description Delays the next grant: no client can acquire the lock for this many ms, up to 24 h. The
+             *     delay ends early if the lock's lease or session ends. The releasing client stops holding the
+             *     lock immediately.
              * @default 0
              */
             after?: number | null;
@@ -2376,8 +2391,9 @@ export interface components {
              */
             forceReleaseCount?: number;
             /**
-             * @description The newest 64 of the force-released grants, except those outside the prefix of the API key.
-             *     Each is reported for the session's `ttl`, and at least 10 minutes. Absent if empty.
+             * @description The session's grants that were force-released, up to the newest 64. Locks outside the API
+             *     key's prefix are omitted. Each grant stays in this list for the session's `ttl` or for 10
+             *     minutes, whichever is longer. Absent if empty.
              */
             forceReleased?: components["schemas"]["ForceReleasedLock"][];
         };
@@ -2482,7 +2498,10 @@ export interface components {
              *     before cluster version 2.
              */
             apiKey?: string;
-            /** @description True if the holder has released the lock with `after`: it stays closed for `expiresIn` ms. */
+            /**
+             * @description True if the holder has released the lock with a delay (the `after` field of the release). No
+             *     client can acquire the lock for another `expiresIn` ms.
+             */
             released?: boolean;
             /**
              * Format: int32
