@@ -18,13 +18,6 @@ use evermind_lock::limits::{KEEP_ALIVES_PER_ENTRY_MAX, LICENCES_MAX};
 use evermind_lock::names::IdentityId;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
-
-use crate::api::NodeError;
-use crate::node::leader::leader_hint::LeaderHint;
-use crate::node::state::NodeState;
-
-pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Maximum number of lock keys that one tenant's operations in progress may cover, counted
 /// separately for acquires and for extends and releases. The limit admits 256 single-key requests
@@ -166,25 +159,11 @@ impl Gate {
         })
     }
 
-    /// Waits until the tenant's concurrency limit admits the operation. Dropping the future removes
-    /// the operation from the queue of waiting operations.
-    ///
-    /// # Errors
-    /// After [`LEADER_WAIT_MAX`]: [`NodeError::NoLeader`] if this node cannot serve requests,
-    /// otherwise [`NodeError::TooManyOperations`].
-    pub(crate) async fn enter(self, state: &NodeState) -> Result<Permit, NodeError> {
-        let since = state.clock.since_boot();
-        match timeout(LEADER_WAIT_MAX, self.lane.acquire_many_owned(self.weight)).await {
-            Ok(room) => Ok(Permit {
-                _room: room.ok(),
-                waited: state.clock.since_boot().saturating_sub(since),
-            }),
-            Err(_) => Err(match state.leader() {
-                LeaderHint::None | LeaderHint::NotServing { .. } => NodeError::no_leader(),
-                LeaderHint::Local { .. } | LeaderHint::Remote { .. } => {
-                    NodeError::TooManyOperations
-                }
-            }),
+    /// Waits for a permit without a time limit. Dropping the future leaves the queue.
+    pub(super) async fn permit(self) -> Permit {
+        Permit {
+            _room: self.lane.acquire_many_owned(self.weight).await.ok(),
+            waited: Duration::ZERO,
         }
     }
 }

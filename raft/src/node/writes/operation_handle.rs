@@ -9,16 +9,38 @@ use evermind_lock::outcome::Decision;
 use evermind_lock::table::LockTable;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::lanes::{Gate, LEADER_WAIT_MAX, Permit};
+use super::lanes::{Gate, Permit};
 use super::operations::{Answer, AnswerReceiver};
 use crate::api::NodeError;
+use crate::node::leader::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
+
+pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Extra time to wait for a result after a request's own timeout for waiting on the lock. The
 /// request then fails with "outcome unknown".
 const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
+
+impl Gate {
+    /// Waits until the tenant's concurrency limit admits the operation. Dropping the future removes
+    /// the operation from the queue of waiting operations.
+    ///
+    /// # Errors
+    /// After [`LEADER_WAIT_MAX`]: [`NodeError::NoLeader`] if this node cannot serve requests,
+    /// otherwise [`NodeError::TooManyOperations`].
+    pub(crate) async fn enter(self, state: &NodeState) -> Result<Permit, NodeError> {
+        let since = state.clock.since_boot();
+        let permit = timeout(LEADER_WAIT_MAX, self.permit()).await;
+        let mut permit = permit.map_err(|_| match state.leader() {
+            LeaderHint::None | LeaderHint::NotServing { .. } => NodeError::no_leader(),
+            LeaderHint::Local { .. } | LeaderHint::Remote { .. } => NodeError::TooManyOperations,
+        })?;
+        permit.waited = state.clock.since_boot().saturating_sub(since);
+        Ok(permit)
+    }
+}
 
 pub(crate) struct OperationHandle {
     state: Arc<NodeState>,

@@ -10,8 +10,12 @@ use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::*;
+use crate::api::NodeError;
+use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::state::NodeState;
 use crate::node::testing;
 use crate::node::writes::acquisition::Acquisition;
+use crate::node::writes::operation_handle::LEADER_WAIT_MAX;
 use crate::node::writes::operations::FollowUps;
 
 const LEADER: LeaderHint = LeaderHint::Remote { leader: 2, term: 5 };
