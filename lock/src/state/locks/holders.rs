@@ -114,9 +114,10 @@ impl Holders {
         (first.0 < u64::MAX).then_some(*first)
     }
 
-    /// Returns the latest end of a lease, in cluster ms.
+    /// Returns the latest end of a lease in cluster ms, or `u64::MAX` if a grant lasts as long as
+    /// its session.
     pub(super) fn last_end_ms(&self) -> Option<u64> {
-        Some(self.ends.last_below(&(u64::MAX, 0))?.0)
+        Some(self.ends.last_below(&(u64::MAX, u64::MAX))?.0)
     }
 
     pub(super) fn insert(&mut self, grant: Holding) {

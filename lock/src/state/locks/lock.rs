@@ -113,9 +113,11 @@ impl Lock {
         let writer = self.queue.at(self.queue.first_attached()?)?;
         let is_blocked =
             (held.options.mode, writer.mode()) == (LockMode::Shared, LockMode::Exclusive);
-        // A writer that times out before the readers' leases end gains nothing from stopping them.
-        // One that has waited for long may be renewing a short window, and must not starve.
-        let will_wait = Some(writer.ends_ms()) > self.grants.holders()?.last_end_ms()
+        // A writer gains nothing from stopping the readers if it times out before all their grants
+        // end, or if it is blocked on another key. One that has waited for long may be renewing a
+        // short window, and must not starve.
+        let will_wait = writer.keys().is_none()
+            && Some(writer.ends_ms()) > self.grants.holders()?.last_end_ms()
             || now_ms.saturating_sub(writer.joined_ms) >= MAX_HOLD_MS_MIN;
         (is_blocked && will_wait).then(|| (held.reader_end_ms(), Some(writer.ticket)))
     }
