@@ -3,6 +3,7 @@
 
 use data_encoding::HEXLOWER;
 use evermind_lock::command::{KeyId, LicenceId, SessionId};
+use evermind_lock::names::Key;
 
 const SESSION_PREFIX: &str = "evs_";
 
@@ -44,6 +45,11 @@ pub(crate) fn parse_session(text: &str) -> Option<SessionId> {
     let digits = text.strip_prefix(SESSION_PREFIX)?;
     let bytes = HEXLOWER.decode(digits.as_bytes()).ok()?;
     bytes.try_into().ok().map(SessionId)
+}
+
+/// Returns the cursor of the page after this key. It is opaque to clients.
+pub(crate) fn cursor(after: &Key) -> String {
+    HEXLOWER.encode(after.as_str().as_bytes())
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use evermind_protocol::{
 };
 use serde_json::value::RawValue;
 
+use super::ids::cursor;
 use super::ids::key_id;
-use super::query::cursor;
 
 /// The parameters of an acquire, as returned in its response.
 pub(crate) type Config = GrantConfig<Key, KeySet, Holder, Owner>;

@@ -1,6 +1,6 @@
 //! Query parameters, and lock keys in paths.
 
-use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use evermind_lock::command::LicenceId;
 use evermind_lock::names::{IdentityId, Key, NameError, Reason};
 use evermind_raft::api::Consistency;
@@ -152,11 +152,6 @@ pub(crate) fn key_in_path(segment: &str) -> Result<Key, Problem> {
     Key::new(&text).map_err(|error| Problem::invalid_name("key", &error))
 }
 
-/// Returns the cursor of the page after this key. It is opaque to clients.
-pub(crate) fn cursor(after: &Key) -> String {
-    HEXLOWER.encode(after.as_str().as_bytes())
-}
-
 fn parse_cursor(cursor: &str) -> Option<Key> {
     let bytes = HEXLOWER_PERMISSIVE.decode(cursor.as_bytes()).ok()?;
     Key::new(str::from_utf8(&bytes).ok()?).ok()
@@ -222,6 +217,7 @@ fn consistency<'de, D: Deserializer<'de>>(input: D) -> Result<Consistency, D::Er
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
+    use crate::contract::ids::cursor;
 
     #[test]
     fn a_cursor_leads_back_to_its_key() {
