@@ -5,4 +5,5 @@ pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod keys;
 pub(crate) mod licences;
+pub(crate) mod sessions;
 pub(crate) mod tls;

@@ -1,7 +1,5 @@
 //! `evermind session`: keeps many locks alive with one request.
 
-mod admin;
-
 use std::os::unix::process::parent_id;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,6 +13,7 @@ use evermind_process::say;
 use humantime::parse_duration;
 use serde_json::json;
 
+use crate::admin::sessions;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::ClientArgs;
 use crate::cli::duration;
@@ -75,13 +74,13 @@ enum Command {
         common: ClientArgs,
     },
     /// List open sessions
-    List(admin::List),
+    List(sessions::List),
     /// Force-close the sessions of other clients, and force-release their locks
-    Break(admin::Break),
+    Break(sessions::Break),
 }
 
 fn parse_id(text: &str) -> Result<String, &'static str> {
-    if text.starts_with(admin::NAME_PREFIX) {
+    if text.starts_with(sessions::NAME_PREFIX) {
         return Err("expected a session id, not a name; `session break` closes a session by name");
     }
     Ok(text.to_owned())
@@ -102,7 +101,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         | Command::Keep { common, .. }
         | Command::Close { common, .. } => (common.connection.client()?, common.json),
         Command::List(args) => (args.client()?, args.scope.json),
-        Command::Break(args) => return admin::break_sessions(args),
+        Command::Break(args) => return sessions::break_sessions(args),
     };
     let runtime = single_threaded()?;
     if let Command::Keep {
@@ -146,7 +145,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             let text = if was_open { "closed\n" } else { "" };
             (json!({ "closed": was_open }).to_string(), text.to_owned())
         }
-        Command::List(args) => return admin::list(client, args).await,
+        Command::List(args) => return sessions::list(client, args).await,
         Command::Break(_) => unreachable!("`session::run` dispatches this subcommand earlier"),
     };
     Ok(Output { json, text })

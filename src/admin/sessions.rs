@@ -16,11 +16,11 @@ use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::{duration, table};
 
 /// The prefix of a session's public name.
-pub(super) const NAME_PREFIX: &str = "ses_";
+pub(crate) const NAME_PREFIX: &str = "ses_";
 
 /// The sessions to administer, and the credentials to use.
 #[derive(Debug, clap::Args)]
-pub(super) struct Scope {
+pub(crate) struct Scope {
     /// Select the sessions that this API key opened, even if it was deleted; for example key_7
     #[arg(long, value_name = "ID", value_parser = parse_key_id)]
     #[allow(clippy::doc_markdown, reason = "the text is shown by --help")]
@@ -35,7 +35,7 @@ pub(super) struct Scope {
     admin: AdminToken,
     /// Print the result as JSON
     #[arg(long)]
-    pub(super) json: bool,
+    pub(crate) json: bool,
 }
 
 fn parse_key_id(text: &str) -> Result<String, &'static str> {
@@ -77,17 +77,17 @@ impl Scope {
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct List {
+pub(crate) struct List {
     /// List the sessions of all identities; authenticates with the admin token instead of an API
     /// key
     #[arg(long, conflicts_with = "identity")]
     all_identities: bool,
     #[command(flatten)]
-    pub(super) scope: Scope,
+    pub(crate) scope: Scope,
 }
 
 impl List {
-    pub(super) fn client(&self) -> Result<Client, Failure> {
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
         if self.all_identities {
             return self.scope.admin.client(&self.scope.connection.nodes);
         }
@@ -96,7 +96,7 @@ impl List {
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Break {
+pub(crate) struct Break {
     /// Name of the session, as printed by `session list`
     #[arg(required_unless_present = "api_key_id", conflicts_with = "api_key_id")]
     name: Option<String>,
@@ -104,7 +104,7 @@ pub(super) struct Break {
     scope: Scope,
 }
 
-pub(super) async fn list(client: &Client, args: &List) -> Result<Output, Error> {
+pub(crate) async fn list(client: &Client, args: &List) -> Result<Output, Error> {
     let of = if args.all_identities {
         SessionsOf::AllIdentities
     } else {
@@ -135,7 +135,7 @@ pub(super) async fn list(client: &Client, args: &List) -> Result<Output, Error> 
     })
 }
 
-pub(super) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
+pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
     // Not checked by clap, which would print the value: it may be a secret session id.
     if (args.name.as_ref()).is_some_and(|name| !name.starts_with(NAME_PREFIX)) {
         return Err(
