@@ -2,13 +2,13 @@
 //! the licences.
 
 mod components;
+pub(crate) mod pgo;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::pgo;
 use crate::process::{self, remove_dir};
 use crate::tidy;
 use crate::workspace::Workspace;

@@ -7,7 +7,6 @@ mod dist;
 mod faults;
 mod fuzz;
 mod mutants;
-mod pgo;
 mod process;
 mod sim;
 mod stages;
@@ -138,7 +137,7 @@ fn run(cli: &Cli) -> Result<bool> {
             Ok(true)
         }
         Command::Pgo => {
-            println!("{}", pgo::build(&workspace, &["build"])?.display());
+            println!("{}", dist::pgo::build(&workspace, &["build"])?.display());
             Ok(true)
         }
         Command::Dist => {
