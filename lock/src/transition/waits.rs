@@ -54,8 +54,8 @@ impl Transition<'_> {
             let attachments = &mut self.state.attachments;
             attachments.remove(request.caller, request.operation);
         }
-        // A response pays for updating one deduplication record. Those of disconnected requests
-        // cost as much, because each update may copy a shard for a snapshot.
+        // A response pays for updating one deduplication record. A disconnected request's record
+        // costs as much, because each update may copy a shard for a snapshot.
         if self.state.level() >= LEVEL_2 {
             for _ in waiter.attached.len() + waiter.detached.len()..waiter.names.len() {
                 self.budget = self.budget.saturating_sub(ANSWER_COST);

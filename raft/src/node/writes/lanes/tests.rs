@@ -24,7 +24,7 @@ fn identity(name: &str) -> IdentityId {
     IdentityId::new(name).unwrap()
 }
 
-/// Starts a waiting acquire that weighs as much as 64 keys, so that 4 of them fill a lane.
+/// Starts a waiting acquire that weighs as much as 64 keys, so that 4 such acquires fill a lane.
 fn start(state: &Arc<NodeState>, lanes: &Lanes, tenant: &str) -> Acquisition {
     let resource = Resource {
         identity: identity(tenant),

@@ -25,7 +25,7 @@ fn allocated(length: usize) -> usize {
     length * 5 / 4
 }
 
-/// What one identity uses of a pool, and what all identities use.
+/// The usage of a pool by one identity, and by all identities.
 pub(in crate::spec) type Usage = (usize, usize);
 
 pub(in crate::spec) fn usage<'a>(
