@@ -147,8 +147,12 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
     let client = args.scope.client()?.fail_fast();
     let closed = single_threaded()?.block_on(force_close(&client, args));
     if let (Some(name), Ok([])) = (&args.name, closed.as_deref()) {
+        let identity = args.scope.identity.as_ref();
+        let flag = identity.map_or(String::new(), |id| format!(" --identity {id}"));
         return Err(Failure::new(format!("no open session is named {name}"))
-            .hint("`evermind session list` shows the open sessions")
+            .hint(format!(
+                "`evermind session list{flag}` shows the open sessions"
+            ))
             .code(NO_SUCH));
     }
     let output = closed.map(|names| {
