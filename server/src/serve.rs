@@ -203,7 +203,7 @@ async fn serve(
             if outcome.is_ok() {
                 tracing::info!("stopped");
             } else {
-                tracing::warn!("stopped with open requests after the shutdown timeout of 10 s");
+                tracing::warn!(timeout = ?shutdown::TIMEOUT, "stopped with open requests after the shutdown timeout");
             }
         }
         () = signals.next() => tracing::warn!("stopped immediately on the second signal"),
