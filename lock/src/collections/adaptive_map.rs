@@ -200,7 +200,7 @@ impl<K: Ord + Clone, V: Clone, const WIDTH: usize> AdaptiveMap<K, V, WIDTH> {
         }
     }
 
-    /// Removes the second half of this node, and returns it with its key.
+    /// Splits this node in two. Returns the separator key and a new node with the second half.
     fn split(&mut self) -> (K, Arc<Self>) {
         let (key, second) = match self {
             Self::List(list) => {

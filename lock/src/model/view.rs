@@ -57,7 +57,7 @@ impl PageSize {
 /// The status of a grant: exclusive, shared with other holders, or expired and in its lock delay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GrantStatus {
-    /// The grant is exclusive, or no longer exists.
+    /// There are no details to report: the grant is exclusive, or it no longer exists.
     Plain,
     /// The lease has expired, but its lock delay still blocks new grants.
     Delayed,

@@ -9,7 +9,8 @@ use std::time::Duration;
 /// Maximum number of queued lines. Further lines are dropped.
 const QUEUED_MAX: usize = 1_024;
 
-/// Maximum time that logging blocks until the line is written, so that a crash does not lose it.
+/// Maximum time that a log call waits for its line to be written. Waiting keeps the line from being
+/// lost in a crash.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// Queues log lines for a background writer thread. Each `write` takes one line and never fails.

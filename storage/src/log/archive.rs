@@ -30,7 +30,7 @@ pub enum LogEvent {
 /// The range of log entries in a set of segment files.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogRange {
-    /// The newest purged entry as of the start of the first segment that was read.
+    /// Id of the last entry that was already purged when this range's first segment was created.
     pub purged_before: Option<LogIdRecord>,
     /// The last log entry written before the first segment that was read. This entry and all
     /// earlier entries are in older segments.

@@ -11,8 +11,7 @@ use crate::key_set::KeySet;
 use crate::limits::{HOLDING_BYTES, LEASE_BYTES, text_bytes};
 use crate::names::Holder;
 
-/// Maximum number of holders to examine when a refused request must be told about an unexpired
-/// grant. A lock has more expired holders than this only if their removal is delayed.
+/// Maximum number of grants to scan for an unexpired holder to report in a refusal.
 const SEARCHED_MAX: usize = 16;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
