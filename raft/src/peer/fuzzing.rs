@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use evermind_lock::member::NodeInfo;
-use evermind_storage::codec;
+use evermind_storage::codec::{self, Unsupported, supported_version, version_byte};
 use evermind_storage::data_dir::DiskHistory;
 use openraft::raft::{
     AppendEntriesResponse, StreamAppendResult, TransferLeaderResponse, VoteRequest,
@@ -253,7 +253,6 @@ fn piece(kind: Kind, body: Bytes) -> Result<(), MessageError> {
 
 /// Returns sample bodies of valid frames, as a seed corpus for the fuzzers.
 pub fn samples() -> Vec<Vec<u8>> {
-    use evermind_storage::codec::{Unsupported, supported_version, version_byte};
     use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
 
     let vote = VoteRecord {
