@@ -216,7 +216,10 @@ fn held_locks_can_be_shown_and_listed() {
     assert_eq!(shown.status, 200, "{shown}");
     let left = shown.number("expiresIn");
     assert!(left > 0 && left <= 60_000, "{shown}");
+    let held_for = shown.number("heldFor");
+    assert_eq!(held_for + left, 60_000, "{shown}");
     let expected = json!({"key": "a key/with: odd%ones", "fencingToken": token,
+                          "apiKey": "key_1", "heldFor": held_for,
                           "expiresIn": left, "waiting": 0, "fifo": true});
     assert_eq!(shown.json(), expected, "without the holder's uuid");
 

@@ -236,7 +236,10 @@ fn a_token_names_the_node_to_replace() {
     let replacing = token(json!({ "replaces": old })).text("token");
     refused_at_its_address(&replacing, "is running");
     cluster.kill(old);
-    refused_at_its_address(&token(json!({ "noReplace": true })).text("token"), "has");
+    refused_at_its_address(
+        &token(json!({ "noReplace": true })).text("token"),
+        "already uses",
+    );
     await_health(false, 0);
 
     cluster.node(4).start_joining(&through, &replacing);
