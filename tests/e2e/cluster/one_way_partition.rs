@@ -12,11 +12,12 @@ const SOON: Duration = Duration::from_secs(15);
 const BEHIND: u64 = 3;
 
 fn start() -> (TestCluster, Relay) {
-    let cluster = TestCluster::prepare();
+    let cluster = TestCluster::prepare_with(&["--leader-preference", "0"]);
     let inner = format!("127.0.0.1:{}", cluster.spare_port(0));
     let relay = Relay::start(cluster.peer_address(BEHIND), inner.parse().unwrap());
-    cluster.node(1).start();
-    cluster.node(2).start();
+    for id in [1, 2] {
+        cluster.node(id).start_with("--leader-preference", "50");
+    }
     cluster.node(BEHIND).start_with("--peer-listen", &inner);
     cluster.await_ready();
     // The node that bootstraps the cluster is its first leader.
