@@ -99,11 +99,11 @@ fn reads<'a>(history: &'a History, replay: &Replay<'_>) -> Vec<Read<'a>> {
 /// Returns `true` unless the read's `heldFor` differs from the age of the grant in the model.
 fn has_its_age(record: &Record, model: &Model, replay: &Replay<'_>) -> bool {
     let held_ms = record.details.holder.as_ref().and_then(|h| h.held_ms);
-    let (Reply::Held(view), Some(held_ms)) = (&record.reply, held_ms) else {
+    let (Reply::Held(_), Some(_)) = (&record.reply, held_ms) else {
         return true;
     };
-    let granted_ms = replay.granted_ms.get(&view.token);
-    granted_ms.is_none_or(|granted_ms| granted_ms + held_ms == model.now_ms())
+    let resource = replay.names.parse(&record.key);
+    resource.and_then(|resource| model.held_ms(&resource)) == held_ms
 }
 
 /// The expected reply to a read, in the model's current state.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evermind_lock::command::{Action, Command, OpId};
-use evermind_lock::lock_event::LockChange;
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
 
 use super::answers::{Answers, Candidate};
@@ -55,8 +54,6 @@ pub(super) struct Replay<'a> {
     pub(super) endings: Vec<Ending>,
     /// The operations on sessions, by log index.
     pub(super) sessions: BTreeMap<u64, Vec<Decided>>,
-    /// The cluster time of each grant, by its fencing token.
-    pub(super) granted_ms: HashMap<u64, u64>,
     /// The events that watchers must receive.
     pub(super) events: Events,
     pub(super) coverage: Coverage,
@@ -121,11 +118,6 @@ impl Replay<'_> {
         let operation = command.as_ref().and_then(|command| command.operation);
         let action = command.as_ref().map(|command| command.action.clone());
         let mut step = self.model.apply(at, command);
-        for event in &step.lock_events {
-            if let LockChange::Granted(token, _) = event.change {
-                self.granted_ms.insert(token, event.at_ms);
-            }
-        }
         self.events
             .add(at.log_index, std::mem::take(&mut step.lock_events));
         self.names.learn(&self.model);

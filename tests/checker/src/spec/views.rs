@@ -82,6 +82,12 @@ impl Model {
         })
     }
 
+    /// The age of a lock's oldest unexpired grant, in ms. `None` if the lock is free, or if the
+    /// grant is from cluster version 1 and was not downgraded since.
+    pub fn held_ms(&self, resource: &Resource) -> Option<u64> {
+        Some(self.now_ms - self.live_holder(resource)?.origin?.granted_ms)
+    }
+
     /// Every held lock.
     pub fn held_locks(&self) -> BTreeMap<Resource, LockState> {
         let view = |resource: &Resource| Some((resource.clone(), self.lock(resource)?));
