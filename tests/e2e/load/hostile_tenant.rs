@@ -97,7 +97,7 @@ fn huge_session(clients: &[Client]) -> Statuses {
     statuses
 }
 
-/// Takes 32 locks, and lets all other connections wait for them until `window` is over.
+/// Takes 32 locks, and lets all other connections wait for them until `window` expires.
 fn wait_together(clients: &[Client], prefix: &str, window: Duration, within: Duration) -> Statuses {
     let (keys, end) = (keys(prefix, 32), Instant::now() + window);
     flood(clients, connections(), within, move |_, step| {

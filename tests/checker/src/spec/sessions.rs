@@ -223,7 +223,7 @@ impl Model {
         Ok(())
     }
 
-    /// Ends a grant whose lease or session is over, with the event for whichever came first.
+    /// Removes a grant whose lease expired or whose session ended. The event has the earlier cause.
     pub(super) fn end_over(&mut self, resource: &Resource, token: u64) {
         let resource = &self.kept_under(resource);
         let holding = self.holdings.get_mut(resource);

@@ -127,7 +127,7 @@ impl Model {
         self.grant_next(resource, None);
     }
 
-    /// Ends every grant of a lock that is over, oldest first.
+    /// Removes the expired grants of a lock, oldest first.
     pub(in crate::spec) fn clean_holders(&mut self, resource: &Resource) {
         let held = self
             .holding(resource)
@@ -139,7 +139,7 @@ impl Model {
         }
     }
 
-    /// Ends a grant that is over. Returns `false` if no budget was left.
+    /// Removes an expired grant. Returns `false` if no budget was left.
     fn clean_grant(&mut self, resource: &Resource, token: u64) -> bool {
         let held = self
             .holding(resource)
