@@ -152,10 +152,11 @@ impl Checks<'_> {
                 Check::ExpiryLatency
             };
             let what = format!(
-                "notified {} ms late, by entry {} (due at cluster time {} ms): {}",
+                "notified {} ms late, by entry {} (due at cluster time {} ms, behind {} items): {}",
                 (record.returned.0 - due.0) / 1_000_000,
                 ending.index,
                 ending.due_ms,
+                ending.overdue,
                 describe::record(record)
             );
             broken(verdict, check, what);

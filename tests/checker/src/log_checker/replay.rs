@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evermind_lock::command::{Action, Command, OpId};
+use evermind_lock::names::IdentityId;
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
 
 use super::answers::{Answers, Candidate};
@@ -14,7 +15,7 @@ use super::sessions::{self, Decided};
 use crate::check::Check;
 use crate::committed::{Committed, CommittedEntry};
 use crate::history::{History, Record};
-use crate::spec::{Model, Step};
+use crate::spec::{Model, Overdue, Step};
 use crate::verdict::Verdict;
 
 /// The end of a wait, and its notification.
@@ -38,6 +39,8 @@ pub(super) struct Replay<'a> {
     of_uuid: HashMap<(String, String), Vec<OpId>>,
     /// Cluster time after each entry.
     pub(super) now_ms: Vec<u64>,
+    /// The backlog before each entry.
+    backlogs: Vec<Overdue>,
     /// For each entry: true if it has a valid timestamp.
     pub(super) stamped: Vec<bool>,
     /// The term of each entry.
@@ -122,6 +125,7 @@ impl Replay<'_> {
             .add(at.log_index, std::mem::take(&mut step.lock_events));
         self.names.learn(&self.model);
         self.now_ms.push(self.model.now_ms());
+        self.backlogs.push(std::mem::take(&mut step.overdue));
         let mut candidates = Vec::new();
         if let Some(decision) = &step.decision {
             self.coverage.outcome(&decision.outcome);
@@ -172,7 +176,7 @@ impl Replay<'_> {
                         self.endings.push(Ending {
                             operation,
                             due_ms: *due_ms,
-                            overdue: step.overdue.ahead_of(&resource.identity, &outcome),
+                            overdue: self.ahead_since(*due_ms, &resource.identity, &outcome),
                             index,
                             is_grant: matches!(outcome, Outcome::Granted(_)),
                         });
@@ -192,6 +196,15 @@ impl Replay<'_> {
                 }
             }
         }
+    }
+
+    /// Returns the largest backlog that was ahead of a wait since it became due. The last entry
+    /// alone does not show the work that the entries before it have done.
+    fn ahead_since(&self, due_ms: u64, identity: &IdentityId, outcome: &Outcome) -> u64 {
+        let first = self.now_ms.partition_point(|now_ms| *now_ms < due_ms);
+        let backlogs = self.backlogs[first..].iter();
+        let ahead = backlogs.map(|backlog| backlog.ahead_of(identity, outcome));
+        ahead.max().unwrap_or_default()
     }
 
     /// Records an operation at its first entry. Later entries with its id must be identical.

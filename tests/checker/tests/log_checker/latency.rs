@@ -3,11 +3,16 @@
 use crate::scenario::{MINUTE_LONG, Scenario, acquire};
 use evermind_checker::history::{Moment, NoReply, Op};
 use evermind_checker::{Check, Health, HealthyPeriod};
+use evermind_lock::table::ApplyBudget;
 
 const MS: u64 = 1_000_000;
 
 /// The violated rules if the cluster was healthy all the time, on a network without latency.
 fn broken(scenario: &Scenario) -> Vec<Check> {
+    broken_with_batches_of(1_000, scenario)
+}
+
+fn broken_with_batches_of(items: u64, scenario: &Scenario) -> Vec<Check> {
     let all = HealthyPeriod {
         quiet: Moment(0),
         clear: Moment(0),
@@ -15,7 +20,7 @@ fn broken(scenario: &Scenario) -> Vec<Check> {
         until: Moment(60_000 * MS),
     };
     let mut ends = scenario.ends();
-    ends.health = Some(Health::new(vec![all], 0, 1_000));
+    ends.health = Some(Health::new(vec![all], 0, items));
     let verdict = scenario.check_with(&ends);
     verdict.violations.iter().map(|v| v.check).collect()
 }
@@ -59,6 +64,30 @@ fn t2_a_window_ends_within_fifty_ms() {
         passes(&mut scenario, 300);
         scenario.end();
         assert_eq!(broken(&scenario), found, "{late_ms} ms");
+    }
+}
+
+#[test]
+fn t2_the_batches_that_were_processed_before_count() {
+    for (between_ms, is_late) in [(15, false), (30, true)] {
+        let mut scenario = Scenario::with_budget(ApplyBudget {
+            expire: 1,
+            command: 1,
+        });
+        scenario.request("k", "a", acquire(5_000));
+        for number in 0..10 {
+            scenario.request("k", &format!("w-{number}"), acquire(5_000));
+        }
+        passes(&mut scenario, 900);
+        scenario.wait_until(1_125);
+        for _ in 0..10 {
+            scenario.tick();
+            scenario.wait(between_ms);
+        }
+        passes(&mut scenario, 300);
+        scenario.end();
+        let found = broken_with_batches_of(1, &scenario);
+        assert_eq!(!found.is_empty(), is_late, "{between_ms} ms: {found:?}");
     }
 }
 

@@ -15,7 +15,7 @@ use evermind_lock::command::{
 use evermind_lock::limits::DETACHED_MS;
 use evermind_lock::names::{Holder, IdempotencyKey, IdentityId, Resource};
 use evermind_lock::outcome::{Event, Outcome, Refusal};
-use evermind_lock::table::{EntryContext, LockTable};
+use evermind_lock::table::{ApplyBudget, EntryContext, LockTable};
 use evermind_storage::entry::{EntryRecord, PayloadRecord};
 use evermind_storage::types::Proposal;
 
@@ -38,6 +38,7 @@ pub(crate) struct Scenario {
     pub(crate) entries: Vec<EntryRecord>,
     pub(crate) history: History,
     table: LockTable,
+    budget: ApplyBudget,
     /// Real time, which is also cluster time.
     now_ms: u64,
     sequence: u64,
@@ -59,10 +60,15 @@ pub(crate) const EXTEND: Op = Op::Extend { extend_by_ms: 500 };
 
 impl Scenario {
     pub(crate) fn new() -> Self {
+        Self::with_budget(ApplyBudget::default())
+    }
+
+    pub(crate) fn with_budget(budget: ApplyBudget) -> Self {
         let mut scenario = Self {
             entries: Vec::new(),
             history: History::default(),
-            table: LockTable::new(),
+            table: LockTable::new().with_budget(budget),
+            budget,
             now_ms: 100,
             sequence: 0,
             waiting: BTreeMap::new(),
@@ -318,7 +324,8 @@ impl Scenario {
 
     pub(crate) fn committed(&self) -> Committed {
         let log = NodeLog::of(1, self.entries.clone());
-        Committed::merge(&[log], self.next() - 1).unwrap()
+        let committed = Committed::merge(&[log], self.next() - 1).unwrap();
+        committed.with_budget(self.budget)
     }
 
     pub(crate) fn ends(&self) -> FinalState {
