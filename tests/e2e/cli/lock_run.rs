@@ -147,9 +147,10 @@ fn the_command_does_not_start_when_the_lease_is_about_to_expire() {
     node.run(&["--lease", "1s", "--", "touch", made.to_str().unwrap()])
         .failed(NOT_ACQUIRED, "the lock was lost before the command started");
     assert!(!made.exists());
-    let paths = node.paths();
-    assert_eq!(paths.first().map(String::as_str), Some("acquire"));
-    assert_eq!(paths.last().map(String::as_str), Some("release"));
+    // An extend that is still in flight has its own connection, and may arrive after the release.
+    let mut paths = node.paths();
+    paths.retain(|path| path != "extend");
+    assert_eq!(paths, ["acquire", "release"]);
 }
 
 #[test]
