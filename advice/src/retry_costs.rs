@@ -36,7 +36,7 @@ pub struct Wait<'a> {
     pub window_ms: u64,
     /// The wait time in ms; `None` if the wait timed out.
     pub waited_ms: Option<u64>,
-    /// Attempts (tries and retries) charged to the quota for this wait.
+    /// The number of acquisition attempts that this wait was charged, including the first.
     pub attempts: u32,
 }
 

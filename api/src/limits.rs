@@ -35,8 +35,8 @@ pub struct Limits {
     /// none is idle, the new connection gets 503 and is closed, so that its client can try another
     /// node instead of waiting in the listen backlog.
     pub connections_max: usize,
-    /// The timeout for reading a request's headers, counted from its first byte or from the start
-    /// of the connection.
+    /// The timeout for reading a request's headers. For the first request it starts when the
+    /// connection opens, and for a later request when the first byte arrives.
     pub head_timeout: Duration,
     /// The timeout for reading a request body, counted from the end of the headers.
     pub body_timeout: Duration,

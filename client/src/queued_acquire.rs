@@ -114,7 +114,7 @@ impl QueuedAcquire {
         to_call(&self.acquire.clone().with_wait(Wait::lasting(wait)))
     }
 
-    /// Returns one request's timeout: the remaining wait plus `response_timeout`, at most 25 s.
+    /// Returns the timeout for one request: `min(remaining wait + response_timeout, 25 s)`.
     pub(crate) fn timeout(&self, now: Moment, response_timeout: Duration) -> Duration {
         let whole = self.server_until.since(now);
         self.request_max.min(whole.saturating_add(response_timeout))

@@ -196,7 +196,7 @@ impl ConnectionPhase {
         state.phase == Phase::Head && state.head_began
     }
 
-    /// Returns the time at which the connection times out, unless there is activity before.
+    /// Returns the time at which the connection will time out if it stays idle.
     pub(crate) fn deadline(&self, limits: &Limits, has_key: bool) -> Option<Instant> {
         let state = self.state.lock();
         let reader = state.blocked.map(|blocked| blocked.deadline(limits));

@@ -144,8 +144,8 @@ pub struct Licence {
     pub(crate) name: LicenceName,
     /// The tenant identity (lock namespace) of the licence's API keys. Licences may share one.
     pub(crate) identity: IdentityId,
-    /// The hash of the licence key. `None` for a built-in licence, which owns the API keys from the
-    /// node configuration.
+    /// The hash of the licence key, or `None` for a built-in licence, which has no licence key. API
+    /// keys that are set in the node configuration belong to a built-in licence.
     pub(crate) key: Option<KeyHash>,
     /// The quota in acquire attempts per period; `None` is unlimited.
     pub(crate) limit: Option<u64>,

@@ -110,8 +110,8 @@ impl Credentials {
                     days = left.as_secs() / 86_400,
                     subject = ?first.subject,
                     at = %first.expiry(),
-                    "a certificate in the TLS chain expires soon or has expired; hint: replace it, and the node \
-                     reloads it within a minute; `evermind tls sign` issues a new node certificate"
+                    "a certificate in the TLS chain expires soon or has expired; hint: replace it (for a node \
+                     certificate, run `evermind tls sign`). The node loads the new certificate within a minute"
                 );
             }
             tokio::select! {

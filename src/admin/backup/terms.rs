@@ -79,8 +79,8 @@ impl Terms {
         Some(if self.hold_off.is_some() {
             "the old cluster may have granted leases that are still valid when the new cluster starts granting locks; only --hold-off 24h prevents this"
         } else {
-            "the hold-off is an estimate, based on the leases of the day before the restored state was \
-             saved. The old cluster may have granted longer leases since; only --hold-off 24h outlasts every lease"
+            "the hold-off is an estimate, based on the leases granted in the last day or two of the restored \
+             data. The old cluster may have granted longer leases later; use --hold-off 24h to be sure that all have expired"
         })
     }
 }

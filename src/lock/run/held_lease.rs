@@ -66,7 +66,7 @@ impl HeldLease {
         KillSchedule::new(self.term_at(), self.kill_at())
     }
 
-    /// Returns how long before the lease expires the command is sent SIGTERM.
+    /// Returns the grace period between sending SIGTERM to the command and the expiry of the lease.
     pub(super) fn term_grace(&self) -> Duration {
         TERM_GRACE_MAX.min(self.lease / 4)
     }

@@ -172,8 +172,8 @@ impl Index {
         }
     }
 
-    /// Returns cleanup that is due but blocks no client: a disconnected waiter that has expired, or
-    /// else an expired lease on a lock that has no connected waiter.
+    /// Returns an expired item that no client is waiting for. Disconnected waiters come first, then
+    /// leases on locks that have no connected waiter.
     pub(crate) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
         first_due(&self.tickets, now_ms, Due::Wait)
             .or_else(|| first_due(&self.uncontended, now_ms, Due::Lease))
