@@ -335,3 +335,39 @@ impl Clients {
         Ok(())
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+    use crate::ids::ClientId;
+    use crate::level::LEVEL_2;
+
+    const REFUSED: Result<(), Refusal> = Err(Refusal::LimitReached(Limit::Clients));
+
+    /// Opens a client of `tenant` while the tenants "0", "1", and so on have `each` clients each.
+    fn open(tenant: &str, tenant_count: usize, each: usize) -> Result<(), Refusal> {
+        let mut clients = Clients::new(HashKey::default());
+        for number in 0..tenant_count {
+            let identity = IdentityId::new(&number.to_string()).unwrap();
+            clients.index.clients.change(&identity, 0, each);
+        }
+        let client = ClientKey {
+            identity: IdentityId::new(tenant).unwrap(),
+            client: ClientId([1; 16]),
+        };
+        clients.open(&client, Some(0), LEVEL_2, 0)
+    }
+
+    #[test]
+    fn greedy_tenants_leave_clients_to_a_newcomer() {
+        assert_eq!(open("0", 1, CLIENTS_PER_IDENTITY_MAX - 1), Ok(()));
+        assert_eq!(open("0", 1, CLIENTS_PER_IDENTITY_MAX), REFUSED);
+        // 120 such tenants leave only the reserve.
+        let each = CLIENTS_MAX / 128;
+        assert_eq!(open("0", 119, each), Ok(()));
+        assert_eq!(open("0", 120, each), REFUSED);
+        assert_eq!(open("new", 120, each), Ok(()));
+        assert_eq!(open("new", 128, each), REFUSED);
+    }
+}

@@ -231,3 +231,39 @@ impl IdempotencyRecords {
         Ok(())
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+    use crate::names::IdentityId;
+    use crate::request::OperationKind;
+
+    /// Looks up a new key of `tenant` while the tenants "0", "1", and so on have `each` keys each.
+    fn refusal(tenant: &str, tenant_count: usize, each: usize) -> Option<Refusal> {
+        let mut records = IdempotencyRecords::new(HashKey::default());
+        for number in 0..tenant_count {
+            let identity = IdentityId::new(&number.to_string()).unwrap();
+            records.index.shares.change(&identity, 0, each);
+        }
+        let id = DedupId::Digest(DigestId {
+            digest: KeyDigest([1; 16]),
+            identity: IdentityId::new(tenant).unwrap(),
+            operation: OperationKind::Acquire,
+        });
+        records.look_up(id, [0; 16], LEVEL_2, 0).err()
+    }
+
+    #[test]
+    fn greedy_tenants_leave_idempotency_keys_to_a_newcomer() {
+        let refused = Some(Refusal::LimitReached(Limit::IdempotencyKeys));
+        assert_eq!(refusal("0", 1, IDEMPOTENCY_KEYS_MAX / 2 - 1), None);
+        assert_eq!(refusal("0", 1, IDEMPOTENCY_KEYS_MAX / 2), refused);
+        // 120 such tenants leave only the reserve.
+        let each = IDEMPOTENCY_KEYS_MAX / 128;
+        assert_eq!(refusal("0", 119, each), None);
+        assert_eq!(refusal("0", 120, each), refused);
+        assert_eq!(refusal("new", 120, each), None);
+        assert_eq!(refusal("new", 128, each), refused);
+    }
+}

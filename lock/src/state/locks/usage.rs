@@ -165,3 +165,56 @@ impl Locks {
         (!has_room(own.bytes, total.bytes, new, CLAIM_BYTES_MAX)).then_some(Limit::ClaimBytes)
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+    use crate::collections::HashKey;
+    use crate::names::Key;
+
+    /// Returns a store in which the tenants "0", "1", and so on each use `leases` and `bytes`.
+    fn used_by(tenant_count: usize, leases: usize, bytes: usize) -> Locks {
+        let mut locks = Locks::new(HashKey::default());
+        let usage = Usage {
+            leases,
+            bytes,
+            ..Usage::default()
+        };
+        for tenant in 0..tenant_count {
+            let identity = IdentityId::new(&tenant.to_string()).unwrap();
+            (locks.index.usages).change(&identity, Usage::default(), usage);
+        }
+        locks
+    }
+
+    fn limit_for(locks: &Locks, tenant: &str) -> Option<Limit> {
+        let (identity, key) = (IdentityId::new(tenant).unwrap(), Key::new("k").unwrap());
+        let claim = Claim::exclusive(key.clone(), 1_000);
+        locks.grant_limit(&Resource { identity, key }, &claim, LEVEL_2)
+    }
+
+    #[test]
+    fn a_greedy_tenant_leaves_locks_to_a_newcomer() {
+        let locks = used_by(1, LOCKS_PER_IDENTITY_MAX - 1, 0);
+        assert_eq!(limit_for(&locks, "0"), None);
+        let locks = used_by(1, LOCKS_PER_IDENTITY_MAX, 0);
+        assert_eq!(limit_for(&locks, "0"), Some(Limit::LocksPerIdentity));
+        assert_eq!(limit_for(&locks, "new"), None);
+    }
+
+    #[test]
+    fn greedy_tenants_leave_locks_and_bytes_to_a_newcomer() {
+        // Each tenant has 1/128 of a pool, so 120 of them leave only the reserve.
+        for (leases, bytes, limit) in [
+            (LOCKS_MAX / 128, 0, Limit::Locks),
+            (0, CLAIM_BYTES_MAX / 128, Limit::ClaimBytes),
+        ] {
+            let used_by = |tenant_count| used_by(tenant_count, leases, bytes);
+            assert_eq!(limit_for(&used_by(119), "0"), None);
+            assert_eq!(limit_for(&used_by(120), "0"), Some(limit));
+            assert_eq!(limit_for(&used_by(120), "new"), None);
+            assert_eq!(limit_for(&used_by(128), "new"), Some(limit));
+        }
+    }
+}
