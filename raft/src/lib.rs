@@ -6,3 +6,4 @@ pub mod api;
 pub mod log_throttle;
 pub mod node;
 pub mod peer;
+pub mod shares;

@@ -150,8 +150,9 @@ impl Node {
         if let Action::Session(command) = &action
             && command.step == SessionStep::KeepAlive
         {
+            let own = self.inner.lanes.other_keep_alives(&permit);
             let keep_alives = &self.inner.keep_alives;
-            return keep_alives.keep(command.caller, command.id, permit).await;
+            return (keep_alives.keep(command.caller, command.id, permit, own)).await;
         }
         OperationHandle::submit(state, action, permit, Duration::ZERO, None, |_| None)?
             .decision()

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use evermind_lock::names::IdentityId;
 use evermind_protocol::Code;
+use evermind_raft::shares::{RESERVED_SLOTS, has_room};
 use parking_lot::Mutex;
 
 use crate::contract::problem::Problem;
@@ -13,10 +14,9 @@ use crate::contract::problem::Problem;
 /// The maximum number of list responses per identity that are being built or sent. A response takes
 /// up to about 1 MiB, and the snapshot of an event stream about 4 MiB.
 const PER_IDENTITY_MAX: usize = 16;
-/// The maximum number of listing pages that this node buffers for all identities together. An
-/// identity gets another page only if it has fewer pages than are still free. Operators have a
-/// separate pool of [`PER_IDENTITY_MAX`] pages.
-const ALL_MAX: usize = 128;
+/// The number of buffered listing pages that identities share on this node. Beyond it, the node has
+/// [`RESERVED_SLOTS`] for identities without a page, and [`PER_IDENTITY_MAX`] pages for operators.
+const SHARED_MAX: usize = 128;
 
 /// Counts the listing pages that are buffered in memory.
 #[derive(Default)]
@@ -56,9 +56,10 @@ impl Pages {
         let identity = identity.cloned();
         let mut count = self.0.lock();
         let own = (count.by_identity.get(&identity).copied()).unwrap_or_default();
-        if own >= PER_IDENTITY_MAX || identity.is_some() && own >= ALL_MAX - count.all {
+        let fits = identity.is_none() || has_room(own, count.all, SHARED_MAX, RESERVED_SLOTS);
+        if own >= PER_IDENTITY_MAX || !fits {
             let detail = format!(
-                "limit reached: this node buffers at most {PER_IDENTITY_MAX} list responses per identity, and fewer as it nears {ALL_MAX} in total; read your earlier responses before listing again"
+                "limit reached: this node buffers at most {PER_IDENTITY_MAX} list responses per identity, and fewer as it nears {SHARED_MAX} in total; read your earlier responses before listing again"
             );
             return Err(Problem::new(Code::RateLimited, detail));
         }
@@ -125,12 +126,15 @@ mod tests {
     fn greedy_identities_leave_pages_to_a_newcomer_and_to_operators() {
         let pages = Arc::new(Pages::default());
         let mut taken = Vec::new();
-        for number in 0..20 {
+        for number in 0..200 {
             let identity = IdentityId::new(&number.to_string()).unwrap();
-            assert!(pages.reserve(&identity).is_ok() || number >= 12, "{number}");
+            assert!(
+                pages.reserve(&identity).is_ok() || number > RESERVED_SLOTS,
+                "{number}"
+            );
             taken.extend(std::iter::from_fn(|| pages.reserve(&identity).ok()));
         }
-        assert_eq!(taken.len(), ALL_MAX);
+        assert_eq!(taken.len(), SHARED_MAX + RESERVED_SLOTS);
         assert!(pages.reserve_for(None).is_ok());
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use evermind_lock::command::LicenceId;
 use evermind_protocol::Code;
+use evermind_raft::shares::has_room;
 use parking_lot::Mutex;
 
 use super::Purpose;
@@ -14,15 +15,17 @@ use crate::contract::problem::Problem;
 /// Counts the concurrent requests of each licence.
 ///
 /// A connection cannot be evicted while it serves an authenticated request, so these requests must
-/// not take every connection. The requests of all licences together may use 95 % of the
-/// connections. Acquires, which can wait for minutes, may use only 90 %, so that connections remain
+/// not take every connection. The requests of all licences together may use 92 % of the
+/// connections. Acquires, which can wait for minutes, may use only 87 %, so that connections remain
 /// for releases. Once these limits are reached, each licence may only use a small part of the
-/// connections that are still free, which leaves room for other licences. The last 2 % of the
-/// connections are reserved for operators, and for clients that have not sent a key yet.
+/// connections that are still free, which leaves room for other licences. Of the last 5 %, 3 % are
+/// reserved for a licence's first acquire and first other request, and 2 % for operators and for
+/// clients that have not sent a key yet.
 pub(crate) struct Shares {
     acquires_max: usize,
     requests_max: usize,
-    tenants_max: usize,
+    shared_max: usize,
+    reserved: usize,
     counts: Mutex<Counts>,
 }
 
@@ -51,10 +54,13 @@ pub(crate) struct Share {
 
 impl Shares {
     pub(crate) fn new(connections_max: usize) -> Self {
+        let reserved = connections_max * 3 / 100;
+        let unreserved = connections_max - reserved;
         Self {
-            acquires_max: connections_max - connections_max / 10,
-            requests_max: connections_max - connections_max / 20,
-            tenants_max: connections_max - connections_max / 50,
+            acquires_max: unreserved - connections_max / 10,
+            requests_max: unreserved - connections_max / 20,
+            shared_max: unreserved - connections_max / 50,
+            reserved,
             counts: Mutex::default(),
         }
     }
@@ -73,7 +79,8 @@ impl Shares {
             all.requests >= self.requests_max || is_acquire && all.acquires >= self.acquires_max;
         // Waiting acquires do not count against the releases that would end them.
         let used = own.requests - if is_acquire { 0 } else { own.acquires };
-        if is_crowded && used * FREE_PER_USED >= self.tenants_max - all.requests {
+        let weight = used * FREE_PER_USED;
+        if is_crowded && !has_room(weight, all.requests, self.shared_max, self.reserved) {
             let detail = format!(
                 "this node is at its concurrency limit for this licence ({} requests, including {} acquires): use another node, or wait for fewer locks at once",
                 own.requests, own.acquires
@@ -139,12 +146,12 @@ mod tests {
     fn many_greedy_licences_leave_connections_to_a_newcomer_and_to_operators() {
         let shares = Arc::new(Shares::new(10_000));
         let mut taken = Vec::new();
-        for licence in (0..100).map(LicenceId) {
+        for licence in (0..200).map(LicenceId) {
             let before = taken.len();
             for purpose in [Purpose::Acquire, Purpose::Read] {
                 taken.extend(std::iter::from_fn(|| shares.take(licence, purpose).ok()));
             }
-            assert!(taken.len() > before || licence.0 >= 12, "{licence:?}");
+            assert!(taken.len() > before || licence.0 >= 150, "{licence:?}");
         }
         assert_eq!(taken.len(), 9_800);
     }

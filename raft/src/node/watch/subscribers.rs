@@ -8,8 +8,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::ring::EventPosition;
+use crate::shares::{RESERVED_SLOTS, has_room};
 
-/// Maximum number of lock event subscribers on one node, not counting holders of the admin token.
+/// The number of lock event subscribers that identities share on one node. Beyond it, the node has
+/// [`RESERVED_SLOTS`] for identities without a subscriber, and a separate pool for operators.
 pub const SUBSCRIBERS_MAX: usize = 1_024;
 /// Maximum number of lock event subscribers for one identity (tenant) on one node. In addition, an
 /// identity cannot add a subscriber once it uses as many subscriber slots as the node has free.
@@ -88,7 +90,8 @@ impl Subscribers {
             return self.all.len() < OPERATORS_MAX;
         };
         let own = self.of_identity.get(identity).map_or(0, ByPrefix::len);
-        own < SUBSCRIBERS_PER_IDENTITY_MAX && own + self.with_key_count < SUBSCRIBERS_MAX
+        own < SUBSCRIBERS_PER_IDENTITY_MAX
+            && has_room(own, self.with_key_count, SUBSCRIBERS_MAX, RESERVED_SLOTS)
     }
 
     pub(super) fn add(

@@ -138,18 +138,23 @@ fn a_client_may_come_from_a_node_that_is_ahead() {
 }
 
 #[test]
-fn one_identity_cannot_take_the_place_of_others() {
+fn a_hundred_greedy_identities_leave_subscribers_to_a_newcomer_and_to_operators() {
     let log = Arc::new(LockEventLog::new(0));
     let mut kept = Vec::new();
     while let Ok(subscription) = Subscription::new(&log, of("greedy", ""), None) {
         kept.push(subscription);
     }
     assert_eq!(kept.len(), SUBSCRIBERS_PER_IDENTITY_MAX);
-    for number in 0..10 {
+    for number in 0..100 {
         let subscribe = || Subscription::new(&log, of(&number.to_string(), ""), None).ok();
         kept.extend(std::iter::from_fn(subscribe));
     }
     assert!(Subscription::new(&log, of("other", ""), None).is_ok());
+    let everything = EventFilter {
+        identity: None,
+        ..of("any", "")
+    };
+    assert!(Subscription::new(&log, everything, None).is_ok());
 }
 
 #[test]

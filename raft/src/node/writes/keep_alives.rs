@@ -18,12 +18,15 @@ use super::operation_handle::OperationHandle;
 use super::operations::Answer;
 use crate::api::NodeError;
 use crate::node::state::NodeState;
+use crate::shares::{RESERVED_SLOTS, has_room};
 
 /// Minimum interval between two batches of session keep-alives.
 const BATCH_EVERY: Duration = Duration::from_millis(25);
 
-/// Maximum number of queued keep-alives. Further ones are rejected.
-const QUEUED_MAX: usize = 16 * KEEP_ALIVES_PER_ENTRY_MAX;
+/// The number of queued keep-alives that tenants share.
+const SHARED_MAX: usize = 16 * KEEP_ALIVES_PER_ENTRY_MAX;
+/// Maximum number of queued keep-alives, including the reserve for tenants that have none.
+const QUEUED_MAX: usize = SHARED_MAX + RESERVED_SLOTS;
 
 /// Batch size at which a node counts as busy. Equals about 300 keep-alives per second.
 const BUSY_BATCH: usize = 8;
@@ -58,8 +61,19 @@ impl KeepAlives {
     }
 
     /// Adds a session keep-alive to the next batch, and returns the result for that session. Holds
-    /// `permit` until the batch has a result, even if the client disconnects.
-    pub(crate) async fn keep(&self, caller: KeyId, id: SessionId, permit: Permit) -> Answer {
+    /// `permit` until the batch has a result, even if the client disconnects. `own` is the number of
+    /// other keep-alives that the tenant has in progress.
+    pub(crate) async fn keep(
+        &self,
+        caller: KeyId,
+        id: SessionId,
+        permit: Permit,
+        own: usize,
+    ) -> Answer {
+        let queued = QUEUED_MAX - self.queue.capacity();
+        if !has_room(own, queued, SHARED_MAX, RESERVED_SLOTS) {
+            return Err(NodeError::TooManyOperations);
+        }
         let (sender, answer) = oneshot::channel();
         match self.queue.try_send(((caller, id), (sender, permit))) {
             Ok(()) => answer.await.unwrap_or(Err(NodeError::Unknown)),
@@ -90,5 +104,42 @@ async fn decide(state: Arc<NodeState>, batch: Vec<Request>) {
             }),
             of_all => of_all.clone(),
         });
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use evermind_lock::command::{SessionCommand, SessionStep};
+    use evermind_lock::names::IdentityId;
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::node::writes::lanes::Lanes;
+
+    #[test]
+    fn a_hundred_greedy_tenants_leave_keep_alives_to_a_newcomer() {
+        let (queue, requests) = mpsc::channel(QUEUED_MAX);
+        let keep_alives = KeepAlives {
+            queue,
+            is_busy: Arc::default(),
+        };
+        let (lanes, caller, id) = (Lanes::new(1), KeyId(1), SessionId([1; 16]));
+        let step = SessionStep::KeepAlive;
+        let action = Action::Session(Box::new(SessionCommand { caller, id, step }));
+        let is_queued = |tenant: usize| {
+            let identity = IdentityId::new(&tenant.to_string()).unwrap();
+            let permit = lanes.for_action(&identity, &action).try_enter();
+            permit.is_some_and(|permit| {
+                let own = lanes.other_keep_alives(&permit);
+                let answer = keep_alives.keep(caller, id, permit, own);
+                answer.now_or_never().is_none()
+            })
+        };
+        for tenant in 0..100 {
+            while is_queued(tenant) {}
+        }
+        assert!(requests.len() > SHARED_MAX);
+        assert!(is_queued(100));
     }
 }

@@ -73,7 +73,7 @@ pub(crate) struct Gate {
 /// operator's and the node's own operations, which are not limited.
 #[derive(Default)]
 pub(crate) struct Permit {
-    _room: Option<OwnedSemaphorePermit>,
+    room: Option<OwnedSemaphorePermit>,
     /// The time that the operation waited for this permit. It counts towards the operation's
     /// timeouts.
     pub(crate) waited: Duration,
@@ -108,6 +108,15 @@ impl Lanes {
             _ => (Lane::Force, 1),
         };
         self.gate(identity, lane, weight)
+    }
+
+    /// Given the permit of a keep-alive, returns the number of other keep-alives that its tenant
+    /// has in progress.
+    pub(crate) fn other_keep_alives(&self, permit: &Permit) -> usize {
+        let capacity = CAPACITIES[Lane::KeepAlive as usize] * self.scale;
+        (permit.room.as_ref()).map_or(0, |room| {
+            capacity - 1 - room.semaphore().available_permits()
+        })
     }
 
     fn gate(&self, identity: &IdentityId, lane: Lane, weight: u32) -> Gate {
@@ -154,7 +163,7 @@ impl Gate {
     pub(crate) fn try_enter(&self) -> Option<Permit> {
         let room = Arc::clone(&self.lane).try_acquire_many_owned(self.weight);
         Some(Permit {
-            _room: Some(room.ok()?),
+            room: Some(room.ok()?),
             waited: Duration::ZERO,
         })
     }
@@ -162,7 +171,7 @@ impl Gate {
     /// Waits for a permit without a time limit. Dropping the future leaves the queue.
     pub(super) async fn permit(self) -> Permit {
         Permit {
-            _room: self.lane.acquire_many_owned(self.weight).await.ok(),
+            room: self.lane.acquire_many_owned(self.weight).await.ok(),
             waited: Duration::ZERO,
         }
     }
