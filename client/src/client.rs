@@ -38,7 +38,8 @@ pub use events::{LockEvents, ReceivedEvent, Watch};
 pub use lock_admin::LockOf;
 pub use sessions::SessionsOf;
 
-/// A client of one cluster. Its connections stay open between calls.
+/// A client of one cluster. Its connections stay open between calls. Clones are cheap, and share
+/// the connections; any number of tasks can use one client at the same time.
 ///
 /// Every operation fails with [`Error::Refused`] if the cluster refuses it, and with
 /// [`Error::Unreachable`] or [`Error::Unavailable`] after 30 s without a usable response. The 30 s
@@ -46,6 +47,7 @@ pub use sessions::SessionsOf;
 ///
 /// Dropping the future of an acquire cancels it. If the lock is granted at the same moment, it may
 /// stay held until its lease expires.
+#[derive(Clone)]
 pub struct Client {
     nodes: NodePool,
     fails_fast: bool,
@@ -143,7 +145,7 @@ impl Client {
     /// while in use. By default it uses a random node until that node fails.
     #[must_use]
     pub fn in_region(mut self, region: &str) -> Self {
-        self.nodes.nearest = Some(Nearest::new(region));
+        self.nodes.nearest = Some(Arc::new(Nearest::new(region)));
         self
     }
 

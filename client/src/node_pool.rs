@@ -30,18 +30,20 @@ pub(crate) const RELEASE: &str = "/lock/release";
 const MOVE_EVERY: Duration = Duration::from_mins(1);
 
 /// The endpoints and connections of a client, and its sequence counters for deduplicating retries.
+/// Clones share all of these, but not the settings.
+#[derive(Clone)]
 pub(crate) struct NodePool {
-    endpoints: Vec<Endpoint>,
+    endpoints: Arc<[Endpoint]>,
     /// The order in which endpoints are tried, starting with the last one that answered.
     pub(crate) route: Route,
     /// The latency prober. Set if the client prefers a region.
-    pub(crate) nearest: Option<Nearest>,
+    pub(crate) nearest: Option<Arc<Nearest>>,
     pub(crate) transport: Arc<Transport>,
-    pub(crate) counters: Counters,
+    pub(crate) counters: Arc<Counters>,
     /// The response timeout, excluding the time that an acquire waits for its lock.
     pub(crate) response_timeout: Duration,
-    last_error: Mutex<Option<String>>,
-    moved: Mutex<Option<Instant>>,
+    last_error: Arc<Mutex<Option<String>>>,
+    moved: Arc<Mutex<Option<Instant>>>,
 }
 
 impl NodePool {
@@ -62,16 +64,16 @@ impl NodePool {
         Ok(Self {
             route: Route::new(endpoints.len(), first),
             nearest: None,
-            endpoints,
+            endpoints: endpoints.into(),
             transport: Arc::new(Transport::new(
                 authorization,
                 tls_config(trust)?,
                 Resolver::system(),
             )),
-            counters: Counters::default(),
+            counters: Arc::default(),
             response_timeout: RESPONSE_TIMEOUT,
-            last_error: Mutex::new(None),
-            moved: Mutex::new(None),
+            last_error: Arc::default(),
+            moved: Arc::default(),
         })
     }
 
