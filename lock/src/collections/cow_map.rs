@@ -13,13 +13,13 @@ const GROUPS: usize = 128;
 
 const SHARDS_PER_GROUP: usize = 128;
 
-/// Number of shards: about 60 entries each at 1,000,000 entries. Shards must be small, because
-/// copying one takes about 10 us and a batch of 64 log entries may copy 64 shards.
+/// Number of shards: about 60 entries each at 1,000,000 entries.
 pub(crate) const SHARDS: usize = GROUPS * SHARDS_PER_GROUP;
 
 /// Maximum number of entries that a shard stores as a single sorted list; a larger shard becomes a
-/// tree. Shards stay within this size until the whole map has about 1,200,000 entries.
-const SHARD_WIDTH: usize = 96;
+/// tree of such lists. The lists must be short: one log entry can copy 2,000 of them, and each
+/// reference count that a copy increments is a cache miss.
+const SHARD_WIDTH: usize = 24;
 
 type Shard<K, V> = AdaptiveMap<K, V, SHARD_WIDTH>;
 
