@@ -38,6 +38,23 @@ impl<K, V, const WIDTH: usize> Default for AdaptiveMap<K, V, WIDTH> {
 }
 
 impl<K: Ord + Clone, V: Clone, const WIDTH: usize> AdaptiveMap<K, V, WIDTH> {
+    /// Builds a map in linear time. The keys must be in strictly ascending order.
+    pub(crate) fn from_sorted(entries: &[(K, V)]) -> Self {
+        debug_assert!(entries.is_sorted_by(|(a, _), (b, _)| a < b));
+        let leaf = |list: &[(K, V)]| (list[0].0.clone(), Arc::new(Self::List(list.to_vec())));
+        let parent = |children: &[(K, Arc<Self>)]| {
+            let len = children.iter().map(|(_, child)| child.len()).sum();
+            let (key, children) = (children[0].0.clone(), children.to_vec());
+            (key, Arc::new(Self::Tree { children, len }))
+        };
+        let mut level: Vec<_> = entries.chunks(WIDTH).map(leaf).collect();
+        while level.len() > 1 {
+            level = level.chunks(WIDTH).map(parent).collect();
+        }
+        let root = level.pop().map(|(_, root)| Arc::unwrap_or_clone(root));
+        root.unwrap_or_default()
+    }
+
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         match self {
             Self::List(list) => {

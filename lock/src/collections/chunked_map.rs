@@ -102,6 +102,23 @@ impl<V> ChunkedMap<V> {
         }
         Some(value)
     }
+
+    /// Removes the entries whose deadline is at most `deadline`, and returns their tie-breakers.
+    /// Much cheaper than removing them one by one.
+    pub(crate) fn remove_until(&mut self, deadline: u64) -> Vec<u64> {
+        let mut removed = Vec::new();
+        while let Some(mut first) = self.chunks.first_entry() {
+            let chunk = first.get_mut();
+            let count = chunk.partition_point(|(at, _)| at.0 <= deadline);
+            removed.extend(chunk[..count].iter().map(|(at, _)| at.1));
+            if count < chunk.len() {
+                chunk.drain(..count);
+                break;
+            }
+            first.remove();
+        }
+        removed
+    }
 }
 
 fn add<V>(chunk: &mut Vec<(At, V)>, place: usize, entry: (At, V)) {
@@ -132,15 +149,17 @@ mod tests {
         Remove(At),
         /// Removes the first entry.
         First,
+        RemoveUntil(u64),
     }
 
     fn step() -> impl Strategy<Value = Step> {
         let at = (0..40_u64, 0..40_u64);
         prop_oneof![
-            4 => Just(Step::Last),
-            4 => at.clone().prop_map(Step::Insert),
-            2 => at.prop_map(Step::Remove),
-            1 => Just(Step::First),
+            200 => Just(Step::Last),
+            200 => at.clone().prop_map(Step::Insert),
+            100 => at.prop_map(Step::Remove),
+            50 => Just(Step::First),
+            1 => (0..200_u64).prop_map(Step::RemoveUntil),
         ]
     }
 
@@ -161,6 +180,11 @@ mod tests {
                         tree.insert(at, number);
                     }
                     Step::Remove(at) => prop_assert_eq!(map.remove(&at), tree.remove(&at)),
+                    Step::RemoveUntil(deadline) => {
+                        let later = tree.split_off(&(deadline + 1, 0));
+                        let removed = std::mem::replace(&mut tree, later).into_keys();
+                        prop_assert!(removed.map(|at| at.1).eq(map.remove_until(deadline)));
+                    }
                     Step::First => {
                         let first = map.first().map(|(at, number)| (at, *number));
                         prop_assert_eq!(first, tree.pop_first());

@@ -245,7 +245,7 @@ impl Accounts {
             is_built_in: licence.key.is_none(),
             usage: licence.usage.at(wall_ms),
             wall_ms,
-            api_keys: keys.map_or(0, std::collections::BTreeSet::len),
+            api_keys: keys.map_or(0, Vec::len),
         })
     }
 

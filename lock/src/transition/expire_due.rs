@@ -10,6 +10,10 @@ use crate::outcome::{Limit, Refusal, RevokeReason};
 use crate::state::State;
 use crate::state::accounts::revocations::Revocation;
 
+/// From this number of expired API keys on, one pass over all keys that have waiting requests
+/// replaces a lookup for each. Both give the same result.
+const MERGED_KEYS_MIN: usize = 1_024;
+
 impl State {
     /// Resolves a lock key within the API key's identity; `None` if the API key is unknown.
     pub(crate) fn resource(&self, caller: KeyId, key: &Key) -> Option<Resource> {
@@ -190,24 +194,43 @@ impl Transition<'_> {
     }
 
     /// Cancels the waiting requests of expired API keys, and of all API keys of expired licences.
+    #[inline]
     pub(crate) fn revoke_expired(&mut self) {
-        let wall_ms = self.state.wall_ms;
-        let mut expired = Vec::new();
-        while let Some(keys) = self.state.accounts.next_expired(wall_ms) {
-            expired.extend(keys.iter().map(|key| (*key, RevokeReason::LicenceInactive)));
+        if self.state.accounts.has_expired(self.state.wall_ms) {
+            self.revoke_expired_keys();
         }
-        while let Some(key) = self.state.accounts.next_expired_key(wall_ms) {
-            expired.push((key, RevokeReason::KeyExpired));
-        }
-        if expired.is_empty() {
+    }
+
+    /// This step has no budget and precedes any command, so it must be cheap even if every API key
+    /// expires. If a key and its licence both expire, the licence is the reason.
+    #[cold]
+    fn revoke_expired_keys(&mut self) {
+        let (accounts, wall_ms) = (&mut self.state.accounts, self.state.wall_ms);
+        let of_licences = accounts.take_expired_licences(wall_ms);
+        let keys = accounts.take_expired_keys(wall_ms);
+        if of_licences.len() + keys.len() < MERGED_KEYS_MIN {
+            for key in of_licences {
+                self.revoke(key, RevokeReason::LicenceInactive);
+            }
+            for key in keys {
+                self.revoke(key, RevokeReason::KeyExpired);
+            }
             return;
         }
-        // This step has no budget. Each key once and in order halves its worst case.
-        expired.sort_by_key(|(key, _)| *key);
-        expired.dedup_by_key(|(key, _)| *key);
-        for (key, reason) in expired {
-            self.revoke(key, reason);
-        }
+        let at_ms = self.now_ms();
+        let (mut of_licences, mut keys) = (&of_licences[..], &keys[..]);
+        let mut revoked = Vec::with_capacity(of_licences.len().max(keys.len()));
+        self.state.attachments.for_each_key(|key| {
+            let reason = if skip_to(&mut of_licences, key) {
+                RevokeReason::LicenceInactive
+            } else if skip_to(&mut keys, key) {
+                RevokeReason::KeyExpired
+            } else {
+                return;
+            };
+            revoked.push((key, Revocation { at_ms, reason }));
+        });
+        self.state.revocations.add_sorted(&revoked);
     }
 
     /// Cancels an API key's waiting requests. Their removal from the queues happens later.
@@ -242,4 +265,15 @@ impl Transition<'_> {
             self.state.revocations.remove(key);
         }
     }
+}
+
+/// Drops the keys below `key` from a sorted list. Returns `true` if `key` is then the first.
+fn skip_to(keys: &mut &[KeyId], key: KeyId) -> bool {
+    while let [first, rest @ ..] = *keys {
+        if *first >= key {
+            return *first == key;
+        }
+        *keys = rest;
+    }
+    false
 }

@@ -1,11 +1,12 @@
 //! Many leases or waits that end together: no entry removes more than its budget, and no command
 //! sees them.
 
+use evermind_lock::command::{Action, KeyHash};
 use evermind_lock::limits::{ANSWER_COST, COMMAND_BUDGET, EXPIRE_BUDGET};
-use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
+use evermind_lock::outcome::{Event, Limit, Outcome, Refusal, RevokeReason};
 use evermind_lock::view::PageSize;
 
-use crate::log::{Log, identity, resource};
+use crate::log::{Log, identity, parse, resource};
 
 const MANY: usize = 5_000;
 /// The expiry of a lease from [`Log::acquire`] that was granted at time 0.
@@ -143,6 +144,64 @@ fn a_licence_is_renewed_once_the_waits_that_its_expiry_ended_are_answered() {
         "{outcomes:?}"
     );
     log.table.check_invariants();
+}
+
+/// Few expired keys are looked up one by one, and many are merged with the keys that have waits.
+#[test]
+fn few_and_many_api_keys_that_expire_together_end_the_same_waits() {
+    use RevokeReason::{KeyExpired, LicenceInactive};
+    for keys_per_licence in [6, 900] {
+        let mut log = Log::upgraded();
+        log.own("create-licence dated acme 50 expires=1000");
+        log.own("create-licence lasting acme 51 expires=1001");
+        log.acquire("k", "ann", 1, 0);
+        let mut expected = Vec::new();
+        for number in 0..2 * keys_per_licence {
+            let (licence, expires_ms) = (50 + number % 2, [1_000, 999, 1_001][number % 3]);
+            let mut create = parse(&format!(
+                "create-limited-key {licence} 9 expires={expires_ms}"
+            ));
+            if let Action::CreateApiKey {
+                hash: KeyHash(hash),
+                ..
+            } = &mut create
+            {
+                hash[..size_of::<usize>()].copy_from_slice(&number.to_le_bytes());
+            }
+            let Outcome::ApiKeyCreated(key) = log.enter(None, create).0 else {
+                panic!("key {number} was refused");
+            };
+            if number % 5 == 0 {
+                continue;
+            }
+            assert_eq!(
+                log.acquire("k", &format!("w{number}"), key.0, 60_000),
+                Outcome::Queued
+            );
+            if licence == 50 {
+                expected.push((log.index, LicenceInactive));
+            } else if expires_ms <= 1_000 {
+                expected.push((log.index, KeyExpired));
+            }
+        }
+        log.wall_ms = 1_000;
+        let mut ended = Vec::new();
+        for _ in 0..=keys_per_licence / 10 {
+            let events = log.own("expire").1;
+            ended.extend(events.into_iter().map(|event| match event {
+                Event::WaitEnded {
+                    operation,
+                    outcome: Outcome::Refused(Refusal::KeyRevoked { reason, .. }),
+                    ..
+                } => (operation.sequence, reason),
+                _ => panic!("{event:?}"),
+            }));
+        }
+        assert!(!log.has_backlog());
+        ended.sort_by_key(|(sequence, _)| *sequence);
+        assert_eq!(ended, expected);
+        log.table.check_invariants();
+    }
 }
 
 #[test]

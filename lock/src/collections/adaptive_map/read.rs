@@ -71,6 +71,19 @@ impl<K, V, const WIDTH: usize> AdaptiveMap<K, V, WIDTH> {
         self.entries(self.first_list())
     }
 
+    /// Calls `visit` with each leaf in order. Faster than [`Self::iter`], which searches for each
+    /// leaf from the root.
+    pub(crate) fn for_each_list(&self, visit: &mut impl FnMut(&[(K, V)])) {
+        match self {
+            Self::List(list) => visit(list),
+            Self::Tree { children, .. } => {
+                for (_, child) in children {
+                    child.for_each_list(visit);
+                }
+            }
+        }
+    }
+
     #[inline]
     fn entries<'a>(&'a self, list: &'a [(K, V)]) -> Entries<'a, K, V, WIDTH> {
         let end = list.last().filter(|_| matches!(self, Self::Tree { .. }));

@@ -14,6 +14,8 @@ enum Step {
     /// Removes the keys in a range one by one, or all at once.
     RemoveRange(u16, u16, bool),
     Snapshot,
+    /// Replaces the map with one that is built from its sorted entries.
+    Rebuild,
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -26,6 +28,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => (key(), key(), any::<bool>())
             .prop_map(|(from, len, at_once)| Step::RemoveRange(from / 2, from / 2 + len, at_once)),
         1 => Just(Step::Snapshot),
+        1 => Just(Step::Rebuild),
     ];
     proptest::collection::vec(step, 0..1500)
 }
@@ -57,11 +60,15 @@ proptest! {
                     }
                 }
                 Step::Snapshot => versions.push((map.clone(), tree.clone())),
+                Step::Rebuild => map = AdaptiveMap::from_sorted(&Vec::from_iter(tree.clone())),
             }
         }
         versions.push((map, tree));
         for (mut map, mut tree) in versions {
             prop_assert!(map.iter().eq(&tree));
+            let mut listed = Vec::new();
+            map.for_each_list(&mut |list| listed.extend_from_slice(list));
+            prop_assert!(listed.into_iter().eq(tree.clone()));
             prop_assert_eq!((map.len(), map.is_empty()), (tree.len(), tree.is_empty()));
             prop_assert_eq!(map.first(), tree.first_key_value());
             prop_assert_eq!(map.last(), tree.last_key_value());

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::collections::CowMap;
+use crate::collections::{ChunkedMap, CowMap};
 use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::key_terms::KeyTerms;
 use crate::licence::{ApiKey, Licence};
@@ -15,13 +15,14 @@ pub(super) struct Index {
     pub(super) by_key: BTreeMap<KeyHash, LicenceId>,
     /// Each tenant's built-in licence, which owns the API keys from the node configuration.
     pub(super) built_in: BTreeMap<IdentityId, LicenceId>,
-    pub(super) keys_of: BTreeMap<LicenceId, BTreeSet<KeyId>>,
+    /// The API keys of each licence, in ascending order.
+    pub(super) keys_of: BTreeMap<LicenceId, Vec<KeyId>>,
     /// Hashes of deleted API keys, so that the node configuration cannot add them again.
     pub(super) deleted: BTreeSet<KeyHash>,
-    /// Active licences with an expiry date, ordered by expiry.
-    pub(super) expiries: BTreeSet<(u64, LicenceId)>,
-    /// API keys with an expiry date, ordered by expiry.
-    pub(super) key_expiries: BTreeSet<(u64, KeyId)>,
+    /// Active licences with an expiry date, as pairs of expiry and id.
+    pub(super) expiries: ChunkedMap<()>,
+    /// API keys with an expiry date, as pairs of expiry and id.
+    pub(super) key_expiries: ChunkedMap<()>,
 }
 
 /// The cached fields of an API key that are needed to authenticate a command.
@@ -59,7 +60,7 @@ impl Index {
     ) {
         let expires_ms = terms.and_then(|terms| terms.expires_ms);
         if let Some(expires_ms) = expires_ms.filter(|expires_ms| *expires_ms > wall_ms) {
-            self.key_expiries.insert((expires_ms, key.id));
+            self.key_expiries.insert((expires_ms, key.id.0), ());
         }
         let known = KnownKey {
             hash,
@@ -68,13 +69,16 @@ impl Index {
             has_terms: terms.is_some(),
         };
         self.keys.insert(key.id, known);
-        self.keys_of.entry(key.licence).or_default().insert(key.id);
+        let keys = self.keys_of.entry(key.licence).or_default();
+        if let Err(at) = keys.binary_search(&key.id) {
+            keys.insert(at, key.id);
+        }
     }
 
     pub(super) fn remove_key(&mut self, id: KeyId) -> Option<KnownKey> {
         let known = self.keys.remove(&id)?;
         if let Some(keys) = self.keys_of.get_mut(&known.licence) {
-            keys.remove(&id);
+            keys.retain(|key| *key != id);
             if keys.is_empty() {
                 self.keys_of.remove(&known.licence);
             }
@@ -92,7 +96,7 @@ impl Index {
         if let Some(expires_ms) = licence.expires_ms
             && licence.status(wall_ms).is_active()
         {
-            self.expiries.insert((expires_ms, id));
+            self.expiries.insert((expires_ms, id.0), ());
         }
     }
 }

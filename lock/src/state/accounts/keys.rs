@@ -1,7 +1,5 @@
 //! Creation and deletion of API keys.
 
-use std::collections::BTreeSet;
-
 use super::Accounts;
 use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::key_terms::KeyTerms;
@@ -32,7 +30,7 @@ impl Accounts {
             // The newest configured key must always work: the operator may have no other.
             Err(Refusal::LimitReached(Limit::ApiKeysPerLicence)) => {
                 let keys = self.index.keys_of.get(&licence);
-                let oldest = keys.and_then(BTreeSet::first).copied();
+                let oldest = keys.and_then(|keys| keys.first()).copied();
                 if let Some(oldest) = oldest {
                     self.drop_key(oldest);
                 }
@@ -52,7 +50,7 @@ impl Accounts {
         wall_ms: u64,
     ) -> Result<KeyId, Refusal> {
         let licence = self.active_by_key(licence, wall_ms)?;
-        let own = self.index.keys_of.get(&licence).map_or(0, BTreeSet::len);
+        let own = self.index.keys_of.get(&licence).map_or(0, Vec::len);
         let has_share = has_room(own, self.api_keys.len(), 1, API_KEYS_MAX);
         if level >= LEVEL_2 && !has_share && self.api_keys.get(&hash).is_none() {
             return Err(Refusal::LimitReached(Limit::ApiKeys));
@@ -163,7 +161,7 @@ impl Accounts {
             if let Some(terms) = self.key_terms.remove(&id) {
                 self.changed_key_terms.insert(id);
                 let expires_ms = terms.expires_ms;
-                expires_ms.map(|ms| self.index.key_expiries.remove(&(ms, id)));
+                expires_ms.map(|ms| self.index.key_expiries.remove(&(ms, id.0)));
             }
         }
     }

@@ -1,7 +1,5 @@
 //! Creation, update, revocation and expiry of licences.
 
-use std::collections::BTreeSet;
-
 use super::Accounts;
 use crate::command::{CreateLicence, UpdateLicence};
 use crate::ids::{KeyHash, KeyId, LicenceId};
@@ -77,7 +75,7 @@ impl Accounts {
     }
 
     /// Updates a licence that is not revoked. An expiry date in the past is handled later, by
-    /// [`Accounts::next_expired`].
+    /// [`Accounts::take_expired_licences`].
     pub(crate) fn update(&mut self, update: UpdateLicence) -> Result<(), Refusal> {
         let id = update.licence;
         let licence = self.licences.get_mut(&id);
@@ -94,16 +92,18 @@ impl Accounts {
         if let Some(expires_ms) = update.expires_ms {
             let before = std::mem::replace(&mut licence.expires_ms, expires_ms);
             let expiries = &mut self.index.expiries;
-            before.map(|before_ms| expiries.remove(&(before_ms, id)));
-            expiries.extend(expires_ms.map(|expires_ms| (expires_ms, id)));
+            before.map(|before_ms| expiries.remove(&(before_ms, id.0)));
+            if let Some(expires_ms) = expires_ms {
+                expiries.insert((expires_ms, id.0), ());
+            }
         }
         self.changed_licences.insert(id);
         Ok(())
     }
 
     /// If `update` makes an expired licence active again, returns that licence's API keys.
-    /// Otherwise returns an empty set.
-    pub(crate) fn keys_renewed_by(&self, update: &UpdateLicence, wall_ms: u64) -> BTreeSet<KeyId> {
+    /// Otherwise returns an empty list.
+    pub(crate) fn keys_renewed_by(&self, update: &UpdateLicence, wall_ms: u64) -> Vec<KeyId> {
         let licence = self.licences.get(&update.licence);
         let has_expired = licence.is_some_and(|licence| {
             licence.revoked_ms.is_none() && !licence.status(wall_ms).is_active()
@@ -112,50 +112,58 @@ impl Accounts {
             Some(expires_ms) if has_expired && expires_ms.is_none_or(|ms| ms > wall_ms) => {
                 self.keys_of(update.licence)
             }
-            _ => BTreeSet::new(),
+            _ => Vec::new(),
         }
     }
 
-    /// Revokes a licence, and returns its API keys. Returns an empty set if the licence was already
+    /// Revokes a licence, and returns its API keys. Returns an empty list if the licence was already
     /// revoked.
-    pub(crate) fn revoke(
-        &mut self,
-        id: LicenceId,
-        wall_ms: u64,
-    ) -> Result<BTreeSet<KeyId>, Refusal> {
+    pub(crate) fn revoke(&mut self, id: LicenceId, wall_ms: u64) -> Result<Vec<KeyId>, Refusal> {
         let licence = self.licences.get_mut(&id);
         let licence = licence.ok_or(Refusal::LicenceNotFound)?;
         if licence.revoked_ms.is_some() {
-            return Ok(BTreeSet::new());
+            return Ok(Vec::new());
         }
         licence.revoked_ms = Some(wall_ms);
         if let Some(expires_ms) = licence.expires_ms {
-            self.index.expiries.remove(&(expires_ms, id));
+            self.index.expiries.remove(&(expires_ms, id.0));
         }
         self.changed_licences.insert(id);
         Ok(self.keys_of(id))
     }
 
-    pub(crate) fn next_expired_key(&mut self, wall_ms: u64) -> Option<KeyId> {
-        let (expires_ms, key) = *self.index.key_expiries.first()?;
-        if expires_ms > wall_ms {
-            return None;
-        }
-        self.index.key_expiries.pop_first();
-        Some(key)
+    /// Returns `true` if the expiry index has a licence or an API key that has expired.
+    #[inline]
+    pub(crate) fn has_expired(&self, wall_ms: u64) -> bool {
+        let (licence, key) = (self.index.expiries.first(), self.index.key_expiries.first());
+        licence.is_some_and(|(at, ())| at.0 <= wall_ms)
+            || key.is_some_and(|(at, ())| at.0 <= wall_ms)
     }
 
-    /// Pops the next expired licence from the expiry index, and returns its API keys.
-    pub(crate) fn next_expired(&mut self, wall_ms: u64) -> Option<BTreeSet<KeyId>> {
-        let (expires_ms, licence) = *self.index.expiries.first()?;
-        if expires_ms > wall_ms {
-            return None;
-        }
-        self.index.expiries.pop_first();
-        Some(self.keys_of(licence))
+    /// Removes the expired API keys from the expiry index, and returns them in ascending order.
+    pub(crate) fn take_expired_keys(&mut self, wall_ms: u64) -> Vec<KeyId> {
+        let mut keys = self.index.key_expiries.remove_until(wall_ms);
+        keys.sort_unstable();
+        keys.into_iter().map(KeyId).collect()
     }
 
-    fn keys_of(&self, licence: LicenceId) -> BTreeSet<KeyId> {
+    /// Removes the expired licences from the expiry index, and returns their API keys in ascending
+    /// order.
+    pub(crate) fn take_expired_licences(&mut self, wall_ms: u64) -> Vec<KeyId> {
+        let mut licences = self.index.expiries.remove_until(wall_ms);
+        // Lookups in order have fewer cache misses.
+        licences.sort_unstable();
+        let mut keys = Vec::new();
+        for licence in licences {
+            if let Some(own) = self.index.keys_of.get(&LicenceId(licence)) {
+                keys.extend_from_slice(own);
+            }
+        }
+        keys.sort_unstable();
+        keys
+    }
+
+    fn keys_of(&self, licence: LicenceId) -> Vec<KeyId> {
         let keys = self.index.keys_of.get(&licence);
         keys.cloned().unwrap_or_default()
     }

@@ -1,9 +1,12 @@
 //! Invalidated API keys that still have waiting requests.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::collections::AdaptiveMap;
 use crate::ids::KeyId;
 use crate::limits::TURNS_PER_ROUND_MAX;
 use crate::outcome::RevokeReason;
@@ -16,8 +19,34 @@ pub(crate) struct Revocation {
 
 /// API keys that were deleted, revoked or have expired, and whose waiting requests are not yet
 /// removed from the queues. An entry is deleted after its last waiting request.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Revocations(BTreeMap<KeyId, Revocation>);
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Revocations(
+    #[serde(serialize_with = "serialize", deserialize_with = "deserialize")] ByKey,
+);
+
+type ByKey = AdaptiveMap<KeyId, Revocation>;
+
+/// The stored layout is a map, whereas an [`AdaptiveMap`] would be a sequence of pairs.
+fn serialize<S: Serializer>(map: &ByKey, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut entries = serializer.serialize_map(Some(map.len()))?;
+    for (key, revocation) in map.iter() {
+        entries.serialize_entry(key, revocation)?;
+    }
+    entries.end()
+}
+
+fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ByKey, D::Error> {
+    let entries: Vec<_> = BTreeMap::deserialize(deserializer)?.into_iter().collect();
+    Ok(ByKey::from_sorted(&entries))
+}
+
+/// Shows the entries without the tree's nodes, which depend on the order of changes.
+impl fmt::Debug for Revocations {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let entries: BTreeMap<_, _> = self.0.iter().collect();
+        f.debug_tuple("Revocations").field(&entries).finish()
+    }
+}
 
 impl Revocations {
     pub(crate) fn is_empty(&self) -> bool {
@@ -33,15 +62,70 @@ impl Revocations {
     #[inline]
     pub(crate) fn in_turn(&self, turn: u64) -> Option<KeyId> {
         let at = turn.checked_rem(self.0.len().min(TURNS_PER_ROUND_MAX) as u64)?;
-        self.0.keys().nth(usize::try_from(at).ok()?).copied()
+        let (key, _) = self.0.iter().nth(usize::try_from(at).ok()?)?;
+        Some(*key)
     }
 
     /// Records a key's invalidation, unless one is already recorded.
     pub(crate) fn add(&mut self, key: KeyId, revocation: Revocation) {
-        self.0.entry(key).or_insert(revocation);
+        if self.0.get(&key).is_none() {
+            self.0.insert(key, revocation);
+        }
+    }
+
+    /// Does the same as [`Self::add`] for each item of `new`, which must be sorted by key and have
+    /// no key twice. Takes time linear in the number of old and new keys.
+    pub(crate) fn add_sorted(&mut self, new: &[(KeyId, Revocation)]) {
+        if self.is_empty() {
+            self.0 = ByKey::from_sorted(new);
+            return;
+        }
+        let mut all = Vec::with_capacity(self.0.len() + new.len());
+        let mut rest = new;
+        self.0.for_each_list(&mut |list| {
+            for earlier in list {
+                while let [first, others @ ..] = rest
+                    && first.0 <= earlier.0
+                {
+                    if first.0 < earlier.0 {
+                        all.push(*first);
+                    }
+                    rest = others;
+                }
+                all.push(*earlier);
+            }
+        });
+        all.extend_from_slice(rest);
+        self.0 = ByKey::from_sorted(&all);
     }
 
     pub(crate) fn remove(&mut self, key: KeyId) {
         self.0.remove(&key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::btree_set;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn adding_at_once_equals_adding_one_by_one(
+            batches in [btree_set(0..300_u64, 0..200), btree_set(0..300_u64, 0..200)],
+        ) {
+            let (mut at_once, mut one_by_one) = <(Revocations, Revocations)>::default();
+            for (at_ms, keys) in (0..).zip(batches) {
+                let revocation = Revocation { at_ms, reason: RevokeReason::KeyExpired };
+                let new: Vec<_> = keys.into_iter().map(|key| (KeyId(key), revocation)).collect();
+                at_once.add_sorted(&new);
+                for (key, revocation) in new {
+                    one_by_one.add(key, revocation);
+                }
+                prop_assert_eq!(&at_once, &one_by_one);
+            }
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::lock::SharedLock;
 use super::waiter::WaitingRequest;
-use crate::collections::CowMap;
+use crate::collections::{AdaptiveMap, CowMap};
 use crate::ids::{KeyId, NodeId, OpId};
 use crate::names::Resource;
 use crate::state::dedup::node_records::NodeRecord;
@@ -32,8 +32,9 @@ pub(crate) struct Attachments {
     stale: BTreeSet<(NodeId, u64)>,
     /// Requests whose node was considered dead, and that may still return to their queue entries.
     detached: BTreeMap<OpId, Wait>,
-    /// All waiting requests, connected or not, by their API key.
-    by_key: BTreeMap<(KeyId, OpId), Wait>,
+    /// All waiting requests, connected or not, by their API key. Nested, so that the cost of finding
+    /// the keys that have requests does not depend on the number of requests. No inner map is empty.
+    by_key: AdaptiveMap<KeyId, BTreeMap<OpId, Wait>>,
 }
 
 impl Attachments {
@@ -51,8 +52,7 @@ impl Attachments {
                     attachments.attach(request, wait.clone());
                 }
                 for request in &waiter.detached {
-                    let key = (request.caller, request.operation);
-                    attachments.by_key.insert(key, wait.clone());
+                    attachments.add_to_key(request, wait.clone());
                     attachments.detached.insert(request.operation, wait.clone());
                 }
             }
@@ -65,12 +65,18 @@ impl Attachments {
 
     pub(crate) fn attach(&mut self, request: &WaitingRequest, wait: Wait) {
         let operation = request.operation;
-        self.by_key
-            .insert((request.caller, operation), wait.clone());
+        self.add_to_key(request, wait.clone());
         self.detached.remove(&operation);
         let generation = (operation.node, request.generation);
         let generation = self.attached.entry(generation).or_default();
         generation.insert((operation.incarnation, operation.sequence), wait);
+    }
+
+    fn add_to_key(&mut self, request: &WaitingRequest, wait: Wait) {
+        self.by_key.alter(&request.caller, |_, requests| {
+            requests.insert(request.operation, wait);
+            ((), true)
+        });
     }
 
     /// Marks a request as disconnected, but allows it to reconnect. Returns its queue entry.
@@ -81,7 +87,10 @@ impl Attachments {
     }
 
     pub(crate) fn remove(&mut self, caller: KeyId, operation: OpId) {
-        self.by_key.remove(&(caller, operation));
+        self.by_key.alter(&caller, |_, requests| {
+            requests.remove(&operation);
+            ((), !requests.is_empty())
+        });
         if self.detached.remove(&operation).is_none() {
             self.remove_attached(operation);
         }
@@ -137,13 +146,17 @@ impl Attachments {
 
     /// Returns the first queue entry that has a request made with this API key.
     pub(crate) fn first_of_key(&self, key: KeyId) -> Option<&Wait> {
-        let lowest = OpId {
-            node: 0,
-            incarnation: 0,
-            sequence: 0,
-        };
-        let ((of, _), wait) = self.by_key.range((key, lowest)..).next()?;
-        (*of == key).then_some(wait)
+        let (_, wait) = self.by_key.get(&key)?.first_key_value()?;
+        Some(wait)
+    }
+
+    /// Calls `visit` with each API key that has a waiting request, in ascending order.
+    pub(crate) fn for_each_key(&self, mut visit: impl FnMut(KeyId)) {
+        self.by_key.for_each_list(&mut |list| {
+            for (key, _) in list {
+                visit(*key);
+            }
+        });
     }
 
     /// Returns `true` if a queue entry lists a request of this node as connected.
