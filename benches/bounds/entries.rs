@@ -41,7 +41,8 @@ macro_rules! cases {
 
 cases! {
     Action::Acquire(_) => locks::acquire_starts_32_grants, locks::acquire_ends_64_own_waits,
-        locks::acquire_copies_64_semaphores, locks::acquire_meets_2048_expired_holders;
+        locks::acquire_copies_64_semaphores, locks::acquire_meets_2048_expired_holders,
+        locks::acquire_as_api_keys_expire, locks::acquire_in_full_cluster;
     Action::Resume(_) => locks::resume_starts_32_grants;
     Action::Extend(_) => locks::extend_settles_8192_waits;
     Action::Release(_) => locks::release_hands_over_64_keys, locks::release_wakes_readers;
@@ -50,7 +51,7 @@ cases! {
     Action::DetachNode { .. } => locks::detach_heavy_waits;
     Action::ForceRelease(_) => locks::force_64_keys_with_all_records;
     Action::EvictWaiter(_) => locks::evict_heavy_wait;
-    Action::SetLimit(_) => locks::limit_ends_10000_waits;
+    Action::SetLimit(_) => locks::limit_ends_10000_waits, locks::limit_as_api_keys_expire;
     Action::Session(_) => locks::close_hands_over_64_keys;
     Action::CloseSession(_) => locks::force_close_hands_over_64_keys;
     Action::KeepSessions(_) => locks::keep_1000_sessions;
@@ -58,6 +59,7 @@ cases! {
         expiry::expire_waits_in_1000_queues,
         expiry::expire_in_1000_semaphores, expiry::expire_grants_in_full_semaphores,
         expiry::expire_for_16000_tenants, expiry::expire_all_api_keys,
+        expiry::expire_all_licences,
         expiry::expire_clients_in_full_cluster, expiry::expire_waits_in_full_cluster;
     Action::CreateLicence(_) => admin::create_licence;
     Action::UpdateLicence(_) => admin::renew_licence;
@@ -92,6 +94,9 @@ impl Case {
         if action != Action::Expire {
             w.backlog();
         }
+        for fill in std::mem::take(&mut w.fills) {
+            fill(&mut w);
+        }
         for action in std::mem::take(&mut w.last) {
             w.must(action);
         }
@@ -107,7 +112,8 @@ impl Case {
         // These refusals come after the work.
         match outcome {
             Outcome::Refused(
-                Refusal::LimitReached(Limit::Cleanup | Limit::Waiters) | Refusal::KindMismatch,
+                Refusal::LimitReached(Limit::Cleanup | Limit::Waiters | Limit::ClaimBytes)
+                | Refusal::KindMismatch,
             ) => {}
             Outcome::Refused(_) | Outcome::Stale => panic!("{}: {outcome:?}", self.name),
             _ => {}

@@ -112,6 +112,12 @@ pub(crate) fn expire_all_api_keys(w: &mut World) -> Action {
     Action::Expire
 }
 
+/// As [`expire_all_api_keys`], but with the most licences, and with expiries that need sorting.
+pub(crate) fn expire_all_licences(w: &mut World) -> Action {
+    w.fill_api_keys();
+    Action::Expire
+}
+
 pub(crate) fn expire_waits_in_full_cluster(w: &mut World) -> Action {
     let action = abandoned_waits(w, 0);
     w.fill_cluster(false);

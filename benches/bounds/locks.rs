@@ -39,6 +39,18 @@ pub(crate) fn acquire_starts_32_grants(w: &mut World) -> Action {
     Action::Acquire(chain(w))
 }
 
+/// The expiry of API keys has no budget, so its time adds to the command's time.
+pub(crate) fn acquire_as_api_keys_expire(w: &mut World) -> Action {
+    w.fills.push(World::fill_api_keys);
+    acquire_starts_32_grants(w)
+}
+
+/// As [`acquire_as_api_keys_expire`], and each of the 2,048 granted keys is in a full shard.
+pub(crate) fn acquire_in_full_cluster(w: &mut World) -> Action {
+    w.fills.push(|w| w.fill_cluster(false));
+    acquire_as_api_keys_expire(w)
+}
+
 pub(crate) fn resume_starts_32_grants(w: &mut World) -> Action {
     Action::Resume(Resume {
         acquire: chain(w),
@@ -247,6 +259,11 @@ pub(crate) fn limit_ends_10000_waits(w: &mut World) -> Action {
         resource: tenant.resource(long_key(0)),
         limit: 1,
     })
+}
+
+pub(crate) fn limit_as_api_keys_expire(w: &mut World) -> Action {
+    w.fills.push(World::fill_api_keys);
+    limit_ends_10000_waits(w)
 }
 
 pub(crate) fn close_hands_over_64_keys(w: &mut World) -> Action {

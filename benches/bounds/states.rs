@@ -4,10 +4,12 @@ use evermind_lock::command::{
     Acquire, Action, Lifetime, LockKeys, LockMode, NodeId, SessionId, Settled,
 };
 use evermind_lock::limits::{
-    ATTACHMENTS_PER_WAITER_MAX, CLIENT_OPERATIONS_MAX, CLIENT_WAITS_MAX,
-    IDEMPOTENCY_KEYS_PER_WAITER_MAX, KEYS_PER_REQUEST_MAX, PERMITS_MAX, SETTLED_RANGES_MAX,
+    API_KEYS_MAX, ATTACHMENTS_PER_WAITER_MAX, CLIENT_OPERATIONS_MAX, CLIENT_WAITS_MAX,
+    IDEMPOTENCY_KEYS_PER_WAITER_MAX, KEYS_PER_REQUEST_MAX, LICENCES_MAX, PERMITS_MAX,
+    SETTLED_RANGES_MAX,
 };
 use evermind_lock::names::{Holder, Key};
+use evermind_lock::outcome::Outcome;
 
 use crate::world::{Tenant, World, again, bytes, description, key, keys, long_key};
 
@@ -110,6 +112,46 @@ impl World {
         let tenant = self.tenant();
         let expiring = self.expiring(&tenant);
         self.crowded_keys(&tenant, &expiring, None);
+    }
+
+    /// Takes all remaining licences and API keys of the cluster. Each expires before the measured
+    /// entry, and each key has a waiting request. Neither the expiries nor the keys of successive
+    /// licences are in the order of their ids.
+    pub(crate) fn fill_api_keys(&mut self) {
+        let mut slots = Vec::new();
+        loop {
+            let (identity, expires_ms) = (self.identity(), self.scattered_ms());
+            let create = self.new_licence(identity, Some(expires_ms));
+            let secret = create.key;
+            if matches!(
+                self.apply(Action::CreateLicence(create)),
+                Outcome::Refused(_)
+            ) {
+                break;
+            }
+            for _ in 0..API_KEYS_MAX / LICENCES_MAX {
+                slots.push((self.scattered_ms(), secret));
+            }
+        }
+        slots.sort_unstable();
+        let mut count = 0;
+        for (_, secret) in slots {
+            let expires_ms = self.scattered_ms();
+            let Some(caller) = self.api_key(secret, Some(expires_ms)) else {
+                continue;
+            };
+            // The requests of one licence share a wait, because the pool of waiters is nearly full.
+            let [held, wait] = [0, 1].map(|holder| Acquire {
+                holder: Holder::uuid(bytes(holder)),
+                ..self.request_with(caller, key(0))
+            });
+            self.acquire(held);
+            assert_eq!(self.acquire(wait), Outcome::Queued);
+            count += 1;
+        }
+        assert!(count > API_KEYS_MAX - 64, "only {count} API keys");
+        // Otherwise these light waits would displace the heavy ones of the backlog.
+        self.give_turn_to_first_key();
     }
 
     /// Adds holders to a semaphore.

@@ -10,7 +10,7 @@ use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::licence::Period;
 use evermind_lock::limits::{
     HOLDER_BYTES_MAX, IDENTITY_BYTES_MAX, KEY_BYTES_MAX, KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX,
-    LEASE_MS_MAX, METADATA_BYTES_MAX, OWNER_BYTES_MAX, SEVERAL_WINDOW_MS_MAX,
+    LEASE_MS_MAX, METADATA_BYTES_MAX, OWNER_BYTES_MAX, SEVERAL_WINDOW_MS_MAX, TURNS_PER_ROUND_MAX,
 };
 use evermind_lock::names::{Holder, IdentityId, Key, LicenceName, Metadata, Owner, Resource};
 use evermind_lock::outcome::Outcome;
@@ -27,6 +27,8 @@ pub(crate) struct World {
     pub(crate) now_ms: u64,
     /// The node that proposes the next command.
     pub(crate) node: NodeId,
+    /// Steps that use up a pool of the cluster, and so come after the rest of the set-up.
+    pub(crate) fills: Vec<fn(&mut World)>,
     /// Commands to apply just before the measured entry, so that their work is still pending.
     pub(crate) last: Vec<Action>,
     /// The time by which the measured entry comes after [`MEASURED_MS`].
@@ -50,6 +52,7 @@ impl World {
             table: LockTable::new(),
             now_ms: START_MS,
             node: 1,
+            fills: Vec::new(),
             last: Vec::new(),
             delay_ms: 0,
             log_index: 0,
@@ -65,12 +68,29 @@ impl World {
         self.numbers
     }
 
+    /// Returns a time between the set-up and the measured entry, in no order from call to call.
+    pub(crate) fn scattered_ms(&mut self) -> u64 {
+        let hash = (self.number() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        MEASURED_MS - hash % (MEASURED_MS - START_MS)
+    }
+
     /// Returns the id of the latest command.
     pub(crate) fn operation(&self) -> OpId {
         OpId {
             node: self.node,
             incarnation: 1,
             sequence: self.log_index,
+        }
+    }
+
+    /// Skips log indexes, so that the cleanup of the measured entry starts with the invalid API key
+    /// that has the lowest id. `lock/src/transition/backlog.rs` derives both choices from the index.
+    pub(crate) fn give_turn_to_first_key(&mut self) {
+        let is_its_turn = |index: u64| {
+            index.is_multiple_of(TURNS_PER_ROUND_MAX as u64) && index.count_ones().is_multiple_of(2)
+        };
+        while !is_its_turn(self.log_index + self.last.len() as u64 + 1) {
+            self.log_index += 1;
         }
     }
 
@@ -128,8 +148,12 @@ impl World {
     }
 
     pub(crate) fn tenant(&mut self) -> Tenant {
-        let identity = IdentityId::new(&text(self.number(), IDENTITY_BYTES_MAX)).unwrap();
+        let identity = self.identity();
         self.licence(identity, None)
+    }
+
+    pub(crate) fn identity(&mut self) -> IdentityId {
+        IdentityId::new(&text(self.number(), IDENTITY_BYTES_MAX)).unwrap()
     }
 
     /// Returns a second licence of the identity, which expires with the measured entry.
@@ -199,8 +223,12 @@ impl World {
 
     /// Returns a waiting acquire with the longest lease, for a new holder id of maximum length.
     pub(crate) fn request(&mut self, tenant: &Tenant, keys: impl Into<LockKeys>) -> Acquire {
+        self.request_with(tenant.key, keys)
+    }
+
+    pub(crate) fn request_with(&mut self, caller: KeyId, keys: impl Into<LockKeys>) -> Acquire {
         Acquire {
-            caller: tenant.key,
+            caller,
             claim: Claim::exclusive(keys, LEASE_MS_MAX),
             holder: Holder::new(&text(self.number(), HOLDER_BYTES_MAX)).unwrap(),
             retry_attempts: 1,
