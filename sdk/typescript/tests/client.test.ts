@@ -5,7 +5,8 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 
 import { Evermind, InvalidRequestError, LockNotAcquiredError, type LockOptions } from '@evermind-sh/sdk';
 
-import { Slots } from '../packages/sdk/src/http/slots.ts';
+// The build for runtimes other than Node.
+import { Evermind as Portable } from '../packages/sdk/src/index.ts';
 import { problem, scripted } from './harness/node.ts';
 import { client, shared } from './harness/shared.ts';
 import { until } from './harness/until.ts';
@@ -15,6 +16,7 @@ const evermind = client();
 afterEach(() => {
   vi.restoreAllMocks();
   vi.unstubAllGlobals();
+  vi.unstubAllEnvs();
 });
 
 describe('an invalid option', () => {
@@ -45,7 +47,8 @@ describe('an invalid option', () => {
   });
 
   test('a missing API key is reported', () => {
-    expect(() => new (Evermind as unknown as new () => Evermind)()).toThrow(/^apiKey is missing/);
+    vi.stubEnv('EVERMIND_API_KEY', '');
+    expect(() => new Evermind()).toThrow(/^apiKey is missing.*EVERMIND_API_KEY/);
   });
 });
 
@@ -95,9 +98,11 @@ describe('a key', () => {
   });
 });
 
-describe('fetch', () => {
+describe('the global fetch', () => {
+  const portable = () => new Portable({ apiKey: shared().apiKey, endpoint: shared().endpoints });
+
   test('is looked up for each request', async () => {
-    const made = client();
+    const made = portable();
     const real = globalThis.fetch;
     const seen: RequestInit[] = [];
     vi.stubGlobal('fetch', (url: string, init: RequestInit) => (seen.push(init), real(url, init)));
@@ -109,8 +114,8 @@ describe('fetch', () => {
   test('that is missing is reported at once', async () => {
     vi.stubGlobal('fetch', undefined);
     const start = performance.now();
-    await expect(client().acquire({ key: 'fetch/missing' })).rejects.toThrow(/no global fetch/);
-    await expect(client().withLock({ key: 'fetch/missing' }, () => 0)).rejects.toThrow(/no global fetch/);
+    await expect(portable().acquire({ key: 'fetch/missing' })).rejects.toThrow(/no global fetch/);
+    await expect(portable().withLock({ key: 'fetch/missing' }, () => 0)).rejects.toThrow(/no global fetch/);
     expect(performance.now() - start).toBeLessThan(1_000);
     expect(() => client({ fetch: 'no' as unknown as typeof fetch })).toThrow(/fetch is not a function/);
   });
@@ -237,6 +242,21 @@ describe('a nested lock', () => {
     expect(performance.now() - start).toBeLessThan(3_000);
   });
 
+  test('of a semaphore or a shared lock is rejected only if it would wait for its routine', async () => {
+    const nested = (outer: LockOptions, ...inner: LockOptions[]): Promise<unknown> =>
+      evermind.withLock(outer, () => (inner[0] ? nested(inner[0], ...inner.slice(1)) : 'granted'));
+    const pool = { key: 'nested/pool', limit: 3 };
+    const write = { key: 'nested/read' };
+    const read = { ...write, mode: 'shared' } as const;
+    expect(await nested(pool, pool, pool)).toBe('granted');
+    expect(await nested(read, read)).toBe('granted');
+    const refusal = { code: 'reentrant' };
+    await expect(nested(pool, pool, { ...pool, permits: 2 })).rejects.toMatchObject(refusal);
+    await expect(nested(read, write)).rejects.toMatchObject(refusal);
+    await expect(nested(write, read)).rejects.toMatchObject(refusal);
+    await expect(nested(write, { keys: ['nested/a', write.key] })).rejects.toMatchObject(refusal);
+  });
+
   test('of another client, or outside the routine, waits', async () => {
     const key = 'nested/beside';
     const once = { key, retryAttempts: 0 };
@@ -275,41 +295,14 @@ describe('many clients', () => {
   });
 });
 
-describe('slots', () => {
-  test('are limited, and given in order of arrival', async () => {
-    const slots = new Slots(2);
-    const { signal } = new AbortController();
-    const order: number[] = [];
-    const take = async (nth: number, signal: AbortSignal) => {
-      const leave = await slots.take(signal);
-      if (!signal.aborted) order.push(nth);
-      return leave;
-    };
-    const [first, second] = [await take(1, signal), await take(2, signal)];
-    const controller = new AbortController();
-    const third = take(3, controller.signal);
-    const [fourth, fifth] = [take(4, signal), take(5, signal)];
-    await sleep(10);
-    expect(order).toEqual([1, 2]);
-    // An aborted caller neither delays the next ones nor keeps a slot.
-    controller.abort();
-    (await third)();
-    first();
-    (await fourth)();
-    await fifth;
-    second();
-    expect(order).toEqual([1, 2, 4, 5]);
-  });
-});
-
 test('an error can be converted to plain data', async () => {
   const node = await scripted(() => problem(423, 'lock_held'));
   const call = new Evermind({ apiKey: 'evk_test', endpoint: node.url }).acquire({ key: 'k' });
   const error = (await call.catch((error: unknown) => error)) as LockNotAcquiredError;
-  expect(structuredClone(error).message).toBe('lock_held');
+  expect(structuredClone(error).message).toBe('lock_held (lock "k")');
   expect(structuredClone(error.toJSON())).toMatchObject({
     name: 'LockNotAcquiredError',
-    message: 'lock_held',
+    message: 'lock_held (lock "k")',
     code: 'lock_held',
     status: 423,
   });

@@ -60,6 +60,10 @@ describe('the packed packages', () => {
       'index.d.ts',
       'index.js',
       'index.js.map',
+      'node.cjs',
+      'node.cjs.map',
+      'node.js',
+      'node.js.map',
     ]);
     expect(await files('evermind')).toEqual(['bin.js', 'index.cjs', 'index.d.cts', 'index.d.ts', 'index.js']);
     const manifest = JSON.parse(
@@ -80,6 +84,16 @@ describe('the packed packages', () => {
 
   test('work as CommonJS', async () => {
     expect(await smoke('smoke.cjs')).toEqual({ token: expect.any(Number) as number, refused: true });
+  });
+
+  test('use node:http only in Node', async () => {
+    const script = `console.log(import.meta.resolve('@evermind-sh/sdk'))`;
+    for (const runtime of ['node', 'bun', 'deno', 'workerd', 'browser']) {
+      // Bun and Deno also match the condition `node`.
+      const flags = [`--conditions=${runtime}`, '--input-type=module', '--eval', script];
+      const { stdout } = await run(process.execPath, flags, { cwd: project });
+      expect(stdout).toContain(runtime === 'node' ? '/dist/node.js' : '/dist/index.js');
+    }
   });
 
   test('have types for both, which need no other library', async () => {

@@ -1,14 +1,36 @@
 import { defineConfig } from 'tsdown';
 
-export default defineConfig({
-  entry: 'src/index.ts',
-  format: ['esm', 'cjs'],
-  // Node, Deno, Bun, browsers and edge runtimes: only fetch and Web Crypto are used.
-  platform: 'neutral',
-  target: 'es2022',
-  fixedExtension: false,
-  dts: true,
-  // Used by `Lock`. Projects that use the types may not include this library.
-  banner: { dts: '/// <reference lib="esnext.disposable" />' },
-  sourcemap: true,
-});
+export default defineConfig([
+  {
+    entry: 'src/index.ts',
+    format: ['esm', 'cjs'],
+    // Deno, Bun, browsers and edge runtimes: only fetch and Web Crypto are used.
+    platform: 'neutral',
+    target: 'es2022',
+    fixedExtension: false,
+    dts: true,
+    // Used by `Lock`. Projects that use the types may not include this library.
+    banner: { dts: '/// <reference lib="esnext.disposable" />' },
+    sourcemap: true,
+  },
+  {
+    // The same client with `node:http`, for the export condition `node`.
+    entry: { node: 'src/index.ts' },
+    format: ['esm', 'cjs'],
+    platform: 'node',
+    target: 'node20',
+    fixedExtension: false,
+    dts: false,
+    sourcemap: true,
+    plugins: [
+      {
+        name: 'native',
+        resolveId(source, importer) {
+          return source === './native.js' ? this.resolve('../../node/native.ts', importer) : null;
+        },
+      },
+    ],
+    // The other build's files are here too.
+    clean: false,
+  },
+]);

@@ -93,6 +93,43 @@ describe.each([[['http://a']], [['http://a', 'http://b', 'http://c']]])('at %j, 
   });
 });
 
+describe('a wait without a time limit', () => {
+  /** Starts a wait at a node whose requests stay open until `refuse` is called. */
+  async function waiting() {
+    const open: ((response: Response) => void)[] = [];
+    const operations = new Set<number>();
+    const fetch: Fetch = (_, { headers }) => {
+      operations.add(parseInt(headers['Evermind-Operation'] ?? ''));
+      return new Promise((resolve) => open.push(resolve));
+    };
+    const ended: unknown[] = [];
+    const evermind = new Evermind({ apiKey: 'evk_test', endpoint: 'http://a', fetch });
+    evermind.acquire({ key: 'k', wait: Infinity }).catch((error: unknown) => ended.push(error));
+    await vi.advanceTimersByTimeAsync(1_000);
+    const refuse = async (nth: number) => {
+      open[nth]?.(Response.json({ status: 423, code: 'lock_held' }, { status: 423 }));
+      await vi.advanceTimersByTimeAsync(100);
+    };
+    return { ended, operations, refuse };
+  }
+
+  // The second case gets the refusal after the renewal was sent.
+  test.each([0, 23_500])('goes on after the machine slept past a renewal: %i', async (delay) => {
+    const { ended, operations, refuse } = await waiting();
+    vi.setSystemTime(Date.now() + HOUR);
+    await vi.advanceTimersByTimeAsync(delay);
+    await refuse(0);
+    expect(ended).toEqual([]);
+    expect(operations.size).toBe(2);
+  });
+
+  test('ends if a release of its uuid cancels it', async () => {
+    const { ended, refuse } = await waiting();
+    await refuse(0);
+    expect(ended).toMatchObject([{ code: 'lock_held' }]);
+  });
+});
+
 test('`wait` is a time, and replaces the retry options', async () => {
   const evermind = new Evermind({ apiKey: 'evk_test', fetch: queue(0).fetch });
   for (const options of [{ wait: -1 }, { wait: NaN }, { wait: 1, retryAttempts: 0 }]) {

@@ -55,7 +55,7 @@ export class Failure extends Error {
     if (EvermindError.is(error)) {
       const [code, hint] = BY_CODE[error.code] ?? OTHERWISE;
       const id = error.requestId === undefined ? '' : ` (request ${error.requestId})`;
-      const message = `${error.message}${holderOf(error)}${id}`;
+      const message = `${reasonOf(error)}${holderOf(error)}${id}`;
       return new Failure(message, code, hint, { cause: error });
     }
     return new Failure(error instanceof Error ? error.message : String(error), EXIT.other);
@@ -72,6 +72,11 @@ export class Failure extends Error {
     if (this.hint !== undefined) say(`hint: ${this.hint}`);
     process.exitCode = this.code;
   }
+}
+
+/** Returns an error's message, without the SDK's own description of the lock and its holder. */
+function reasonOf({ message, body }: EvermindError): string {
+  return typeof body === 'object' && message.startsWith(`${body.message} (lock `) ? body.message : message;
 }
 
 /** Describes the holder of the lock, if the error response has one. */

@@ -12,12 +12,18 @@ export interface CallOptions {
 type Loose<T> = { readonly [K in keyof T]: T[K] | (undefined extends T[K] ? undefined : never) };
 
 /**
- * The locks of a request: one `key`, or 2 to 64 distinct `keys` that are granted all together or
- * not at all. A key is 1 to 512 bytes of UTF-8 without control characters.
+ * The locks of a request: one `key`, or up to 64 `keys` that are granted all together or not at
+ * all; duplicates are ignored. A key is 1 to 512 bytes of UTF-8 without control characters.
  */
 export type Locks =
   | { readonly key: string; readonly keys?: undefined }
   | { readonly keys: readonly string[]; readonly key?: undefined };
+
+/**
+ * One key, or up to 64 keys that are granted all together or not at all; duplicates are ignored. A
+ * key is 1 to 512 bytes of UTF-8 without control characters.
+ */
+export type Keys = string | readonly string[];
 
 type Without<T, K extends string> = Loose<Omit<T, K | 'key' | 'keys'>>;
 
@@ -26,7 +32,7 @@ interface Waiting {
   /**
    * The maximum time to wait in ms, of any length: `Infinity` waits without a time limit, and 0 does
    * not wait. The wait keeps its queue position, and costs at most 11 attempts of licence quota per
-   * key. Cannot be combined with `retryAttempts`, `retryDelay` and `retryJitter`.
+   * key. Default: 5,000. Cannot be combined with `retryAttempts`, `retryDelay` and `retryJitter`.
    */
   readonly wait?: number | null | undefined;
 }
@@ -53,6 +59,19 @@ export interface LockTerms
   readonly adopt?: boolean | undefined;
 }
 
+/** Options of {@link Session.lock} and {@link Session.withLock}. The session replaces the lease. */
+export type SessionLockTerms = Omit<LockTerms, 'lease'>;
+
+/** Options of {@link Lock.release}. */
+export interface ReleaseTerms {
+  /**
+   * The time in ms for which no client can acquire the lock after the release, for example so that a
+   * short cron job does not run twice. It ends early with the remaining lease, which is usually two
+   * thirds of `lease` or more, or with the session. The call does not wait. 0 or less has no effect.
+   */
+  readonly after?: number | undefined;
+}
+
 /** Options of {@link Evermind.extend}. To extend a multi-key grant, any one key is enough. */
 export type ExtendOptions = Without<Schemas['ExtendRequest'], never> & CallOptions & Locks;
 
@@ -68,12 +87,16 @@ export interface GetLockOptions extends CallOptions {
 }
 
 /** Options of {@link Evermind.listLocks}. */
-export interface ListLocksOptions extends CallOptions {
+export interface ListLocksOptions extends PageOptions {
   /** Lists only locks whose keys start with this prefix. */
   readonly prefix?: string | undefined;
+}
+
+/** Options of a call that returns one page of a list. */
+export interface PageOptions extends CallOptions {
   /** The `cursor` of the previous page. Omit it for the first page. */
   readonly cursor?: string | null | undefined;
-  /** Maximum number of locks in the page: 1 to 1000. Default: 100. */
+  /** Maximum number of entries in the page: 1 to 1000. Default: 100. */
   readonly limit?: number | undefined;
   /** True to read the node's local state, which may be stale. By default reads are linearizable. */
   readonly stale?: boolean | undefined;
@@ -134,11 +157,21 @@ export interface WatchOptions extends CallOptions {
   readonly prefix?: string | undefined;
   /** The event types to yield. Default: all except `extended` and `session_ended`. */
   readonly types?: readonly LockEvent['type'][] | undefined;
+  /**
+   * True to begin with a `held` event for each current holder (at most 100 per lock), and then one
+   * `progress` event. No later change is missed. The same follows each `lagged`. Ignores `types`.
+   */
+  readonly snapshot?: boolean | undefined;
+  /** Resumes after the `cursor` of an earlier event, without an initial snapshot. */
+  readonly after?: string | undefined;
 }
 
 /** Options of {@link Evermind.elect}. */
 export interface ElectOptions extends CallOptions {
-  /** The value published while this candidate leads, such as its address: 1 to 128 bytes. */
+  /**
+   * The value published while this candidate leads, such as its address: 1 to 128 bytes. Default: the
+   * client's `owner`.
+   */
   readonly value?: string | undefined;
   /**
    * The leader's lease in ms: the longest time until another candidate takes over from a failed
@@ -165,6 +198,10 @@ export type LocksPage = Schemas['LocksPage'];
 export type ClusterStatus = Schemas['ClusterStatus'];
 /** An open session. */
 export type SessionResponse = Schemas['SessionResponse'];
+/** An open session as other clients see it, without its secret id. */
+export type SessionView = Schemas['SessionView'];
+/** A page of open sessions. `cursor` requests the next page, and is null on the last page. */
+export type SessionsPage = Schemas['SessionsPage'];
 /** A lock of a session that was force-released. */
 export type ForceReleasedLock = Schemas['ForceReleasedLock'];
 /** Options of {@link Evermind.session}. */

@@ -5,7 +5,7 @@ const KINDS = Symbol.for('evermind.error.kinds');
 
 /** The details of an error. */
 export interface ErrorDetails {
-  /** The error code from the API, or a client-side code such as `lock_lost` or `unreachable`. */
+  /** The error code from the API, or a client-side code such as `lock_lost` or `client_closed`. */
   readonly code: string;
   /** The error's HTTP status, even if `softFail` sent it as 200. Missing without a response. */
   readonly status?: number | undefined;

@@ -1,3 +1,6 @@
+export type { Routine } from './client/hold.js';
+export type { EvermindOptions, Trouble } from './client/options.js';
+export type { SessionLock } from './client/session-lock.js';
 export type {
   AcquireFailure,
   AcquireOptions,
@@ -11,6 +14,7 @@ export type {
   ExtendResponse,
   ForceReleasedLock,
   GetLockOptions,
+  Keys,
   Leader,
   ListLocksOptions,
   LockEvent,
@@ -21,13 +25,18 @@ export type {
   LocksPage,
   LockView,
   OptimizeOptions,
+  PageOptions,
   RetryCosts,
   Problem,
   ReleaseFailure,
   ReleaseOptions,
   ReleaseResponse,
+  ReleaseTerms,
   Reliance,
+  SessionLockTerms,
   SessionOptions,
+  SessionsPage,
+  SessionView,
   WatchOptions,
 } from './contract.js';
 export {
@@ -45,7 +54,7 @@ export {
   UnavailableError,
   type ErrorDetails,
 } from './errors.js';
-export { Evermind, type EvermindOptions } from './evermind.js';
+export { Evermind } from './evermind.js';
 export type { Fetch, FetchInit } from './http/exchange.js';
 export { createApiKey, deleteApiKey, type ApiKeyOptions, type ApiKeyTerms } from './keys.js';
 export type { HeldLock, Lock } from './lock.js';

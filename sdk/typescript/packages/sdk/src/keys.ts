@@ -1,3 +1,4 @@
+import { defaultEndpoints } from './client/environment.js';
 import type { ApiKeyResponse, CallOptions } from './contract.js';
 import { type EvermindError, isNothingDone, OutcomeUnknownError, UnavailableError } from './errors.js';
 import { type Fetch, wasNeverSent } from './http/exchange.js';
@@ -7,9 +8,9 @@ import { Transport } from './http/transport.js';
 export interface ApiKeyOptions extends CallOptions {
   /** The licence key (`evl_…`), issued by the cluster's operator. */
   readonly licenceKey: string;
-  /** One or several nodes, as `http://host:port`. Default: the cluster of `evermind dev`. */
+  /** One or several nodes, as `http://host:port`. Default: `EVERMIND_BASE_URL`, or else `evermind dev`. */
   readonly endpoint?: string | readonly string[] | undefined;
-  /** Replaces the global `fetch`. */
+  /** Sends the requests. Default: `node:http` in Node, elsewhere the global `fetch`. */
   readonly fetch?: Fetch | undefined;
 }
 
@@ -48,7 +49,7 @@ export async function createApiKey({
   prefix,
   permissions,
 }: ApiKeyOptions & ApiKeyTerms): Promise<ApiKeyResponse> {
-  const transport = new Transport(endpoint, {}, fetch);
+  const transport = new Transport({ endpoint: endpoint ?? defaultEndpoints(), fetch });
   // JSON omits undefined fields.
   const body = { licenceKey, name, expires, prefix, permissions };
   const call = { method: 'POST', path: '/api-key', body, once: true, signal } as const;
@@ -71,7 +72,7 @@ function unknown(cause: EvermindError): OutcomeUnknownError {
 /** Deletes an API key of the licence. Throws `api_key_not_found` if the licence has no such key. */
 export async function deleteApiKey(options: ApiKeyOptions & { readonly apiKey: string }): Promise<void> {
   const { licenceKey, apiKey, endpoint, fetch, signal } = options;
-  const transport = new Transport(endpoint, {}, fetch);
+  const transport = new Transport({ endpoint: endpoint ?? defaultEndpoints(), fetch });
   const reply = await transport.call({
     method: 'DELETE',
     path: '/api-key',

@@ -1,6 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { type Moment, deadline, left, monotonic } from './clock.js';
-import type { AcquireResponse, ExtendResponse, Reliance } from './contract.js';
+import type { AcquireResponse, ExtendResponse, ReleaseTerms, Reliance } from './contract.js';
 import { EvermindError, LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
 import { type Reply, hasNumbers, notUnderstood, unanswered } from './http/exchange.js';
 import { follow, later } from './timers.js';
@@ -25,6 +25,8 @@ export const TICK = 200;
 export const DOUBT_MAX = 1_000;
 /** Hedge delay of the request that confirms a lock, in ms: short enough to try three nodes. */
 const DOUBT_HEDGE = 250;
+/** The longest `after` of a release that the server allows, in ms. */
+const AFTER_MAX = 86_400_000;
 /** Timeout of a release, in ms. */
 const RELEASE_MAX = 2_000;
 /** Hedge delay of a release, in ms: short enough to reach three nodes. */
@@ -66,13 +68,13 @@ export interface HeldLock extends Reliance {
 
 /** The settings that a {@link Lock} gets from the client that acquired it. */
 export interface Terms {
-  /** The client that acquired the lock. */
-  readonly owner: object;
   /** True if the uuid was generated for this lock, so that no other grant has it. */
   readonly ours: boolean;
   readonly signal: AbortSignal | null | undefined;
   /** Called when the lock was released or lost. */
-  readonly over: () => void;
+  readonly over: (lock: HeldLock) => void;
+  /** Called once if the lock is lost. Must not throw. */
+  readonly onLost?: ((error: LockLostError, lock: HeldLock) => void) | undefined;
 }
 
 /** A lock whose lease is extended until it is released. Created by {@link Evermind.lock}. */
@@ -88,8 +90,8 @@ export class Lock implements HeldLock {
   /** The lease in ms. */
   readonly #lease: number;
   readonly #routine = new AbortController();
-  /** Cancels an extension in progress. */
-  readonly #over = new AbortController();
+  /** Cancels the extensions in progress. Created by the first, because an abort is expensive. */
+  #over: AbortController | undefined;
   readonly #unfollow: () => void;
   #deadline!: Moment;
   /** The remaining lease in the newest response, in ms, and the arrival of that response (monotonic). */
@@ -138,41 +140,33 @@ export class Lock implements HeldLock {
   async begin(): Promise<void> {
     this.#tick();
     await this.#extending;
-    if (this.#lost ?? this.remaining() <= 0) throw this.#lose(this.#trouble);
-  }
-
-  /**
-   * Returns true if `owner` acquired this lock, and it has not been released or reported lost.
-   *
-   * @internal
-   */
-  isHeldBy(owner: object): boolean {
-    return this.#terms.owner === owner && !this.#lost && !this.#released;
+    if (this.#lost ?? this.remaining() <= 0) throw this.lose(this.#trouble);
   }
 
   /**
    * Releases the lock. A second call has no effect. Resolves to true if a node confirmed the
-   * release within 2 s; otherwise the lock expires with its lease.
+   * release within 2 s; otherwise the lock expires with its lease. With `after`, the lock stays
+   * closed to all clients for that many ms, but not beyond its lease.
    *
    * @throws {@link LockLostError} if the lock was already lost.
    */
-  release(): Promise<boolean> {
-    return (this.#released ??= this.#release());
+  release(terms?: ReleaseTerms): Promise<boolean> {
+    return (this.#released ??= this.#release(terms?.after));
   }
 
-  async #release(): Promise<boolean> {
+  async #release(after: number | undefined): Promise<boolean> {
     // After a pause of the process this may run before the timer.
-    if (this.#isPast()) this.#lose(this.#trouble);
+    if (this.#isPast()) this.lose(this.#trouble);
     const doubted = this.remaining() <= 0;
     this.#stopTicking();
-    this.#over.abort();
+    this.#over?.abort();
     this.#unfollow();
-    this.#terms.over();
+    this.#terms.over(this);
     // The caller may have reacquired the lock under its own uuid. Do not release that grant.
     if (this.#lost && !this.#terms.ours) throw this.#lost;
-    const error = await releaseQuietly(this.#transport, this.key, this.uuid, doubted);
+    const error = await releaseQuietly(this.#transport, this.key, this.uuid, doubted, after);
     // A confirmed release shows that the lock was held until then.
-    if (isOver(error) || (doubted && error)) this.#lose(error);
+    if (isOver(error) || (doubted && error)) this.lose(error);
     if (this.#lost) throw this.#lost;
     return error === undefined;
   }
@@ -186,7 +180,7 @@ export class Lock implements HeldLock {
   readonly #tick = (): void => {
     if (this.#lost) return;
     if (this.#isPast()) {
-      this.#lose(this.#trouble);
+      this.lose(this.#trouble);
       return;
     }
     const remaining = this.remaining();
@@ -195,7 +189,7 @@ export class Lock implements HeldLock {
       this.#doubted = monotonic();
       void this.#confirm();
     } else if (monotonic() - this.#doubted >= DOUBT_MAX) {
-      this.#lose(this.#trouble);
+      this.lose(this.#trouble);
       return;
     }
     // Extend when two thirds of the lease remain, which leaves time for two more attempts.
@@ -231,13 +225,14 @@ export class Lock implements HeldLock {
   /** Extends the lease. Never rejects. */
   async #sendExtend(extendBy: number, hedge: number): Promise<void> {
     const { key, uuid } = this;
+    const { signal } = (this.#over ??= new AbortController());
     try {
       const reply = await this.#transport.call({
         method: 'POST',
         path: '/lock/extend',
         body: { key, uuid, extendBy },
         hedge,
-        signal: this.#over.signal,
+        signal,
         onTrouble: (error) => {
           this.#trouble = error;
         },
@@ -253,27 +248,34 @@ export class Lock implements HeldLock {
       if (this.#lost) return;
       // Another grant under the same uuid.
       if (fencingToken !== this.fencingToken) {
-        this.#lose(undefined);
+        this.lose(undefined);
         return;
       }
       this.#renew(reply, 0, expiresIn);
       this.#trouble = undefined;
     } catch (error) {
-      if (this.#over.signal.aborted) return;
+      if (signal.aborted) return;
       this.#trouble = error;
       this.#extendAgainAt = monotonic() + EXTEND_AGAIN;
-      if (isOver(error)) this.#lose(error);
+      if (isOver(error)) this.lose(error);
     }
   }
 
-  #lose(cause: unknown): LockLostError {
+  /**
+   * Reports the lock as lost, and stops extending it. Only the first cause counts.
+   *
+   * @internal
+   */
+  lose(cause: unknown): LockLostError {
     if (!this.#lost) {
       const why = cause instanceof Error ? cause.message : 'it was not extended in time';
       const message = `the lock ${JSON.stringify(this.key)} was lost: ${why}`;
       this.#lost = new LockLostError(message, { code: 'lock_lost', cause });
-      this.#over.abort();
-      this.#terms.over();
+      this.#stopTicking();
+      this.#over?.abort();
+      this.#terms.over(this);
       this.#routine.abort(this.#lost);
+      this.#terms.onLost?.(this.#lost, this);
     }
     return this.#lost;
   }
@@ -303,30 +305,26 @@ export async function releaseQuietly(
   key: string,
   uuid: string,
   doubted = false,
+  after?: number,
 ): Promise<EvermindError | undefined> {
-  const end = new AbortController();
-  const timer = setTimeout(() => {
-    end.abort();
-  }, RELEASE_MAX);
   try {
     const reply = await transport.call({
       method: 'POST',
       path: '/lock/release',
-      body: { key, uuid },
+      // A value that the server rejects would leave the lock held.
+      body: { key, uuid, after: after && after > 0 ? Math.min(Math.ceil(after), AFTER_MAX) : undefined },
       hedge: RELEASE_HEDGE,
-      signal: end.signal,
+      timeout: RELEASE_MAX,
     });
     // `softened` means that an earlier attempt probably released the lock. It does not prove that
     // the lock was held until then.
     return reply.softened && !doubted ? undefined : reply.error;
   } catch (error) {
     return EvermindError.is(error) ? error : unanswered();
-  } finally {
-    clearTimeout(timer);
   }
 }
 
 /** Returns true if the cluster reports that the grant has ended. */
-function isOver(error: unknown): boolean {
+export function isOver(error: unknown): boolean {
   return NotOwnerError.is(error) || LockNotFoundError.is(error) || LockLostError.is(error);
 }

@@ -1,7 +1,10 @@
+const words = new Uint32Array(4);
+
 /** 128 random bits, as 32 hexadecimal digits. */
 export function randomHex(): string {
-  const bytes = crypto.getRandomValues(new Uint8Array(16));
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+  let hex = '';
+  for (const word of crypto.getRandomValues(words)) hex += word.toString(16).padStart(8, '0');
+  return hex;
 }
 
 /** A new UUIDv7 (RFC 9562): 48 bits of time in ms, 72 of randomness. */

@@ -1,7 +1,6 @@
 import { type Moment, moment } from '../clock.js';
 import type { Problem } from '../contract.js';
 import { type EvermindError, errorOf } from '../errors.js';
-import { follow } from '../timers.js';
 
 /** The subset of `fetch` that the client uses. */
 export type Fetch = (url: string, init: FetchInit) => Promise<Response>;
@@ -32,9 +31,33 @@ export interface Reply {
   readonly received: Moment;
 }
 
-/** Disables the `fetch` cache, unless the runtime rejects that option (workerd before 2024-11). */
-const NO_STORE =
-  typeof Request === 'function' && 'cache' in Request.prototype ? ({ cache: 'no-store' } as const) : {};
+/** A request to one endpoint. */
+export interface HttpRequest extends Pick<FetchInit, 'method' | 'headers' | 'body'> {
+  /** The endpoint's URL, without a trailing slash. */
+  readonly base: string;
+  readonly path: string;
+  /** True if the request will not be repeated after a failure. */
+  readonly once?: boolean | undefined;
+}
+
+/** A complete response, before its body is parsed. */
+export interface HttpResponse {
+  readonly status: number;
+  readonly text: string;
+  /** Returns the value of a header, whose name is in lower case. */
+  readonly header: (name: string) => string | null | undefined;
+  /** The origin to which the request was redirected, if any. */
+  readonly redirect: string | undefined;
+}
+
+/**
+ * Sends a request once, and later calls `done` with the response or the cause of the failure. Only
+ * the first call of `done` counts. Returns a function that cancels the request.
+ */
+export type Send = (
+  request: HttpRequest,
+  done: (response: HttpResponse | undefined, cause?: unknown) => void,
+) => () => void;
 
 /** The outcome of one attempt. */
 export interface Outcome {
@@ -46,51 +69,25 @@ export interface Outcome {
   readonly broken: boolean;
 }
 
-/**
- * Sends a request once and reads the response. Gives up after `limit` ms, or when `end` or `stop`
- * is aborted. Never rejects.
- */
-export async function exchange(
-  fetch: Fetch | undefined,
-  url: string,
-  init: Omit<FetchInit, 'signal'>,
-  limit: number,
-  stop: AbortController,
-  end: AbortSignal,
-): Promise<Outcome> {
-  const unfollow = follow(stop, end);
-  const timer = setTimeout(() => {
-    stop.abort();
-  }, limit);
-  const sent = moment();
-  try {
-    // Looked up for each request, because tests and frameworks replace it.
-    const send = fetch ?? (globalThis as unknown as { fetch: Fetch }).fetch;
-    const response = await send(url, { ...init, ...NO_STORE, signal: stop.signal });
-    const reply = read(url, response, await response.text(), sent);
-    return { reply, error: reply.error, broken: false };
-  } catch (cause) {
-    const late = stop.signal.aborted && !end.aborted;
-    return { error: late ? unanswered() : unreachable(url, cause), broken: !late };
-  } finally {
-    clearTimeout(timer);
-    unfollow();
-  }
-}
-
 /** The error of a call that timed out. */
 export function unanswered(): EvermindError {
   return errorOf('no node answered in time', { code: 'unreachable' });
 }
 
-function unreachable(url: string, cause: unknown): EvermindError {
-  // Node's message is only "fetch failed". The reason is in its cause.
-  const { message, cause: inner } = (cause ?? {}) as {
+/** The error of a request whose connection broke or was refused. */
+export function unreachable(url: string, cause: unknown): EvermindError {
+  // The message of Node's `fetch` is only "fetch failed". The reason is in its cause.
+  const {
+    message,
+    code,
+    cause: inner,
+  } = (cause ?? {}) as {
     message?: string;
+    code?: string;
     cause?: { message?: string; code?: string };
   };
   // If several addresses failed, there is a code but no message.
-  const why = [inner?.message, inner?.code, message].find(Boolean) ?? String(cause);
+  const why = [inner?.message, inner?.code, message, code].find(Boolean) ?? String(cause);
   return errorOf(`no node answered: ${new URL(url).origin}: ${why}`, { code: 'unreachable', cause });
 }
 
@@ -107,27 +104,40 @@ export function notUnderstood(): EvermindError {
 
 /** Returns true if the connection was refused. Only some runtimes report this. */
 export function wasNeverSent(error: EvermindError | undefined): boolean {
-  const cause = error?.cause as { cause?: { code?: unknown } } | undefined;
-  return cause?.cause?.code === 'ECONNREFUSED';
+  const cause = error?.cause as { code?: unknown; cause?: { code?: unknown } } | undefined;
+  return (cause?.cause ?? cause)?.code === 'ECONNREFUSED';
 }
 
-function read(url: string, response: Response, text: string, sent: Moment): Reply {
+/**
+ * Returns true if a retry may succeed: after the API's 429, 503 and 504 (also with `softFail`), and
+ * after any error from a proxy that cannot reach its node.
+ */
+export function isTemporary({ reply, error }: Outcome): boolean {
+  const status = error?.status ?? 0;
+  if (reply?.foreign && error?.code !== 'redirected')
+    return status >= 500 || status === 429 || status === 408;
+  // 410: another node may still have the events.
+  return [410, 429, 503, 504].includes(status);
+}
+
+/** Parses the response of the endpoint `url` to a request that was sent at `sent`. */
+export function read(url: string, response: HttpResponse, sent: Moment): Reply {
+  const { text, redirect } = response;
+  const success = response.status >= 200 && response.status < 300;
   const received = moment();
   const body = parse(text);
   const problem = typeof body?.['code'] === 'string' ? (body as Problem) : undefined;
-  const ok = response.ok && !problem;
+  const ok = success && !problem;
   const understood = body !== undefined || response.status === 204;
-  const answer = { body, softened: response.ok && problem !== undefined, sent, received };
-  if (ok && understood) return { ...answer, foreign: false, error: undefined };
+  if (ok && understood) return { body, error: undefined, foreign: false, softened: false, sent, received };
   const status = problem?.status ?? response.status;
-  const seconds = Number(response.headers.get('Retry-After') ?? NaN);
+  const seconds = Number(response.header('retry-after') ?? NaN);
   let message = problem?.message ?? `HTTP ${status} without an Evermind error`;
   // Without a code the response is from another server, for example a proxy.
   let code = problem?.code ?? (ok ? 'not_understood' : `http_${status}`);
-  if (response.redirected) {
-    // The redirect turned a POST into a GET, and another origin does not receive the API key.
-    const [from, to] = [new URL(url).origin, new URL(response.url).origin];
-    message = `${from} redirects to ${to}: use the redirect's target as the endpoint (${message})`;
+  if (redirect) {
+    // A redirect turns a POST into a GET, and another origin must not receive the API key.
+    message = `${new URL(url).origin} redirects to ${redirect}: use the redirect's target as the endpoint (${message})`;
     code = 'redirected';
   }
   const error = errorOf(message, {
@@ -137,7 +147,7 @@ function read(url: string, response: Response, text: string, sent: Moment): Repl
     retryAfter: seconds >= 0 ? seconds * 1000 : undefined,
     body: problem ?? text,
   });
-  return { ...answer, foreign: !problem, error };
+  return { body, error, foreign: !problem, softened: success && problem !== undefined, sent, received };
 }
 
 function parse(text: string): Record<string, unknown> | undefined {

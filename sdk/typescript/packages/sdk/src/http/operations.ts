@@ -44,7 +44,10 @@ export class Operation {
       const { inFlight, heard } = counter;
       // The monotonic clock stops while the machine sleeps, so the wall clock counts too.
       if (inFlight.size === 0 && left(heard) < -SILENCE_MAX) this.#counters.delete(counter);
-      else if (inFlight.size + this.#count <= IN_FLIGHT_MAX) free ??= counter;
+      else if (inFlight.size + this.#count <= IN_FLIGHT_MAX) {
+        free = counter;
+        break;
+      }
     }
     if (!free) this.#counters.add((free = new Counter()));
     this.#counter = free;

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 
-import { Evermind } from '../packages/sdk/src/index.ts';
-import { type Answer, granted, scripted } from './harness/node.ts';
-import { until } from './harness/until.ts';
+import { Evermind } from '@evermind-sh/sdk';
+import { type Answer, granted, scripted } from '../harness/node.ts';
+import { until } from '../harness/until.ts';
 
 /** Like a node of `serve --region`. */
 const node = (region: string, ready = true) =>

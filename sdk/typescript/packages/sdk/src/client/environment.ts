@@ -1,0 +1,43 @@
+/** The subset of Node's `process` that is used. Deno and Bun have it too. */
+interface Process {
+  readonly pid?: number;
+  readonly env?: Record<string, string | undefined>;
+  readonly getBuiltinModule?: (name: string) => unknown;
+}
+
+/** The longest owner label that the server allows, in bytes. */
+const OWNER_MAX = 128;
+
+const host = globalThis as { process?: Process };
+
+/** Returns a built-in module of Node without importing it, or undefined in other runtimes. */
+export function builtin(name: string): unknown {
+  return host.process?.getBuiltinModule?.(name);
+}
+
+/** Returns an environment variable, or undefined if it is unset, blank or inaccessible. */
+export function variable(name: string): string | undefined {
+  try {
+    const value = host.process?.env?.[name]?.trim();
+    return value === '' ? undefined : value;
+  } catch {
+    // Deno without `--allow-env`.
+    return undefined;
+  }
+}
+
+/** Returns the comma-separated URLs in `EVERMIND_BASE_URL`, or undefined if it is not set. */
+export function defaultEndpoints(): string[] | undefined {
+  return variable('EVERMIND_BASE_URL')?.match(/[^\s,]+/g) ?? undefined;
+}
+
+/** Returns `user@host:pid`, or undefined if the host is unknown or the server would reject it. */
+export function defaultOwner(): string | undefined {
+  // Deno would ask for a permission.
+  if ('Deno' in globalThis) return undefined;
+  const name = (builtin('node:os') as { hostname?: () => string } | undefined)?.hostname?.();
+  if (!name) return undefined;
+  const user = variable('USER') ?? variable('USERNAME');
+  const owner = `${user ? `${user}@` : ''}${name}:${host.process?.pid ?? 0}`;
+  return owner.length <= OWNER_MAX && /^[ -~]+$/.test(owner) ? owner : undefined;
+}

@@ -1,0 +1,128 @@
+import { invalid } from '../checked.js';
+import type { AcquireResponse, Keys, LockOptions, LockTerms } from '../contract.js';
+import type { Reply } from '../http/exchange.js';
+import type { HeldLock, Terms } from '../lock.js';
+import { uuid } from '../uuid.js';
+import { type AcquireBody, acquire, qualify } from './acquire.js';
+import type { Core, ManagedLock } from './core.js';
+import { allowExit, keepRunning } from './keep-running.js';
+import { refuseReentry, under } from './nested.js';
+
+/** The longest uuid that the server allows, in characters. */
+const UUID_MAX = 128;
+
+/** A function that runs while a lock is held. It must stop when the lock's `signal` is aborted. */
+export type Routine<T> = (lock: HeldLock) => Promise<T> | T;
+
+/** The source of a lock's lifetime: its own lease, or a session. */
+export interface Keeper<L> {
+  /** The id of the session, if any. */
+  readonly session?: string;
+  create(core: Core, reply: Reply, terms: Terms): L;
+}
+
+/**
+ * Acquires a lock that `keeper` keeps alive. `target` is the keys, or the options with the keys.
+ */
+export async function take<L extends ManagedLock>(
+  core: Core,
+  keeper: Keeper<L>,
+  target: Keys | LockOptions,
+  options: LockTerms | undefined,
+): Promise<L> {
+  const isKeys = typeof target === 'string' || Array.isArray(target);
+  const { signal, wait, adopt, ...fields } = (isKeys ? options : (target as LockTerms)) ?? {};
+  const body: AcquireBody = fields;
+  if (typeof target === 'string') body.key = target;
+  else if (isKeys) body.keys = target;
+  if (keeper.session !== undefined) body.session = keeper.session;
+  refuseReentry(core, qualify(core, body));
+  const ours = adopt !== true || body.uuid == null;
+  if (ours) body.uuid = unique(body.uuid);
+  const adopted = ours ? undefined : reserve(core, body);
+  let reply: Reply;
+  try {
+    reply = await acquire(core, body, wait, signal, ours);
+    if (reply.error) throw reply.error;
+  } catch (error) {
+    if (adopted !== undefined) core.adopted.delete(adopted);
+    throw error;
+  }
+  const lock = keeper.create(core, reply, { ours, signal, over: core.over, onLost: core.onLost });
+  const { config } = reply.body as AcquireResponse;
+  core.holdings.set(lock, { lock, config, adopted, hasRoutine: false });
+  try {
+    core.throwIfEnded(signal);
+    await lock.begin();
+    core.throwIfEnded(signal);
+  } catch (error) {
+    await lock.release().catch(() => undefined);
+    throw error;
+  }
+  return lock;
+}
+
+/** Implements all forms of `withLock`. */
+export async function withLock<T>(
+  core: Core,
+  keeper: Keeper<ManagedLock>,
+  target: Keys | LockOptions,
+  second: LockTerms | Routine<T> | undefined,
+  third: Routine<T> | undefined,
+): Promise<T> {
+  const isShort = typeof second === 'function';
+  const routine = checkRoutine(isShort ? second : third);
+  return hold(core, await take(core, keeper, target, isShort ? undefined : second), routine);
+}
+
+/** Returns `routine`, or throws if it is not a function. */
+export function checkRoutine<T>(routine: Routine<T> | undefined): Routine<T> {
+  if (typeof routine !== 'function') throw invalid('the last argument must be the function to run');
+  return routine;
+}
+
+/** Runs a routine while the lock is held, and releases it. */
+export async function hold<T>(core: Core, lock: ManagedLock, routine: Routine<T>): Promise<T> {
+  // The routine may only wait for its signal, and the timers of a lock do not keep a process alive.
+  keepRunning();
+  core.busy += 1;
+  try {
+    const holding = core.holdings.get(lock);
+    // The lock was lost just now.
+    if (!holding) throw lock.signal.reason;
+    holding.hasRoutine = true;
+    const result = await under(core, holding, routine);
+    await lock.release();
+    return result;
+  } catch (error) {
+    // The routine's own error matters more.
+    await lock.release().catch(() => undefined);
+    throw error;
+  } finally {
+    core.busy -= 1;
+    allowExit();
+  }
+}
+
+/** Records that the caller's uuid is in use for these keys, and returns the entry. */
+function reserve(core: Core, { key, keys, uuid }: AcquireBody): string {
+  const entry = JSON.stringify([keys ? [...keys].sort() : key, uuid]);
+  if (core.adopted.has(entry)) {
+    throw invalid('this client already uses this uuid for this key: a uuid identifies one holder');
+  }
+  core.adopted.add(entry);
+  return entry;
+}
+
+/** Returns a unique uuid that starts with the caller's uuid. */
+function unique(own: unknown): string {
+  if (own == null) return uuid();
+  if (typeof own !== 'string') throw invalid('uuid must be a string');
+  const whole = `${own}.${uuid()}`;
+  if (own === '' || whole.length > UUID_MAX) {
+    throw invalid(
+      `uuid must have 1 to ${UUID_MAX + own.length - whole.length} characters, because a unique suffix is added`,
+    );
+  }
+  return whole;
+}
