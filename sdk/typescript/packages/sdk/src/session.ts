@@ -37,8 +37,8 @@ export class Session implements Reliance {
   forceReleased: readonly ForceReleasedLock[] = [];
   readonly #core: Core;
   readonly #locks = new Set<SessionLock>();
-  /** The reasons of all reported forced releases, by fencing token. */
-  readonly #forced = new Map<number, string>();
+  /** All reported forced releases, by fencing token. */
+  readonly #forced = new Map<number, ForceReleasedLock>();
   /** The number of forced releases that keep-alives have counted, but not listed. */
   #unlisted = 0;
   #closed: Promise<boolean> | undefined;
@@ -117,8 +117,8 @@ export class Session implements Reliance {
       const end = maxHoldEnd(reply, ours ? start : undefined);
       const ended = (): unknown => {
         if (this.signal.aborted) return this.signal.reason;
-        const reason = this.#forced.get(fencingToken);
-        if (reason !== undefined) return forced(`it was released by force: ${reason}`);
+        const release = this.#forced.get(fencingToken);
+        if (release) return forced(`it was released by force: ${release.reason}`);
         if (this.#unlisted > unlisted) return forced('it may be among many that were released by force');
         return end && left(end) <= 0 ? new Error('its maxHold has passed') : undefined;
       };
@@ -158,7 +158,7 @@ export class Session implements Reliance {
     this.forceReleased = forceReleased;
     this.#doubted = undefined;
     const known = this.#forced.size + this.#unlisted;
-    for (const { fencingToken, reason } of forceReleased) this.#forced.set(fencingToken, reason ?? '');
+    for (const release of forceReleased) this.#forced.set(release.fencingToken, release);
     this.#unlisted = Math.max(this.#unlisted, forceReleaseCount - this.#forced.size);
     if (this.#forced.size + this.#unlisted > known) for (const lock of this.#locks) lock.check();
   }

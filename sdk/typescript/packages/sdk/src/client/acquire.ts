@@ -30,9 +30,9 @@ export type AcquireBody = Keyed & { -readonly [K in keyof Fields]: Fields[K] };
 export function qualify<T extends Keyed>({ prefix }: Core, body: T): T {
   // The server rejects a key that is not a string.
   if (typeof body.key === 'string') body.key = prefix + body.key;
-  else if (body.key == null && Array.isArray(body.keys)) {
+  else if (Array.isArray(body.keys)) {
     const keys = [...new Set<string>(body.keys)].map((key) => (typeof key === 'string' ? prefix + key : key));
-    body.key = keys.length === 1 ? keys[0] : undefined;
+    if (keys.length === 1) body.key = keys[0];
     body.keys = keys.length === 1 ? undefined : keys;
   }
   return body;
