@@ -78,6 +78,7 @@ describe('acquire, extend, release', () => {
     });
     expect(grant.config).toEqual({
       key: 'api/defaults',
+      owner: expect.stringMatching(new RegExp(`:${process.pid}$`)) as string,
       lease: 10_000,
       retryAttempts: 0,
       retryDelay: 0,
