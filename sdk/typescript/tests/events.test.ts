@@ -45,6 +45,35 @@ describe.concurrent('events', () => {
     expect(asked[0]).toContain('types=extended');
   });
 
+  test('begin with a snapshot, and resume after a cursor', async ({ expect }) => {
+    const mine = client({ prefix: 'snapshot/' });
+    const take = (key: string) => mine.lock(key, { mode: 'shared', lease: 120_000 });
+    const [a, b, c] = [await take('a'), await take('a'), await take('b')];
+    const events = mine.events({ snapshot: true });
+    for (const { key, fencingToken } of [a, b, c]) {
+      expect((await events.next()).value).toMatchObject({ type: 'held', key, fencingToken, mode: 'shared' });
+    }
+    const start = (await events.next()).value;
+    expect(start?.type).toBe('progress');
+    await b.release();
+    const released = (await events.next()).value;
+    expect(released).toMatchObject({ type: 'released', fencingToken: b.fencingToken });
+    await c.release();
+    const resumed = mine.events({ after: released?.cursor });
+    expect((await resumed.next()).value).toMatchObject({ type: 'released', fencingToken: c.fencingToken });
+    await mine.close();
+  });
+
+  test("a candidate rejects with its signal's reason, even if that is a lost lock", async ({ expect }) => {
+    const key = 'elect/abort';
+    await evermind.acquire({ key, lease: 120_000 });
+    const session = await evermind.session({ ttl: 120_000 });
+    const outcome = evermind.elect(key, { signal: session.signal }, () => 0).catch((error: unknown) => error);
+    await until('it is waiting', async () => (await evermind.getLock(key))?.waiting === 1);
+    await session.close();
+    expect(await outcome).toBe(session.signal.reason);
+  });
+
   test('an election has one leader at a time, and observers see each in order', async ({ expect }) => {
     const stop = new AbortController();
     const seen: (Leader | undefined)[] = [];

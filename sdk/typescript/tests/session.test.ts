@@ -1,6 +1,6 @@
 import { describe, test } from 'vitest';
 
-import { LockLostError } from '@evermind-sh/sdk';
+import { LockLostError, createApiKey } from '@evermind-sh/sdk';
 
 import { client, shared } from './harness/shared.ts';
 import { until } from './harness/until.ts';
@@ -66,6 +66,38 @@ describe.concurrent('a session', () => {
     expect((await fetch(`${endpoints[0] ?? ''}${path}`, { method: 'DELETE', headers })).status).toBe(200);
     await until('a keep-alive reports it', () => session.forceReleased.length > 0);
     expect(session.forceReleased).toEqual([{ key: 'session-forced', fencingToken, reason: 'stuck' }]);
+    await session.close();
+  });
+
+  test('has locks with their own signal and remaining time', async ({ expect }) => {
+    const session = await evermind.session({ ttl: 120_000, owner: 'ann' });
+    const kept = await session.lock('session/kept');
+    const limited = await session.lock('session/limited', { maxHold: 5_000 });
+    const result = await session.withLock(['session/c', 'session/d'], () => evermind.getLock('session/d'));
+    expect(result).toMatchObject({ owner: 'ann' });
+    expect(await evermind.getLock('session/d')).toBeNull();
+    await until('maxHold has passed', () => limited.signal.aborted);
+    expect([limited.remaining(), kept.signal.aborted]).toEqual([0, false]);
+    expect(kept.remaining()).toBeGreaterThan(0);
+    await session.close();
+    expect(kept.signal.reason).toBeInstanceOf(LockLostError);
+    await expect(session.lock('session/kept')).rejects.toThrow(LockLostError);
+  });
+
+  test('can be listed, and closed by force', async ({ expect }) => {
+    const { licenceKey, endpoints: endpoint } = shared();
+    const { apiKey } = await createApiKey({ licenceKey, endpoint, permissions: ['read', 'force'] });
+    const operator = client({ apiKey });
+    const session = await client({ owner: 'listed' }).session({ ttl: 120_000 });
+    await session.lock('session/listed');
+    const { name = '', id } = session;
+    const { sessions } = await operator.listSessions({ limit: 1_000 });
+    expect(sessions).toContainEqual(expect.objectContaining({ name, owner: 'listed', locks: 1 }));
+    await expect(operator.forceCloseSession(id)).rejects.toMatchObject({ code: 'invalid_request' });
+    await expect(evermind.forceCloseSession(name)).rejects.toMatchObject({ code: 'forbidden' });
+    await operator.forceCloseSession(name);
+    expect(await evermind.getLock('session/listed')).toBeNull();
+    expect(await operator.forceCloseSession(name)).toBe(false);
     await session.close();
   });
 

@@ -215,6 +215,25 @@ describe.concurrent('lock', () => {
     await until('its lease expires', async () => (await evermind.getLock({ key })) === null);
   });
 
+  test('keeps the process alive while a routine runs, with the defaults of the environment', async ({
+    expect,
+  }) => {
+    const { apiKey, endpoints } = shared();
+    const script = fileURLToPath(new URL('fixtures/leader.mjs', import.meta.url));
+    const env = { EVERMIND_API_KEY: apiKey, EVERMIND_BASE_URL: endpoints.join(), USER: 'ann' };
+    const { stdout } = await promisify(execFile)(process.execPath, [script], { env });
+    expect(stdout).toMatch(/^ann@.+:\d+ steps down\n$/);
+  });
+
+  test('stays closed after a release with `after`', async ({ expect }) => {
+    const lock = await evermind.lock('lock/after', { lease: 120_000, owner: 'ann' });
+    await lock.release({ after: 100_000.5 });
+    expect(await evermind.getLock('lock/after')).toMatchObject({ released: true });
+    await expect(evermind.lock('lock/after', { wait: 0 })).rejects.toThrow(
+      `(lock "lock/after", held by "ann" with fencing token ${lock.fencingToken})`,
+    );
+  });
+
   test('is released at the end of `await using`', async ({ expect }) => {
     const key = 'lock/using';
     {
