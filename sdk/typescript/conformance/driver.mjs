@@ -1,0 +1,128 @@
+// The SDK's driver for the conformance suite. tests/conformance/README.md defines the protocol.
+import { AsyncResource } from 'node:async_hooks';
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
+
+import { Evermind, createApiKey } from '@evermind-sh/sdk';
+
+const CLASSES = {
+  LockNotAcquiredError: 'not_acquired',
+  NotOwnerError: 'not_owner',
+  LockNotFoundError: 'not_found',
+  LockLostError: 'lost',
+  AuthError: 'auth',
+  QuotaExceededError: 'quota',
+  LicenceInactiveError: 'licence',
+  RateLimitedError: 'rate_limited',
+  UnavailableError: 'unavailable',
+  OutcomeUnknownError: 'unknown_outcome',
+  InvalidRequestError: 'invalid',
+  AbortError: 'cancelled',
+  RoutineError: 'routine',
+};
+
+let evermind;
+let endpoint;
+/** The controllers of the commands that have no result yet, by id. */
+const pending = new Map();
+/** The locks and sessions by id, as `{ handle, end, inside }`. */
+const held = new Map();
+
+const write = (line) => process.stdout.write(`${JSON.stringify(line)}\n`);
+const aborted = (signal) => (signal.aborted ? Promise.resolve() : once(signal, 'abort'));
+const describe = (error) => `${error}${error?.cause ? `: ${describe(error.cause)}` : ''}`;
+
+function terms({ key, keys, lease, wait, uuid, mode, limit, maxHold }, signal) {
+  return { key, keys, lease, wait: wait === 'forever' ? Infinity : wait, uuid, mode, limit, maxHold, signal };
+}
+
+/** Starts a scoped call, and resolves when its routine starts. */
+function scoped({ id, fail }, call) {
+  return new Promise((started, failed) => {
+    const outcome = call(async (lock) => {
+      const { fencingToken, fenceFrom, uuid, signal } = lock;
+      const isLost = await new Promise((finish) => {
+        const end = () => (finish(false), outcome);
+        held.set(id, { handle: lock, end, inside: AsyncResource.bind((task) => task()) });
+        started({ fencingToken, fenceFrom, uuid, remaining: lock.remaining() });
+        aborted(signal).then(() => finish(true));
+      });
+      if (isLost) write({ id, type: 'lost' });
+      if (fail) throw Object.assign(new Error('the routine failed'), { name: 'RoutineError' });
+    });
+    outcome.catch(failed);
+  });
+}
+
+const OPERATIONS = {
+  connect({ endpoints, apiKey }) {
+    endpoint = endpoints;
+    evermind = new Evermind({ apiKey, endpoint });
+  },
+  async acquire(command, signal) {
+    const { fencingToken, config, remaining } = await evermind.acquire(terms(command, signal));
+    return { fencingToken, uuid: config.uuid, remaining: remaining() };
+  },
+  async extend({ key, uuid, by }, signal) {
+    return { remaining: (await evermind.extend({ key, uuid, extendBy: by, signal })).remaining() };
+  },
+  async release({ key, uuid }, signal) {
+    await evermind.release({ key, uuid, signal });
+  },
+  async get({ key }, signal) {
+    return { held: (await evermind.getLock({ key, signal })) !== null };
+  },
+  lock(command, signal) {
+    const { key, keys, ...options } = terms(command, signal);
+    const source = held.get(command.session)?.handle ?? evermind;
+    const start = () => scoped(command, (routine) => source.withLock(keys ?? key, options, routine));
+    return command.inside ? held.get(command.inside).inside(start) : start();
+  },
+  campaign(command, signal) {
+    const { key, value, lease } = command;
+    return scoped(command, (routine) => evermind.elect(key, { value, lease, signal }, routine));
+  },
+  async session({ id, ttl }, signal) {
+    const session = await evermind.session({ ttl, signal });
+    held.set(id, { handle: session, end: () => session.close() });
+    aborted(session.signal).then(() => write({ id, type: 'lost' }));
+    return { remaining: session.remaining() };
+  },
+  remaining: ({ of }) => ({ remaining: held.get(of).handle.remaining() }),
+  async end({ of }) {
+    await held.get(of).end();
+  },
+  async watch({ id, key, prefix, snapshot, after }, signal) {
+    for await (const { type, ...event } of evermind.events({ key, prefix, snapshot, after, signal })) {
+      write({ ...event, id, type: 'event', event: type });
+    }
+  },
+  async observe({ id, key }, signal) {
+    for await (const leader of evermind.observeLeader(key, { signal })) {
+      write({ id, type: 'leader', fencingToken: leader?.fencingToken ?? null, value: leader?.value ?? null });
+    }
+  },
+  cancel({ of }) {
+    pending.get(of)?.abort();
+  },
+  async createKey({ licenceKey }, signal) {
+    await createApiKey({ licenceKey, endpoint, signal });
+  },
+  close: () => evermind.close(),
+};
+
+createInterface({ input: process.stdin }).on('line', async (line) => {
+  const command = JSON.parse(line);
+  const { id, op, until } = command;
+  const controller = new AbortController();
+  pending.set(id, controller);
+  try {
+    const signal = until ? held.get(until).handle.signal : controller.signal;
+    write({ id, type: 'ok', ...(await OPERATIONS[op](command, signal)) });
+  } catch (error) {
+    const code = typeof error?.code === 'string' ? error.code : undefined;
+    write({ id, type: 'error', class: CLASSES[error?.name] ?? 'other', code, message: describe(error) });
+  } finally {
+    pending.delete(id);
+  }
+});
