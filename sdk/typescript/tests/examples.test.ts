@@ -147,11 +147,13 @@ describe('the sharing examples', () => {
     expect(await evermind.getLock({ key: 'shard/2' })).toBeNull();
     await sharing.schedule(evermind, 'host-1', shows('scheduler', { owner: 'host-1' }));
 
+    await sharing.deployed(evermind);
     let seen = false;
-    const watching = sharing.deployed(evermind).then(() => (seen = true));
-    await until('a deployment is seen', async () => {
-      await sharing.deploy(evermind, 'bob', '1.3', shows('deploy', { owner: 'bob' }));
-      return seen;
+    let watching: Promise<unknown> | undefined;
+    await sharing.deploy(evermind, 'bob', '1.3', async () => {
+      watching = sharing.deployed(evermind).then(() => (seen = true));
+      await shows('deploy', { owner: 'bob' })();
+      expect(seen).toBe(false);
     });
     await watching;
   });

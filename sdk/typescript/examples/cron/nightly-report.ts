@@ -10,8 +10,8 @@ export async function nightlyReport(
   report: (signal: AbortSignal) => Promise<void>,
 ): Promise<boolean> {
   try {
-    // No retries: the other machines have nothing to do.
-    await evermind.withLock({ key: 'cron/nightly-report', lease: 30_000, retryAttempts: 0 }, ({ signal }) =>
+    // No waiting: the other machines have nothing to do.
+    await evermind.withLock('cron/nightly-report', { lease: 30_000, wait: 0 }, ({ signal }) =>
       report(signal),
     );
     return true;

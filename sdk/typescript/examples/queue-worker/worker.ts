@@ -22,7 +22,7 @@ export async function work(
   id: string,
   process: (payload: string, signal: AbortSignal) => Promise<string>,
 ): Promise<void> {
-  await evermind.withLock({ key: `jobs/${id}`, lease: 10_000 }, async ({ fencingToken, signal }) => {
+  await evermind.withLock(`jobs/${id}`, async ({ fencingToken, signal }) => {
     const { rows } = await pool.query<{ payload: string }>('SELECT payload FROM jobs WHERE id = $1', [id]);
     const [job] = rows;
     if (job === undefined) throw new Error(`no job ${id}`);

@@ -2,7 +2,7 @@
 // cart at a time, on any number of servers.
 import { type Evermind, LockNotAcquiredError } from 'evermind';
 
-/** Creates the handler. In an application: `export const POST = checkoutRoute(new Evermind(…), checkout)`. */
+/** Creates the handler. In an application: `export const POST = checkoutRoute(new Evermind(), checkout)`. */
 export function checkoutRoute(
   evermind: Evermind,
   checkout: (cart: string, fencingToken: number, signal: AbortSignal) => Promise<string>,
@@ -11,8 +11,9 @@ export function checkoutRoute(
     const { cart } = await context.params;
     try {
       const order = await evermind.withLock(
+        `checkout/${cart}`,
         // A second request waits for at most 2 s, and is cancelled when the browser disconnects.
-        { key: `checkout/${cart}`, retryAttempts: 4, signal: request.signal },
+        { wait: 2_000, signal: request.signal },
         ({ fencingToken, signal }) => checkout(cart, fencingToken, signal),
       );
       return Response.json({ order });
