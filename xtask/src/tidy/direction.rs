@@ -31,8 +31,9 @@ const CLIENT: &str = "evermind-client";
 const PROTOCOL: &str = "evermind-protocol";
 
 /// The packages under `tests/`. Only they and the tests of `evermind` may use them.
-const PROOFS: [&str; 4] = [
+const PROOFS: [&str; 5] = [
     "evermind-checker",
+    "evermind-conformance",
     "evermind-harness",
     "evermind-sim",
     "evermind-faults",

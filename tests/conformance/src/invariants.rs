@@ -1,0 +1,95 @@
+//! The rules that hold in every case, checked on its journal.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use crate::expression::plain;
+use crate::journal::{Journal, Log};
+
+/// The server's limit on the ranges of an `Evermind-Operation` header.
+const RANGES_MAX: usize = 16;
+
+/// Checks the whole journal. `credentials` must be in no URL and no error message.
+pub(crate) fn check(journal: &Journal, credentials: &[&str]) -> Result<()> {
+    let requests = journal.find(Log::Requests, &json!({}));
+    let mut secrets: Vec<&str> = credentials.to_vec();
+    let mut operations = BTreeMap::new();
+    for request in &requests {
+        let path = plain(&request["path"]);
+        ensure!(
+            !path.starts_with("/v1/locks/"),
+            "a key is in the path {path}"
+        );
+        if path == "/v1/sessions" {
+            secrets.extend(request["response"]["id"].as_str());
+        } else if !path.starts_with("/lock/") {
+            continue;
+        }
+        let header = request["header"].as_str();
+        let header = header.with_context(|| format!("{path} has no Evermind-Operation"))?;
+        check_header(header).with_context(|| format!("Evermind-Operation: {header}"))?;
+        let content = (path, &request["body"]);
+        let first = operations.entry(plain(&request["operation"]));
+        ensure!(
+            *first.or_insert_with(|| content.clone()) == content,
+            "two different requests have the operation number of {header}"
+        );
+    }
+    let errors = journal.find(Log::Reports, &json!({"type": "error"}));
+    let messages = errors.iter().map(|error| &error["message"]);
+    let targets = requests.iter().map(|request| &request["target"]);
+    for text in messages.chain(targets).filter_map(Value::as_str) {
+        let has_secret = secrets.iter().any(|secret| text.contains(secret));
+        ensure!(!has_secret, "a secret is in {text:?}");
+    }
+    Ok(())
+}
+
+/// Checks `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]` (docs/clients.md).
+fn check_header(header: &str) -> Result<()> {
+    let pair = |text: &str, separator: char| -> Result<(u64, u64)> {
+        let (first, second) = text.split_once(separator).context("expected two numbers")?;
+        Ok((first.parse()?, second.parse()?))
+    };
+    let mut parts = header.split(';');
+    let (sequence, mark) = pair(parts.next().unwrap_or_default(), '/')?;
+    ensure!((1..=sequence).contains(&mark), "the mark is out of range");
+    let ranges = parts.filter(|part| !["open", "close"].contains(part));
+    let ranges: Vec<&str> = ranges.flat_map(|part| part.split(',')).collect();
+    ensure!(ranges.len() <= RANGES_MAX, "too many ranges");
+    for range in ranges {
+        let (first, last) = pair(range, '-')?;
+        ensure!(mark < first && first <= last, "{range} is out of range");
+        let settles_itself = (first..=last).contains(&sequence);
+        ensure!(!settles_itself, "the operation settles itself");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_header_is_found() {
+        assert!(check_header("7/5;6-6,9-12;open").is_ok());
+        let many = format!("1/1;{}", ["3-3"; 17].join(","));
+        for header in ["7", "7/8", "7/0", "7/5;6-8", "7/5;4-4", "7/5;9-8", &many] {
+            assert!(check_header(header).is_err(), "{header}");
+        }
+    }
+
+    #[test]
+    fn a_reused_number_and_a_leaked_secret_are_found() {
+        let request = |key| json!({"path": "/lock/release", "header": "1/1", "operation": "c/1", "body": key});
+        let journal = Journal::new();
+        journal.add(Log::Requests, request("a"));
+        journal.add(Log::Reports, json!({"type": "error", "message": "evk_1"}));
+        assert!(check(&journal, &["evk_2"]).is_ok());
+        assert!(check(&journal, &["evk_1"]).is_err());
+        journal.add(Log::Requests, request("b"));
+        assert!(check(&journal, &[]).is_err());
+    }
+}

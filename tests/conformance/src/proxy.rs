@@ -1,0 +1,230 @@
+//! The proxy of one case: one endpoint for each node. It records every request and applies rules.
+
+mod message;
+mod rule;
+
+use std::future::pending;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::tcp::OwnedWriteHalf;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::runtime::Runtime;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use self::message::Message;
+use self::rule::Action;
+pub(crate) use self::rule::Rule;
+use crate::journal::{Journal, Log, matches};
+
+/// One case opens more than 1,000 connections at once.
+const BACKLOG: u32 = 4_096;
+
+/// Dropping the proxy closes its endpoints and connections.
+pub(crate) struct Proxy {
+    pub(crate) urls: Vec<String>,
+    shared: Arc<Shared>,
+    _listeners: JoinSet<()>,
+}
+
+struct Shared {
+    journal: Arc<Journal>,
+    /// The first rule that matches a request applies.
+    rules: Mutex<Vec<Rule>>,
+    /// Notified when a rule is lifted.
+    lifted: watch::Sender<()>,
+    /// The connections of the requests before this index are closed.
+    cut_before: watch::Sender<usize>,
+    /// The requests before this index get no more bytes.
+    frozen_before: Mutex<usize>,
+}
+
+impl Proxy {
+    pub(crate) fn start(
+        runtime: &Runtime,
+        nodes: &[SocketAddr],
+        journal: Arc<Journal>,
+    ) -> Result<Self> {
+        let _context = runtime.enter();
+        let shared = Arc::new(Shared {
+            journal,
+            rules: Mutex::default(),
+            lifted: watch::Sender::new(()),
+            cut_before: watch::Sender::new(0),
+            frozen_before: Mutex::new(0),
+        });
+        let (mut urls, mut listeners) = (Vec::new(), JoinSet::new());
+        for (endpoint, node) in nodes.iter().enumerate() {
+            let socket = TcpSocket::new_v4()?;
+            socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+            urls.push(format!("http://{}", socket.local_addr()?));
+            let listener = socket.listen(BACKLOG)?;
+            listeners.spawn(shared.clone().accept(listener, endpoint, *node));
+        }
+        Ok(Self {
+            urls,
+            shared,
+            _listeners: listeners,
+        })
+    }
+
+    pub(crate) fn add(&self, rule: Rule) {
+        self.shared.rules.lock().push(rule);
+    }
+
+    /// Removes the rules with this name. Fails if there is none.
+    pub(crate) fn lift(&self, name: &str) -> Result<()> {
+        ensure!(self.shared.has_rule(name), "no rule is named {name}");
+        self.shared.rules.lock().retain(|rule| rule.name != name);
+        self.shared.lifted.send_replace(());
+        Ok(())
+    }
+
+    /// Closes the connections of all open requests.
+    pub(crate) fn cut(&self) {
+        let count = self.shared.journal.len(Log::Requests);
+        self.shared.cut_before.send_replace(count);
+    }
+
+    /// Makes all open requests silent, as a suspended node does.
+    pub(crate) fn freeze(&self) {
+        *self.shared.frozen_before.lock() = self.shared.journal.len(Log::Requests);
+    }
+}
+
+impl Shared {
+    fn has_rule(&self, name: &str) -> bool {
+        self.rules.lock().iter().any(|rule| rule.name == name)
+    }
+
+    async fn accept(self: Arc<Self>, listener: TcpListener, endpoint: usize, node: SocketAddr) {
+        let mut connections = JoinSet::new();
+        while let Ok((client, _)) = listener.accept().await {
+            connections.spawn(self.clone().serve(client, endpoint, node));
+        }
+    }
+
+    /// Serves the requests of one connection. An error closes the connection.
+    async fn serve(
+        self: Arc<Self>,
+        client: TcpStream,
+        endpoint: usize,
+        node: SocketAddr,
+    ) -> Result<()> {
+        client.set_nodelay(true)?;
+        let (from_client, mut to_client) = client.into_split();
+        let mut from_client = BufReader::new(from_client);
+        let mut cut_before = self.cut_before.subscribe();
+        loop {
+            let request = Message::read(&mut from_client).await?;
+            let (index, rule) = self.admit(request.entry(endpoint));
+            let cut_after = rule.cut_after.map_or(Duration::MAX, Duration::from_millis);
+            let is_usable = tokio::select! {
+                biased;
+                result = self.exchange(index, &request, &rule, node, &mut to_client) => result.is_ok(),
+                // The client disconnected. Dropping the exchange passes that on to the node.
+                _ = from_client.fill_buf() => false,
+                _ = cut_before.wait_for(|before| index < *before) => false,
+                () = sleep(cut_after) => false,
+            };
+            (self.journal).note(index, "closed", json!(self.journal.now()));
+            ensure!(is_usable, "closed");
+        }
+    }
+
+    /// Records a request, and returns its index and its rule.
+    fn admit(&self, mut entry: Value) -> (usize, Rule) {
+        let mut rules = self.rules.lock();
+        let applies = |rule: &&mut Rule| {
+            let mut fields = rule.when.iter();
+            rule.times != Some(0) && fields.all(|(name, pattern)| matches(pattern, &entry[name]))
+        };
+        let rule = rules.iter_mut().find(applies).map(|rule| {
+            rule.times = rule.times.map(|times| times - 1);
+            rule.clone()
+        });
+        if let Some(rule) = &rule {
+            entry["rule"] = json!(rule.name);
+        }
+        let index = self.journal.add(Log::Requests, entry);
+        (index, rule.unwrap_or_default())
+    }
+
+    async fn exchange(
+        &self,
+        index: usize,
+        request: &Message,
+        rule: &Rule,
+        node: SocketAddr,
+        to_client: &mut OwnedWriteHalf,
+    ) -> Result<()> {
+        sleep(Duration::from_millis(rule.delay_request)).await;
+        match (rule.then, &rule.reply) {
+            (Some(Action::DropRequest), _) => bail!("dropped"),
+            (Some(Action::Hang), _) => pending().await,
+            (None, Some(reply)) => {
+                return (self.respond(index, &Message::of_reply(reply), to_client)).await;
+            }
+            _ => {}
+        }
+        let mut node = BufReader::new(TcpStream::connect(node).await?);
+        node.write_all(&request.bytes("keep-alive")).await?;
+        let mut response = Message::read(&mut node).await?;
+        self.journal.note(index, "response", response.json());
+        self.journal.note(index, "status", json!(response.status()));
+        sleep(Duration::from_millis(rule.delay_response)).await;
+        match (rule.then, &rule.reply) {
+            (Some(Action::DropResponse), None) => bail!("dropped"),
+            (Some(Action::DropResponse), Some(reply)) => response = Message::of_reply(reply),
+            (Some(Action::Buffer), _) => {
+                let mut lifted = self.lifted.subscribe();
+                lifted.wait_for(|()| !self.has_rule(&rule.name)).await?;
+            }
+            _ => {}
+        }
+        if let (Value::Object(mut fields), false) = (response.json(), rule.patch.is_empty()) {
+            fields.extend(rule.patch.clone());
+            response.body = serde_json::to_vec(&fields)?;
+        }
+        self.respond(index, &response, to_client).await?;
+        // A stream lasts until either side closes its connection.
+        while response.is_stream() {
+            let bytes = node.fill_buf().await?.to_vec();
+            ensure!(!bytes.is_empty(), "closed");
+            node.consume(bytes.len());
+            self.hang_if_frozen(index).await;
+            to_client.write_all(&bytes).await?;
+        }
+        Ok(())
+    }
+
+    async fn respond(
+        &self,
+        index: usize,
+        response: &Message,
+        to: &mut OwnedWriteHalf,
+    ) -> Result<()> {
+        self.hang_if_frozen(index).await;
+        self.journal.note(index, "status", json!(response.status()));
+        (self.journal).note(index, "answered", json!(self.journal.now()));
+        let connection = if response.is_stream() {
+            "close"
+        } else {
+            "keep-alive"
+        };
+        Ok(to.write_all(&response.bytes(connection)).await?)
+    }
+
+    async fn hang_if_frozen(&self, index: usize) {
+        if index < *self.frozen_before.lock() {
+            pending::<()>().await;
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The faults that the proxy injects.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+/// A fault for the requests that match `when`. The default rule forwards a request unchanged.
+#[derive(Deserialize, Clone, Default)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct Rule {
+    #[serde(rename = "rule")]
+    pub(crate) name: String,
+    pub(crate) when: Map<String, Value>,
+    /// The number of requests that the rule still applies to. Default: all.
+    pub(crate) times: Option<u32>,
+    /// The delay before the request is handled, in ms.
+    pub(crate) delay_request: u64,
+    /// The delay between the node's response and its delivery, in ms.
+    pub(crate) delay_response: u64,
+    pub(crate) then: Option<Action>,
+    /// A response of the proxy. Without an action, the node does not get the request.
+    pub(crate) reply: Option<Reply>,
+    /// Fields that replace those of the node's JSON response.
+    pub(crate) patch: Map<String, Value>,
+    /// Closes the connection after this time without a response, in ms.
+    pub(crate) cut_after: Option<u64>,
+}
+
+#[derive(Deserialize, Clone, Copy, PartialEq)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Action {
+    /// Closes the connection. The node does not get the request.
+    DropRequest,
+    /// Discards the node's response. Sends the rule's reply instead, or closes the connection.
+    DropResponse,
+    /// Keeps the connection open. The node does not get the request.
+    Hang,
+    /// Holds the node's response back until the rule is lifted.
+    Buffer,
+}
+
+#[derive(Deserialize, Clone)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Reply {
+    pub(crate) status: u16,
+    /// Makes the body an Evermind error with this code.
+    pub(crate) code: Option<String>,
+    /// A string is sent as it is, and any other value as JSON.
+    #[serde(default)]
+    pub(crate) body: Value,
+    #[serde(default)]
+    pub(crate) headers: BTreeMap<String, String>,
+}
