@@ -114,6 +114,27 @@ describe('while the calls in all slots wait for different locks', () => {
     expect(sent.filter(({ window }) => window > 0)).toEqual([{ key: 'held', window: 3_000 }]);
   });
 
+  test('a watcher needs no slot, and has one request open', async () => {
+    let [open, most, polls] = [0, 0, 0];
+    const quiet: Fetch = async (url) => {
+      most = Math.max(most, ++open);
+      await new Promise((resolve) => setTimeout(resolve, Number(new URL(url).searchParams.get('wait'))));
+      open -= 1;
+      polls += 1;
+      return Response.json({ events: [], cursor: 'c' });
+    };
+    const watcher = new Evermind({ apiKey: 'evk_test', endpoint: ['http://a', 'http://b'], fetch: quiet });
+    const stop = new AbortController();
+    stops.push(stop);
+    watcher
+      .events({ signal: stop.signal })
+      .next()
+      .catch(() => undefined);
+    await vi.advanceTimersByTimeAsync(60_000);
+    expect(polls).toBeGreaterThan(2);
+    expect(most).toBe(1);
+  });
+
   test('an abort ends a call without a slot', async () => {
     const all = [acquire('held'), acquire('held')];
     await vi.advanceTimersByTimeAsync(1_000);
