@@ -135,7 +135,7 @@ async fn follow(client: Client, prefix: String, picture: Arc<Mutex<Picture>>) {
         while let Ok(event) = events.next().await {
             picture.lock().see(&event.value);
         }
-        // No node is reachable. The screen already shows that.
+        // The API key was refused. The screen already shows that.
         sleep(EVERY).await;
     }
 }

@@ -35,14 +35,19 @@ impl Backoff {
         random: u64,
     ) -> Option<Duration> {
         let since = *self.failing_since.get_or_insert(since);
+        let delay = min.saturating_add(self.jitter(random));
+        (now.plus(delay) < since.plus(FAILING_MAX)).then_some(delay)
+    }
+
+    /// Returns the delay before the next retry of a task that never gives up: at most 2 s. `random`
+    /// is uniform over `u64`.
+    pub(crate) fn jitter(&mut self, random: u64) -> Duration {
         let ceiling = DELAY_FIRST
             .saturating_mul(1 << self.failures.min(10))
             .min(DELAY_MAX);
-        self.failures += 1;
+        self.failures = self.failures.saturating_add(1);
         let micros_max = u64::try_from(ceiling.as_micros()).unwrap_or(u64::MAX);
-        let jitter = Duration::from_micros(random % (micros_max + 1));
-        let delay = min.saturating_add(jitter);
-        (now.plus(delay) < since.plus(FAILING_MAX)).then_some(delay)
+        Duration::from_micros(random % (micros_max + 1))
     }
 }
 

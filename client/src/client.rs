@@ -34,7 +34,7 @@ use crate::tls::{Trust, tls_config};
 use crate::transport::{Call, Reply};
 
 pub use backup::Backup;
-pub use events::{LockEvents, ReceivedEvent, Watch};
+pub use events::{Leader, LeaderChange, LeaderObserver, LockEvents, ReceivedEvent, Watch};
 pub use lock_admin::LockOf;
 pub use sessions::SessionsOf;
 
@@ -181,8 +181,9 @@ impl Client {
     pub async fn acquire(&self, request: &AcquireRequest) -> Result<Response<Grant>, Error> {
         let mut request = request.clone();
         request.uuid.get_or_insert_with(new_uuid);
+        let keys = request.all_keys().to_vec();
         let (queued, call) = QueuedAcquire::new(request, Moment::now());
-        parse(self.send(call, Some(queued)).await?)
+        parse(self.send(call, Some(queued)).await?).map_err(|error| error.about(&keys))
     }
 
     /// Adds `extend_by_ms` (1 to 86,400,000) to the remaining lease, which may not exceed 24 h.
@@ -206,7 +207,9 @@ impl Client {
             extend_by_ms,
             ..ExtendRequest::default()
         };
-        self.operation("/lock/extend", &request).await
+        self.operation("/lock/extend", &request)
+            .await
+            .map_err(|error| error.about(&[key]))
     }
 
     /// Releases a lock, or cancels the wait of `uuid`. Internal retries take effect only once.
@@ -238,7 +241,9 @@ impl Client {
             after_ms: (after_ms > 0).then_some(after_ms),
             ..ReleaseRequest::default()
         };
-        self.operation(RELEASE, &request).await
+        self.operation(RELEASE, &request)
+            .await
+            .map_err(|error| error.about(&[key]))
     }
 
     /// Reads a held lock. The read is linearizable unless `stale` is set.
@@ -250,6 +255,7 @@ impl Client {
         let consistency = if stale { "&consistency=stale" } else { "" };
         self.read(format!("/v1/locks?key={}{consistency}", encode(key)))
             .await
+            .map_err(|error| error.about(&[key]))
     }
 
     /// Returns a page of the held locks whose keys start with `prefix`. `cursor` comes from the

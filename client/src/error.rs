@@ -1,5 +1,6 @@
 //! Errors of the client.
 
+use std::fmt;
 use std::time::Duration;
 
 use evermind_protocol::{BlockingWaiter, Code, LockHolder, ProblemBody};
@@ -87,7 +88,7 @@ pub enum Error {
         why: String,
     },
     /// The cluster refused the operation.
-    #[error("{}", .0.message)]
+    #[error("{0}")]
     Refused(Box<Problem>),
     /// A response does not have the format of the Evermind API.
     #[error("unexpected response from {endpoint} (HTTP {status}): {why}")]
@@ -120,6 +121,28 @@ impl Error {
             Error::Refused(problem) => Some(&problem.code),
             _ => None,
         }
+    }
+
+    /// Returns `true` if the same call may succeed later: the cluster is unavailable, or a limit was
+    /// reached. A held lock does not count as temporary.
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Error::Unreachable { .. } | Error::Unavailable { .. } | Error::NoMajority { .. } => {
+                true
+            }
+            Error::Refused(problem) => matches!(problem.status, 408 | 429 | 500..=599),
+            _ => false,
+        }
+    }
+
+    /// Names the locks of the call in the error, if the state of a lock caused it.
+    pub(crate) fn about(mut self, keys: &[impl AsRef<str>]) -> Self {
+        if let Error::Refused(problem) = &mut self
+            && matches!(problem.status, 404 | 409 | 423)
+        {
+            problem.keys = keys.iter().map(|key| key.as_ref().to_owned()).collect();
+        }
+        self
     }
 
     /// Returns the DNS or TLS failure at any of the endpoints that were tried, if there was one.
@@ -190,6 +213,8 @@ pub struct Problem {
     pub code_text: String,
     /// A human-readable explanation.
     pub message: String,
+    /// The keys of the refused call, if it was about locks and the status is 404, 409 or 423.
+    pub keys: Vec<String>,
     /// The id of the request in the node's logs.
     pub request_id: Option<String>,
     /// The delay from the `Retry-After` header, if the response has one.
@@ -216,6 +241,31 @@ pub struct Problem {
     connect_error: Option<ConnectError>,
 }
 
+/// Shows the message, followed by the holder and the lock if they are known.
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)?;
+        if let Some(holder) = &self.holder {
+            let who = match self.delay_ms {
+                Some(_) => "the lock delay of an expired lease",
+                None => holder.owner.as_deref().unwrap_or("an unnamed client"),
+            };
+            let what = holder.key.as_deref().unwrap_or("it");
+            let left = Duration::from_millis(holder.expires_in_ms);
+            let token = holder.fencing_token;
+            write!(
+                f,
+                ": {who} holds {what} for another {left:.1?}, with fencing token {token}"
+            )?;
+        }
+        match &self.keys[..] {
+            [] => Ok(()),
+            [key] => write!(f, " (lock {key:?})"),
+            [key, others @ ..] => write!(f, " (lock {key:?} and {} more)", others.len()),
+        }
+    }
+}
+
 /// The maximum length of a plain-text body that is shown in the error message.
 const LINE_BYTES_MAX: usize = 200;
 
@@ -239,6 +289,7 @@ impl Problem {
             code: Code::Other,
             code_text: format!("http_{status}"),
             message: format!("HTTP status {status}"),
+            keys: Vec::new(),
             request_id: None,
             retry_after,
             holder: None,

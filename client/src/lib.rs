@@ -47,7 +47,10 @@ mod route;
 mod tls;
 mod transport;
 
-pub use client::{Backup, Client, LockEvents, LockOf, ReceivedEvent, SessionsOf, Watch};
+pub use client::{
+    Backup, Client, Leader, LeaderChange, LeaderObserver, LockEvents, LockOf, ReceivedEvent,
+    SessionsOf, Watch,
+};
 pub use clock::{DRIFT_DIVISOR, Moment, deadline};
 pub use connect_error::ConnectError;
 pub use endpoint::Endpoint;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use evermind_client::{AuditEvent, Client};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 use serde_json::Value;
 
 use crate::cli::admin_connection::AdminConnection;
@@ -31,7 +32,7 @@ pub(crate) struct Args {
     /// Show only events after this event id [default: the latest events]
     #[arg(long, value_name = "ID")]
     after: Option<u64>,
-    /// Keep printing new events until interrupted
+    /// Keep printing new events until interrupted, also through an outage
     #[arg(long, short)]
     follow: bool,
     #[command(flatten)]
@@ -43,8 +44,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let client = args.connection.client()?;
-    single_threaded()?.block_on(show(args, &client))?;
-    Ok(ExitCode::SUCCESS)
+    single_threaded()?.block_on(output::stream(show(args, &client)))
 }
 
 async fn show(args: &Args, client: &Client) -> Result<(), Failure> {
@@ -53,9 +53,14 @@ async fn show(args: &Args, client: &Client) -> Result<(), Failure> {
     let mut pending = None;
     loop {
         let reading = client.audit_events(after, args.limit);
-        let page = progress::wait_for(client, NO_RESPONSE_YET, reading)
-            .await
-            .map_err(to_failure)?;
+        let page = match progress::wait_for(client, NO_RESPONSE_YET, reading).await {
+            Err(error) if args.follow && error.is_temporary() => {
+                say!("evermind: retrying: {error}");
+                tokio::time::sleep(ASK_EVERY).await;
+                continue;
+            }
+            page => page.map_err(to_failure)?,
+        };
         let bodies: Value =
             serde_json::from_str(&page.body).expect("the client has validated the JSON");
         for (position, event) in page.value.events.iter().enumerate() {

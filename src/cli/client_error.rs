@@ -5,8 +5,6 @@ use evermind_process::exit::{
     Failure, NO_SUCH, NOT_ACQUIRED, NOT_HELD, OTHER, REFUSED, UNAVAILABLE, USAGE,
 };
 
-use super::duration;
-
 /// Converts a client error to a message, a hint and an exit code.
 #[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
 pub(crate) fn to_failure(error: Error) -> Failure {
@@ -58,6 +56,12 @@ pub(crate) fn to_failure(error: Error) -> Failure {
                 "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to a token that the nodes were started with",
             )
         }
+        Error::Refused(problem)
+            if problem.code == Code::NotFound
+                && problem.keys.iter().any(|key| key.contains('/')) =>
+        {
+            (OTHER, PATH_DECODED)
+        }
         Error::Refused(problem) if problem.writer.is_some() => (NOT_HELD, WRITER_WAITS),
         Error::Refused(problem) if problem.reserved.is_some() => {
             (of_code(problem.code).0, RESERVED)
@@ -76,19 +80,6 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         let after = humantime::format_duration(after);
         message = format!("{message}; the cluster starts granting locks in {after}");
     }
-    if let Error::Refused(problem) = &error
-        && let Some(holder) = &problem.holder
-    {
-        let who = match problem.delay_ms {
-            Some(_) => "the lock delay of an expired lease",
-            None => holder.owner.as_deref().unwrap_or("an unnamed client"),
-        };
-        let left = duration::show(holder.expires_in_ms);
-        let token = holder.fencing_token;
-        let what = holder.key.as_deref().unwrap_or("it");
-        message =
-            format!("{message}: {who} holds {what} for another {left}, with fencing token {token}");
-    }
     if let Some(id) = id {
         message = format!("{message} (request {id})");
     }
@@ -97,6 +88,8 @@ pub(crate) fn to_failure(error: Error) -> Failure {
 
 /// The hint shown when it is unknown whether an API key or a licence was created.
 const MAYBE_CREATED: &str = "the key or licence may exist, but its secret cannot be retrieved: check with `evermind licences list` and `evermind licences show`, then create another";
+
+const PATH_DECODED: &str = "a proxy may have decoded the slash in the lock's name: set --url to a node's own address, or make the proxy pass paths unchanged (nginx: `proxy_pass` without a trailing slash)";
 
 const WRITER_WAITS: &str =
     "finish and release the lock; or retry while the lease lasts, in case the writer stops waiting";
@@ -110,7 +103,10 @@ const NO_MAJORITY: &str = "start the other nodes, or check the network between t
 #[allow(clippy::too_many_lines, reason = "a table with one row for each code")]
 fn of_code(code: Code) -> (u8, &'static str) {
     match code {
-        Code::LockHeld => (NOT_ACQUIRED, "wait longer, for example with --wait 30s"),
+        Code::LockHeld => (
+            NOT_ACQUIRED,
+            "wait longer, for example with --wait 30s or --wait forever",
+        ),
         Code::Evicted => (
             NOT_ACQUIRED,
             "an administrator evicted the request: ask why before you retry; `evermind audit` shows who it was",

@@ -1,11 +1,15 @@
 //! Writes command results to stdout.
 
 use std::io::Write as _;
+use std::os::fd::AsFd as _;
 use std::process::ExitCode;
 
 use evermind_client::Error;
 use evermind_process::escape;
 use evermind_process::exit::Failure;
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use tokio::sync::oneshot;
 
 /// Writes lines of text, escaped for a terminal.
 pub(crate) fn write(text: &str) -> Result<(), Failure> {
@@ -27,6 +31,37 @@ pub(crate) fn unescaped(bytes: &[u8]) -> Result<(), Failure> {
 /// Writes one line, escaped for a terminal.
 pub(crate) fn line(text: &str) -> Result<(), Failure> {
     unescaped((escape::line(text) + "\n").as_bytes())
+}
+
+/// Runs a command that prints a stream. Ends it with success as soon as the reader of stdout has
+/// exited (`| head -1`), even if there is nothing to print.
+pub(crate) async fn stream(
+    print: impl Future<Output = Result<(), Failure>>,
+) -> Result<ExitCode, Failure> {
+    let (sender, closed) = oneshot::channel();
+    // Not `spawn_blocking`: the runtime would wait for the thread when it shuts down.
+    std::thread::spawn(move || is_closed(PollTimeout::NONE).then(|| sender.send(())));
+    let outcome = tokio::select! {
+        Ok(()) = closed => Ok(()),
+        outcome = print => outcome,
+    };
+    match outcome {
+        Err(failure) if !is_closed(PollTimeout::ZERO) => Err(failure),
+        _ => Ok(ExitCode::SUCCESS),
+    }
+}
+
+/// Waits up to `timeout` for the reader of stdout to exit. A file never counts as closed.
+fn is_closed(timeout: PollTimeout) -> bool {
+    let stdout = std::io::stdout();
+    // POLLERR and POLLHUP are reported without being requested.
+    let mut fds = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
+    loop {
+        match poll(&mut fds, timeout) {
+            Err(Errno::EINTR) => {}
+            ready => return ready == Ok(1),
+        }
+    }
 }
 
 /// Writes a server's JSON response as one line.

@@ -20,6 +20,20 @@ pub(crate) async fn wait_for<T>(
     idle: &str,
     response: impl Future<Output = T>,
 ) -> T {
+    explain(client, || Some(idle.to_owned()), response).await
+}
+
+/// Waits for the next item of a stream, and prints on stderr why the client retries, if it does.
+pub(crate) async fn next_item<T>(client: &Client, item: impl Future<Output = T>) -> T {
+    explain(client, || None, item).await
+}
+
+/// Works like [`wait_for`], with an `idle` message that can change or be absent.
+pub(crate) async fn explain<T>(
+    client: &Client,
+    idle: impl Fn() -> Option<String>,
+    response: impl Future<Output = T>,
+) -> T {
     let mut response = std::pin::pin!(response);
     let mut printed: Vec<String> = Vec::new();
     let mut pause = FIRST_MESSAGE_AFTER;
@@ -37,10 +51,10 @@ pub(crate) async fn wait_for<T>(
                 had_error = true;
                 continue;
             }
-            Some(why) => format!("retrying: {why}"),
-            None => idle.to_owned(),
+            Some(why) => Some(format!("retrying: {why}")),
+            None => idle(),
         };
-        if !printed.contains(&message) {
+        if let Some(message) = message.filter(|message| !printed.contains(message)) {
             say!("evermind: {message}");
             printed.push(message);
         }

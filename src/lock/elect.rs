@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{Client, EventType, LockEvent, Watch};
+use evermind_client::{EventType, LeaderChange};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use humantime::parse_duration;
@@ -16,7 +16,7 @@ use super::share::ShareArgs;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
 use crate::cli::help;
-use crate::cli::output;
+use crate::cli::{output, progress};
 
 /// Elect a leader and run a command only on the leader
 ///
@@ -57,7 +57,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: Args) -> Result<ExitCode, Failure> {
     if args.observe {
-        return single_threaded()?.block_on(observe(&args));
+        return single_threaded()?.block_on(output::stream(observe(&args)));
     }
     let lock = AcquireArgs {
         share: ShareArgs::default(),
@@ -76,98 +76,20 @@ pub(crate) fn run(args: Args) -> Result<ExitCode, Failure> {
     single_threaded()?.block_on(super::run::run(&candidate))
 }
 
-async fn observe(args: &Args) -> Result<ExitCode, Failure> {
-    let client: Client = args.connection.client()?;
-    let mut events = client.watch(Watch {
-        key: Some(args.name.clone()),
-        snapshot: true,
-        ..Watch::default()
-    });
-    let mut observer = Observer::default();
+async fn observe(args: &Args) -> Result<(), Failure> {
+    let client = args.connection.client()?;
+    let mut observer = client.observe_leader(&args.name);
     loop {
-        let event = events.next().await.map_err(to_failure)?;
-        if let Some(text) = observer.see(&event.value) {
-            output::line(&if args.json { event.body } else { text })?;
-        }
-    }
-}
-
-/// Tracks the leader from the lock's events.
-#[derive(Debug, Default)]
-struct Observer {
-    /// The latest leader's fencing token, used to ignore events that are repeated on reconnect.
-    newest: u64,
-    leads: Option<bool>,
-    /// True if a leader was seen since the event stream started or restarted.
-    is_current: bool,
-}
-
-impl Observer {
-    fn see(&mut self, event: &LockEvent) -> Option<String> {
-        let who = shown(event.owner.as_deref());
-        let token = event.fencing_token.unwrap_or_default();
-        match event.kind {
-            EventType::Held | EventType::Granted => {
-                self.is_current = true;
-                let is_news = token > self.newest;
-                if is_news {
-                    (self.newest, self.leads) = (token, Some(true));
-                }
-                is_news.then(|| format!("{who} is the leader, with token {token}"))
+        let change = progress::next_item(&client, observer.next()).await;
+        let LeaderChange { leader, event } = change.map_err(to_failure)?;
+        let who = shown(event.value.owner.as_deref());
+        output::line(&match (leader, &event.value.kind) {
+            _ if args.json => event.body,
+            (Some(leader), _) => {
+                format!("{who} is the leader, with token {}", leader.fencing_token)
             }
-            EventType::Released | EventType::Expired | EventType::ForceReleased
-                if token == self.newest =>
-            {
-                self.leads = Some(false);
-                Some(format!("{who} is no longer the leader ({})", event.kind))
-            }
-            // A snapshot during a lock delay lists the expired holder, and `expired` is past.
-            EventType::DelayEnded if token == self.newest && self.leads == Some(true) => {
-                self.leads = Some(false);
-                Some("no leader".to_owned())
-            }
-            EventType::Lagged => {
-                self.is_current = false;
-                None
-            }
-            // The snapshot contained no holder, so there is no leader.
-            EventType::Progress if !self.is_current && self.leads != Some(false) => {
-                self.leads = Some(false);
-                Some("no leader".to_owned())
-            }
-            _ => None,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn event(kind: &str, token: u64) -> LockEvent {
-        let text = format!(r#"{{"type":"{kind}","fencingToken":{token},"owner":"ann"}}"#);
-        serde_json::from_str(&text).expect("an event")
-    }
-
-    #[test]
-    fn an_observer_knows_the_leader_after_a_gap() {
-        let mut observer = Observer::default();
-        let mut says = |kind, token| observer.see(&event(kind, token)).unwrap_or_default();
-        assert_eq!(says("progress", 0), "no leader");
-        assert_eq!(says("granted", 4), "ann is the leader, with token 4");
-        // The leader did not change during the gap.
-        assert_eq!(says("lagged", 0), "");
-        assert_eq!(says("held", 4), "");
-        assert_eq!(says("progress", 0), "");
-        // The leader resigned during the gap.
-        assert_eq!(says("lagged", 0), "");
-        assert_eq!(says("progress", 0), "no leader");
-        assert_eq!(says("released", 3), "");
-        assert_eq!(says("granted", 5), "ann is the leader, with token 5");
-        assert_eq!(says("expired", 5), "ann is no longer the leader (expired)");
-        assert_eq!(says("delay_ended", 5), "");
-        // The lease expired during a gap, and the snapshot was taken during the lock delay.
-        assert_eq!(says("held", 6), "ann is the leader, with token 6");
-        assert_eq!(says("delay_ended", 6), "no leader");
+            (None, EventType::Progress | EventType::DelayEnded) => "no leader".to_owned(),
+            (None, why) => format!("{who} is no longer the leader ({why})"),
+        })?;
     }
 }

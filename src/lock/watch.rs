@@ -12,7 +12,7 @@ use super::admin::shown;
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::output;
+use crate::cli::{output, progress};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -27,6 +27,13 @@ pub(super) struct Args {
     #[arg(long, value_delimiter = ',', value_name = "TYPE,...")]
     #[arg(value_parser = ["granted", "released", "expired", "force_released", "queued", "wait_ended", "delay_ended", "downgraded", "limit_changed", "extended", "session_ended"])]
     types: Vec<String>,
+    /// List the current holders first, even with --types, and end the list with a `progress` line
+    #[arg(long, conflicts_with = "all_identities")]
+    snapshot: bool,
+    /// Resume after the event with this cursor, as printed by --json. The holders are then listed
+    /// only if events were missed
+    #[arg(long, value_name = "CURSOR")]
+    after: Option<String>,
     /// Watch the locks of all identities; authenticates with the admin token instead of an API key
     #[arg(long)]
     all_identities: bool,
@@ -55,17 +62,22 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
             Failure::usage("`session_ended` events name no lock").hint("omit KEY and --prefix")
         );
     }
-    let client = args.client()?;
+    output::stream(print(args, &args.client()?)).await
+}
+
+async fn print(args: &Args, client: &Client) -> Result<(), Failure> {
     let mut events = client.watch(Watch {
         key: args.key.clone(),
         prefix: args.prefix.clone(),
         types: args.types.iter().cloned().map(EventType::from).collect(),
-        snapshot: !args.all_identities && args.types.is_empty(),
+        snapshot: args.snapshot || (!args.all_identities && args.types.is_empty()),
+        after: args.after.clone(),
         is_operator: args.all_identities,
     });
     loop {
-        let event = events.next().await.map_err(to_failure)?;
-        if event.value.kind == EventType::Progress {
+        let event = progress::next_item(client, events.next()).await;
+        let event = event.map_err(to_failure)?;
+        if event.value.kind == EventType::Progress && !args.snapshot {
             continue;
         }
         if event.value.kind == EventType::Lagged {
@@ -91,6 +103,9 @@ fn text(event: &LockEvent) -> String {
         ..
     } = event;
     let time = format_rfc3339_seconds(SystemTime::now());
+    if matches!(kind, EventType::Progress | EventType::Lagged) {
+        return format!("{time}  {kind}");
+    }
     let key = key.clone().unwrap_or_default();
     let lock = match identity {
         Some(identity) => format!("{identity}/{key}"),

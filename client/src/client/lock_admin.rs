@@ -40,7 +40,12 @@ impl Client {
     ///
     /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free.
     pub async fn lock_of(&self, lock: LockOf<'_>) -> Result<Response<LockInfo>, Error> {
-        self.read(lock.path()).await
+        if lock.identity.is_none() {
+            // This route has the key in its query, which no proxy rewrites.
+            return self.show(lock.key, false).await;
+        }
+        let read = self.read(lock.path()).await;
+        read.map_err(|error| error.about(&[lock.key]))
     }
 
     /// Returns a page of a lock's waiters. `cursor` comes from the previous page. `limit` is 1 to
@@ -56,7 +61,9 @@ impl Client {
         let query: Vec<_> = cursor.into_iter().chain(limit).collect();
         let mark = if query.is_empty() { "" } else { "?" };
         let path = format!("{}/waiters{mark}{}", lock.path(), query.join("&"));
-        self.read(path).await
+        self.read(path)
+            .await
+            .map_err(|error| error.about(&[lock.key]))
     }
 
     /// Force-releases the lock if it is still held with this fencing token. The next waiter is
@@ -80,6 +87,7 @@ impl Client {
         let (path, reason) = (lock.path(), encode(reason));
         let path = format!("{path}?fencingToken={fencing_token}&reason={reason}");
         parse(self.send(Call::new(Method::DELETE, path), None).await?)
+            .map_err(|error| error.about(&[lock.key]))
     }
 
     /// Sets the limit of a semaphore to between 1 and 1,000,000 permits. Raising the limit grants
@@ -104,7 +112,7 @@ impl Client {
             soft_fail: false,
         };
         let call = Call::new(Method::PATCH, semaphore.path()).json(&request);
-        parse(self.send(call, None).await?)
+        parse(self.send(call, None).await?).map_err(|error| error.about(&[semaphore.key]))
     }
 
     /// Removes a waiter from the lock's queue, given its `ticket` from [`Client::waiters`]. The
@@ -116,6 +124,8 @@ impl Client {
     /// including when an earlier attempt of this call evicted it.
     pub async fn evict_waiter(&self, lock: LockOf<'_>, ticket: u64) -> Result<(), Error> {
         let path = format!("{}/waiters/{ticket}", lock.path());
-        self.execute(Call::new(Method::DELETE, path)).await
+        self.execute(Call::new(Method::DELETE, path))
+            .await
+            .map_err(|error| error.about(&[lock.key]))
     }
 }

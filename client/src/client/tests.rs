@@ -2,6 +2,7 @@
 
 mod accounts;
 mod dns;
+mod events;
 mod hostile;
 mod majority;
 mod region;
