@@ -6,6 +6,7 @@ pub(crate) mod owner;
 mod run;
 mod share;
 pub(crate) mod show;
+pub(crate) mod waiting;
 mod watch;
 
 use std::os::unix::process::parent_id;
@@ -316,9 +317,11 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
 
 /// Acquires a lock, with a message on stderr if that takes long.
 async fn acquire(client: &Client, request: &AcquireRequest) -> Result<Response<Grant>, Error> {
-    let idle = format!(
-        "waiting for {}: another client holds it, or the cluster is not responding",
-        request.all_keys().join(", ")
-    );
-    progress::wait_for(client, &idle, client.acquire(request)).await
+    // Every attempt has the same uuid, so that it finds a grant whose response was lost.
+    let mut request = request.clone();
+    request.uuid.get_or_insert_with(evermind_client::new_uuid);
+    waiting::acquire(client, &request, async |request| {
+        client.acquire(request).await
+    })
+    .await
 }

@@ -18,3 +18,4 @@ mod streams;
 mod terminal;
 #[cfg(target_os = "linux")]
 mod top;
+mod waiting;

@@ -78,7 +78,10 @@ fn converse(stream: TcpStream, answers: Answers, log: &Mutex<Vec<(String, Value)
         stream.read_exact(&mut body).ok()?;
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         let answer = answers(&path, &body);
-        log.lock().unwrap().push((path, body));
+        // A command reads the holder if its acquire is slow, which depends on the machine's load.
+        if !path.starts_with("/v1/locks?key=") {
+            log.lock().unwrap().push((path, body));
+        }
         let Some((status, answer)) = answer else {
             // Stay silent until the client disconnects.
             let _ = stream.read_line(&mut String::new());

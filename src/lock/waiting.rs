@@ -1,0 +1,146 @@
+//! Waits for a lock, and reports on stderr who holds it.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use evermind_client::{AcquireRequest, Client, Code, Error, LockInfo, LockOf, Moment, Wait};
+use evermind_process::say;
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use crate::cli::progress::{self, NO_RESPONSE_YET};
+
+/// The delay before the holder is read. The first progress message follows 1 s later.
+const READ_AFTER: Duration = Duration::from_secs(1);
+const READ_EVERY: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// A wait of at least this length has no time limit: `--wait forever`.
+const FOREVER: Duration = Duration::from_millis(u64::MAX / 2);
+
+/// Acquires a lock with `attempt`, and explains a long wait on stderr.
+///
+/// The client gives up after 30 s of failures. This function then tries again if the wait has no
+/// time limit, or outlasts the hold-off after a restore.
+pub(crate) async fn acquire<T>(
+    client: &Client,
+    request: &AcquireRequest,
+    attempt: impl AsyncFn(&AcquireRequest) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let until = Moment::now().plus(request.wait().duration_max());
+    let mut request = request.clone();
+    loop {
+        let error = match explain(client, &request, attempt(&request)).await {
+            Ok(granted) => return Ok(granted),
+            Err(error) => error,
+        };
+        let Some(pause) = retry_after(&error, until.left()) else {
+            return Err(error);
+        };
+        say!("evermind: still waiting, retrying: {error}");
+        sleep(pause).await;
+        request = request.with_wait(Wait::lasting(until.left()));
+    }
+}
+
+/// Returns the pause before another attempt, or `None` to fail. `left` is the remaining wait.
+fn retry_after(error: &Error, left: Duration) -> Option<Duration> {
+    match error {
+        Error::Refused(problem) if problem.code == Code::Restoring => {
+            let hold_off = problem.retry_after.unwrap_or_default().max(RETRY_PAUSE);
+            (hold_off < left).then_some(hold_off)
+        }
+        _ => (left >= FOREVER && error.is_temporary()).then_some(RETRY_PAUSE),
+    }
+}
+
+/// Waits for `outcome`. After 2 s, prints the holder of the request's lock, or the reason why the
+/// client retries.
+pub(crate) async fn explain<T>(
+    client: &Client,
+    request: &AcquireRequest,
+    outcome: impl Future<Output = T>,
+) -> T {
+    let keys = request.all_keys().join(", ");
+    let reason = Mutex::new(NO_RESPONSE_YET.to_owned());
+    let message = || Some(format!("waiting for {keys}: {}", reason.lock()));
+    tokio::select! {
+        biased;
+        outcome = progress::explain(client, message, outcome) => outcome,
+        never = track(client, request, &reason) => match never {},
+    }
+}
+
+async fn track(client: &Client, request: &AcquireRequest, reason: &Mutex<String>) -> Infallible {
+    sleep(READ_AFTER).await;
+    loop {
+        if let Some(current) = read_reason(client, request).await {
+            *reason.lock() = current;
+        }
+        sleep(READ_EVERY).await;
+    }
+}
+
+/// Describes the first of the request's locks that is held. Returns `None` if a read fails.
+async fn read_reason(client: &Client, request: &AcquireRequest) -> Option<String> {
+    let keys = request.all_keys();
+    for key in keys {
+        let lock = match client.show(key, false).await {
+            Ok(lock) => lock.value,
+            Err(error) if error.code() == Some(&Code::LockNotFound) => continue,
+            Err(error) if error.code() == Some(&Code::Forbidden) => {
+                return Some("this API key may not read who holds it".to_owned());
+            }
+            Err(_) => return None,
+        };
+        let subject = if keys.len() > 1 { key } else { "it" };
+        let position = position(client, &lock, request.owner.as_deref()).await;
+        let position =
+            position.map_or_else(String::new, |at| format!("; position {at} in the queue"));
+        return Some(format!("{subject} is {}{position}", held_by(&lock)));
+    }
+    Some("no client holds it; `evermind lock waiters` shows who is ahead".to_owned())
+}
+
+fn held_by(lock: &LockInfo) -> String {
+    let owner = lock.owner.as_deref().unwrap_or("an unnamed client");
+    let token = lock.fencing_token;
+    match lock.holder_count {
+        _ if lock.delay_ms.is_some() => "closed by the lock delay of an expired lease".to_owned(),
+        Some(count @ 2..) => format!("held by {owner} and {} more", count - 1),
+        _ if lock.released => format!("closed for a time after its release by {owner}"),
+        _ => format!("held by {owner}, with fencing token {token}"),
+    }
+}
+
+/// Returns the position of the only waiter with this owner label among the first 100, from 1.
+async fn position(client: &Client, lock: &LockInfo, owner: Option<&str>) -> Option<usize> {
+    let owner = owner.filter(|_| lock.waiting > 1)?;
+    let lock = LockOf {
+        identity: None,
+        key: &lock.key,
+    };
+    let waiters = client.waiters(lock, None, None).await.ok()?.value.waiters;
+    let mut own = (1..)
+        .zip(&waiters)
+        .filter(|(_, waiter)| waiter.owner.as_deref() == Some(owner));
+    let (position, _) = own.next()?;
+    own.next().is_none().then_some(position)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wait_without_a_limit_outlasts_an_outage() {
+        let outage = Error::Unavailable {
+            endpoint: String::new(),
+            status: 502,
+        };
+        let forever = Wait::lasting(Duration::MAX).duration_max();
+        let left = Moment::now().plus(forever).left();
+        assert_eq!(retry_after(&outage, left), Some(RETRY_PAUSE));
+        assert_eq!(retry_after(&outage, Duration::from_hours(24)), None);
+        assert_eq!(retry_after(&Error::ApiKey, left), None);
+    }
+}
