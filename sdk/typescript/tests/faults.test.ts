@@ -1,3 +1,4 @@
+import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -35,7 +36,12 @@ describe('a call', () => {
       expect(seen.headers.authorization).toBe('Bearer evk_test');
     }
     expect(node.seen[0]?.headers['evermind-client']).toMatch(/^[0-9a-f]{32}$/);
-    expect(JSON.parse(node.seen[0]?.body ?? '')).toEqual({ key: 'k', lease: 5_000, uuid: grant.config.uuid });
+    expect(JSON.parse(node.seen[0]?.body ?? '')).toEqual({
+      key: 'k',
+      lease: 5_000,
+      owner: `${hostname()}:${process.pid}`,
+      uuid: grant.config.uuid,
+    });
   });
 
   test('is retried after 503 and 504, also with softFail', async () => {
