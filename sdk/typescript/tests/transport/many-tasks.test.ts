@@ -22,7 +22,8 @@ test(
     const cluster = await Cluster.start();
     onTestFinished(() => cluster.stop());
     const evermind = cluster.client();
-    const terms = { wait: Infinity, lease: 60_000 };
+    // A release that fails during the election delays the other tasks by one lease.
+    const terms = { wait: Infinity, lease: 20_000 };
     const pool = { key: 'pool', limit: LIMIT, ...terms };
     // Holds all permits until the tasks are waiting.
     const gate = await evermind.lock({ ...pool, permits: LIMIT });
