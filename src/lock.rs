@@ -3,7 +3,7 @@
 mod admin;
 pub(crate) mod elect;
 pub(crate) mod owner;
-mod run;
+pub(crate) mod run;
 mod share;
 pub(crate) mod show;
 pub(crate) mod waiting;
@@ -44,6 +44,7 @@ enum Command {
         lock: AcquireArgs,
         /// Hold the lock until this session ends, instead of for a lease; see `evermind session`
         #[arg(long, value_name = "ID", conflicts_with = "lease")]
+        #[arg(env = "EVERMIND_SESSION", hide_env_values = true)]
         session: Option<String>,
         #[command(flatten)]
         common: ClientArgs,

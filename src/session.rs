@@ -1,11 +1,12 @@
 //! `evermind session`: keeps many locks alive with one request.
 
+use std::ffi::OsString;
 use std::os::unix::process::parent_id;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
-use evermind_client::{Client, Error, Session};
+use evermind_client::{Client, Error};
 use evermind_lock::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
@@ -15,25 +16,23 @@ use serde_json::json;
 
 use crate::admin::sessions;
 use crate::cli::client_error::to_failure;
-use crate::cli::connection::ClientArgs;
+use crate::cli::connection::{ClientArgs, Connection};
 use crate::cli::duration;
 use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::lock::owner;
+use crate::lock::{self, owner};
 
 /// Manage sessions, which keep many locks alive with one keep-alive
 ///
-/// Locks acquired with `evermind lock acquire --session ID` are held until the session expires or
-/// is closed.
+/// Locks acquired inside `evermind session run`, or with `evermind lock acquire --session ID`, are
+/// held until the session expires or is closed.
 #[derive(Debug, clap::Args)]
-#[command(after_help = format!("In a script:\n  \
-    session=$(evermind session open)\n  \
-    evermind session keep \"$session\" &\n  \
-    evermind lock acquire shard-1 --session \"$session\"\n  \
-    evermind lock acquire shard-2 --session \"$session\"\n  \
-    ...\n  \
-    evermind session close \"$session\"\n\n{}", help::LOCK_TABLE))]
+#[command(after_help = format!("Example:\n  \
+    evermind session run -- sh -ec '\n    \
+    evermind lock acquire shard-1\n    \
+    evermind lock acquire shard-2\n    \
+    ./migrate'\n\n{}", help::LOCK_TABLE))]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
@@ -41,27 +40,31 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Open a session and print its id
-    Open {
-        /// Time after which the session expires without a keep-alive, 1s to 24h
-        #[arg(long, value_parser = parse_ttl, value_name = "TIME", default_value = "15s")]
-        ttl: Duration,
-        /// Owner label shown to other clients for the session's locks; defaults to user@host:pid
-        #[arg(long, value_name = "TEXT")]
-        owner: Option<String>,
-        #[command(flatten)]
-        common: ClientArgs,
-    },
-    /// Send keep-alives until this command or its parent process exits
+    /// Run a command while keeping a session alive
     ///
-    /// Prints a warning if one of the session's locks is force-released.
-    Keep {
-        /// Session id, as printed by `session open`
-        #[arg(value_parser = parse_id)]
-        id: String,
-        /// Send one keep-alive and exit
-        #[arg(long)]
-        once: bool,
+    /// `evermind lock acquire` in the command adds a lock to the session. When the command exits,
+    /// the session is closed and its locks are released.
+    ///
+    /// The command is supervised as by `evermind lock run`: it is terminated if the session cannot
+    /// be kept alive, or if this process dies. It is also terminated if the session is closed, or a
+    /// keep-alive reports that one of its locks was force-released. It is not terminated when a
+    /// lock reaches its --max-hold.
+    #[command(after_help = format!("The command's environment has the session id in \
+        EVERMIND_SESSION, and this connection in\nEVERMIND_BASE_URL, EVERMIND_API_KEY and \
+        EVERMIND_CA_FILE. Unset EVERMIND_SESSION to acquire a\nlock with --lease.\n\n{}", help::LOCK_TABLE))]
+    Run {
+        #[command(flatten)]
+        terms: Terms,
+        #[command(flatten)]
+        connection: Connection,
+        /// Command to run, after --
+        #[arg(last = true, required = true, value_name = "COMMAND")]
+        command: Vec<OsString>,
+    },
+    /// Open a session and print its id, without keeping it alive
+    Open {
+        #[command(flatten)]
+        terms: Terms,
         #[command(flatten)]
         common: ClientArgs,
     },
@@ -77,6 +80,22 @@ enum Command {
     List(sessions::List),
     /// Force-close the sessions of other clients, and force-release their locks
     Break(sessions::Break),
+}
+
+#[derive(Debug, clap::Args)]
+struct Terms {
+    /// Time after which the session expires without a keep-alive, 1s to 24h
+    #[arg(long, value_parser = parse_ttl, value_name = "TIME", default_value = "15s")]
+    ttl: Duration,
+    /// Owner label shown to other clients for the session's locks; defaults to user@host:pid
+    #[arg(long, value_name = "TEXT")]
+    owner: Option<String>,
+}
+
+impl Terms {
+    fn owner(&self, pid: u32) -> Option<String> {
+        self.owner.clone().or_else(|| owner::of(pid))
+    }
 }
 
 fn parse_id(text: &str) -> Result<String, &'static str> {
@@ -97,41 +116,34 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (client, json) = match &args.command {
-        Command::Open { common, .. }
-        | Command::Keep { common, .. }
-        | Command::Close { common, .. } => (common.connection.client()?, common.json),
+        Command::Run {
+            terms,
+            connection,
+            command,
+        } => {
+            let owner = terms.owner(std::process::id());
+            let run = lock::run::session::run(connection, terms.ttl, owner.as_deref(), command);
+            return single_threaded()?.block_on(run);
+        }
+        Command::Open { common, .. } | Command::Close { common, .. } => {
+            (common.connection.client()?, common.json)
+        }
         Command::List(args) => (args.client()?, args.scope.json),
         Command::Break(args) => return sessions::break_sessions(args),
     };
     let runtime = single_threaded()?;
-    if let Command::Keep {
-        id, once: false, ..
-    } = &args.command
-    {
-        return match runtime.block_on(keep(&client, id)) {
-            Some(error) => Err(to_failure(error)),
-            None => Ok(ExitCode::SUCCESS),
-        };
-    }
     let outcome = runtime.block_on(execute(&client.fail_fast(), &args.command));
     output::print(json, outcome, to_failure)
 }
 
 async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
     let (json, text) = match command {
-        Command::Open { ttl, owner, .. } => {
-            let owner = owner.clone().or_else(|| owner::of(parent_id()));
-            let opening = client.open_session(*ttl, owner.as_deref());
+        Command::Open { terms, .. } => {
+            let owner = terms.owner(parent_id());
+            let opening = client.open_session(terms.ttl, owner.as_deref());
             let response = progress::wait_for(client, NO_RESPONSE_YET, opening).await?;
             // Only the id, for scripts.
             (response.body, format!("{}\n", response.value.id))
-        }
-        Command::Keep { id, .. } => {
-            let keeping = client.keep_session(id);
-            let response = progress::wait_for(client, NO_RESPONSE_YET, keeping).await?;
-            warn_of_forced_releases(None, &response.value);
-            let left = duration::show(response.value.expires_in_ms);
-            (response.body, format!("{left} left\n"))
         }
         Command::Close { id, .. } => {
             let closing = client.close_session(id);
@@ -146,46 +158,9 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             (json!({ "closed": was_open }).to_string(), text.to_owned())
         }
         Command::List(args) => return sessions::list(client, args).await,
-        Command::Break(_) => unreachable!("`session::run` dispatches this subcommand earlier"),
+        Command::Run { .. } | Command::Break(_) => {
+            unreachable!("`session::run` dispatches these subcommands earlier")
+        }
     };
     Ok(Output { json, text })
-}
-
-/// Warns of each force-released lock that the keep-alive response `session` lists, unless the
-/// `previous` response already listed it.
-fn warn_of_forced_releases(previous: Option<&Session>, session: &Session) {
-    let is_new = |lock: &&_| previous.is_none_or(|old| !old.force_released.contains(lock));
-    let counted = previous.map_or(0, |old| old.force_release_count);
-    let mut unlisted = session.force_release_count.saturating_sub(counted);
-    for lock in session.force_released.iter().filter(is_new) {
-        unlisted = unlisted.saturating_sub(1);
-        let (key, token, reason) = (&lock.key, lock.fencing_token, &lock.reason);
-        say!("warning: the lock {key:?} with fencing token {token} was force-released: {reason}");
-    }
-    if unlisted > 0 {
-        say!("warning: other locks of this session that were force-released: {unlisted}");
-    }
-}
-
-/// Sends keep-alives until one fails, and returns the error. Returns `None` if the parent process
-/// has exited, so that its locks are not held forever.
-async fn keep(client: &Client, id: &str) -> Option<Error> {
-    let parent = parent_id();
-    let mut previous = None;
-    loop {
-        if parent_id() != parent {
-            return None;
-        }
-        let keeping = client.keep_session(id);
-        match progress::wait_for(client, NO_RESPONSE_YET, keeping).await {
-            Ok(session) => {
-                warn_of_forced_releases(previous.as_ref(), &session.value);
-                let left = Duration::from_millis(session.value.expires_in_ms);
-                previous = Some(session.value);
-                // Leaves time for two more attempts.
-                tokio::time::sleep(left / 3).await;
-            }
-            Err(error) => return Some(error),
-        }
-    }
 }

@@ -1,6 +1,6 @@
 //! Acquires a lock, uses it, and releases it.
 //!
-//! Start a cluster with `evermind dev`, set `EVERMIND_API_KEY` to the key that it prints, and run
+//! Start a cluster with `evermind dev`, set the variables that it prints, and run
 //! `cargo run -p evermind-client --example acquire`.
 
 use std::time::Duration;
@@ -9,8 +9,7 @@ use evermind_client::{AcquireRequest, Client, Code};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let nodes = ["http://127.0.0.1:7601", "http://127.0.0.1:7602"];
-    let client = Client::new(nodes, &std::env::var("EVERMIND_API_KEY")?)?;
+    let client = Client::from_env()?;
 
     let request = AcquireRequest::new("nightly-report", Duration::from_secs(10));
     let grant = match client.acquire(&request).await {

@@ -1,7 +1,7 @@
 //! Two clients use the same lock. The second one waits in the queue until the first one releases
 //! it.
 //!
-//! Start a cluster with `evermind dev`, set `EVERMIND_API_KEY` to the key that it prints, and run
+//! Start a cluster with `evermind dev`, set the variables that it prints, and run
 //! `cargo run -p evermind-client --example wait`.
 
 use std::time::Duration;
@@ -12,8 +12,7 @@ const KEY: &str = "shared";
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let nodes = ["http://127.0.0.1:7601", "http://127.0.0.1:7602"];
-    let client = Client::new(nodes, &std::env::var("EVERMIND_API_KEY")?)?;
+    let client = Client::from_env()?;
     let request = AcquireRequest {
         fifo: true,
 

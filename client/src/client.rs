@@ -3,11 +3,14 @@
 mod accounts;
 mod backup;
 mod events;
+mod held;
+mod lifecycle;
 mod lock_admin;
 mod majority;
 mod members;
 mod sessions;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -19,7 +22,9 @@ use http::{HeaderValue, Method};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::watch;
 
+use self::held::Holder;
 use crate::attempt::{Attempt, classify};
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
@@ -35,6 +40,7 @@ use crate::transport::{Call, Reply};
 
 pub use backup::Backup;
 pub use events::{Leader, LeaderChange, LeaderObserver, LockEvents, ReceivedEvent, Watch};
+pub use held::{HeldLock, Lease, LockGuard, Session};
 pub use lock_admin::LockOf;
 pub use sessions::SessionsOf;
 
@@ -45,12 +51,16 @@ pub use sessions::SessionsOf;
 /// [`Error::Unreachable`] or [`Error::Unavailable`] after 30 s without a usable response. The 30 s
 /// do not include the wait of an acquire.
 ///
-/// Dropping the future of an acquire cancels it. If the lock is granted at the same moment, it may
-/// stay held until its lease expires.
+/// Dropping the future of an acquire cancels it. If the client generated the uuid, it releases that
+/// uuid in the background, in case the lock was granted at the same moment.
 #[derive(Clone)]
 pub struct Client {
     nodes: NodePool,
     fails_fast: bool,
+    /// True after [`Client::close`], which waits until all receivers are dropped.
+    closed: watch::Sender<bool>,
+    /// True for the clone that sends releases, which [`Client::close`] does not cancel.
+    is_cleanup: bool,
 }
 
 impl Client {
@@ -103,11 +113,13 @@ impl Client {
         Ok(Self {
             nodes,
             fails_fast: false,
+            closed: watch::Sender::new(false),
+            is_cleanup: false,
         })
     }
 
     /// Sets the response timeout (default 12 s), which excludes the time spent waiting for a lock.
-    /// An unanswered request is also sent to another node after 1 s (0.5 s for a release), or after
+    /// An unanswered request is also sent to another node after 1 s (0.4 s for a release), or after
     /// half the timeout if that is shorter. The first DNS look-up has its own
     /// [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT).
     #[must_use]
@@ -170,7 +182,11 @@ impl Client {
 
     /// Acquires a lock. If the lock is held, waits for as long as the request allows. Generates a
     /// uuid if the request has none. The lock is guaranteed to be held until the grant's
-    /// [deadline](Response::deadline).
+    /// [deadline](Response::deadline), and is not renewed: see [`Client::lock`]. `keys` is a set,
+    /// and may have a single key.
+    ///
+    /// If the future is dropped or the outcome is unknown, a generated uuid is released in the
+    /// background, for up to 2 s. A uuid from the request is never released.
     ///
     /// A wait without jitter can have any length, and keeps its position in the queue. With
     /// `Wait::lasting(Duration::MAX)` it has no time limit.
@@ -179,8 +195,17 @@ impl Client {
     ///
     /// [`Code::LockHeld`](crate::Code::LockHeld) if the lock is still held after the wait.
     pub async fn acquire(&self, request: &AcquireRequest) -> Result<Response<Grant>, Error> {
-        let mut request = request.clone();
-        request.uuid.get_or_insert_with(new_uuid);
+        let mut request = with_distinct_keys(request.clone());
+        if request.uuid.is_some() {
+            return self.send_acquire(request).await;
+        }
+        request.uuid = Some(new_uuid());
+        let (holder, grant) = Holder::acquire(self, &request, None).await?;
+        holder.forget();
+        Ok(grant)
+    }
+
+    async fn send_acquire(&self, request: AcquireRequest) -> Result<Response<Grant>, Error> {
         let keys = request.all_keys().to_vec();
         let (queued, call) = QueuedAcquire::new(request, Moment::now());
         parse(self.send(call, Some(queued)).await?).map_err(|error| error.about(&keys))
@@ -374,8 +399,16 @@ impl Client {
         parse(self.send(call, None).await?)
     }
 
-    /// Sends a call, with retries and failover, until a node answers it.
+    /// Sends a call, with retries and failover, until a node answers it or the client is closed.
     async fn send(&self, call: Call, queued: Option<QueuedAcquire>) -> Result<Reply, Error> {
+        tokio::select! {
+            biased;
+            () = self.until_closed(), if !self.is_cleanup => Err(Error::Closed),
+            reply = self.exchange(call, queued) => reply,
+        }
+    }
+
+    async fn exchange(&self, call: Call, queued: Option<QueuedAcquire>) -> Result<Reply, Error> {
         self.nodes.set_last_error(None);
         self.nodes.measure();
         let is_creation = call.creates.is_some();
@@ -399,6 +432,19 @@ impl Client {
             error = majority::lost(&self.nodes) => Err(error),
         }
     }
+}
+
+/// Removes duplicate keys, and moves a single key to `key`. The server accepts neither in `keys`.
+fn with_distinct_keys(mut request: AcquireRequest) -> AcquireRequest {
+    if let Some(keys) = &mut request.keys {
+        let mut seen = HashSet::new();
+        keys.retain(|key| seen.insert(key.clone()));
+        if keys.len() == 1 && request.key.is_none() {
+            request.key = keys.pop();
+            request.keys = None;
+        }
+    }
+    request
 }
 
 fn bearer(secret: &str) -> Option<HeaderValue> {

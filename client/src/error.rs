@@ -31,6 +31,22 @@ pub enum Error {
     /// The CA certificates for `https://` endpoints are invalid.
     #[error("invalid CA certificate: {0}")]
     Authority(String),
+    /// An environment variable is missing, or names a file that cannot be read.
+    #[error("{0}")]
+    Environment(String),
+    /// The client was closed with [`Client::close`](crate::Client::close).
+    #[error("the client is closed")]
+    Closed,
+    /// A lock or a session is no longer held, or may no longer be held.
+    #[error(transparent)]
+    Lost(#[from] Loss),
+    /// The routine of [`Client::with_lock`](crate::Client::with_lock) asked for a lock that cannot
+    /// be granted until that routine has returned.
+    #[error("the calling routine already holds the lock {key:?}: pass that lock on instead")]
+    Reentrant {
+        /// The key that the routine holds.
+        key: String,
+    },
     /// The HTTP request could not be built.
     #[error("the request cannot be sent: {0}")]
     Request(String),
@@ -145,6 +161,28 @@ impl Error {
         self
     }
 
+    /// Returns `true` if a node has decided the call, so that it cannot take effect later.
+    pub(crate) fn is_definite(&self) -> bool {
+        !self.is_temporary() && matches!(self, Error::Refused(problem) if problem.is_from_node())
+    }
+
+    /// Returns the loss of the lock `key`, or of a session, if this error means that it has ended.
+    pub(crate) fn to_loss(&self, key: Option<&str>) -> Option<Loss> {
+        use Code::{ForceReleased, GrantEnded, LockNotFound, NotOwner, SessionNotFound};
+        match (self, self.code()) {
+            (Error::Lost(loss), _) => Some(loss.clone()),
+            (
+                Error::Refused(problem),
+                Some(NotOwner | LockNotFound | GrantEnded | ForceReleased | SessionNotFound),
+            ) => Some(Loss {
+                key: key.map(str::to_owned),
+                code: Some(problem.code),
+                reason: problem.message.clone(),
+            }),
+            _ => None,
+        }
+    }
+
     /// Returns the DNS or TLS failure at any of the endpoints that were tried, if there was one.
     pub fn connect_error(&self) -> Option<ConnectError> {
         match self {
@@ -180,6 +218,26 @@ impl Error {
         }
         self
     }
+}
+
+/// The end of a lock or a session. Another client may hold its locks now.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{} was lost: {reason}", subject(key.as_deref()))]
+pub struct Loss {
+    /// The lock's key, or one of its keys. `None` for a session.
+    pub key: Option<String>,
+    /// The code with which the cluster reported the loss. `None` if the deadline has passed, or the
+    /// holder gave the lock or the session up.
+    pub code: Option<Code>,
+    /// A human-readable cause, such as the error of the last renewal.
+    pub reason: String,
+}
+
+fn subject(key: Option<&str>) -> String {
+    key.map_or_else(
+        || "the session".to_owned(),
+        |key| format!("the lock {key:?}"),
+    )
 }
 
 fn no_majority(answered: &[String], silent: &[String]) -> String {

@@ -28,6 +28,9 @@ const FAILURE_AGE_MAX: Duration = Duration::from_secs(40);
 /// cause of delay, a node without a leader, would have produced an error by then.
 const CERTAINLY_QUEUED: Duration = Duration::from_secs(6);
 
+/// The maximum number of open requests of one renewal, if there are fewer endpoints than this.
+const RENEWALS_MAX: usize = 5;
+
 struct Finished {
     number: u64,
     outcome: Result<Result<Reply, TransportError>, Error>,
@@ -155,8 +158,7 @@ impl<'a> HedgedCall<'a> {
             // The previous operation stays unfinished while it has a request in flight. If it is a
             // wait, that request holds the queue position until the new operation has arrived.
             let successor = (self.call.operation.as_deref()).and_then(Operation::successor);
-            let operation =
-                successor.map_or_else(|| self.nodes.counters.begin(Moment::now()), Ok)?;
+            let operation = successor.map_or_else(|| self.nodes.begin_operation(), Ok)?;
             call.operation = Some(Arc::new(operation));
         }
         self.tries = 0;
@@ -186,6 +188,7 @@ impl<'a> HedgedCall<'a> {
             Some(queued) => queued.next_call(Moment::now()),
             None if may_be_applied && self.call.path != RELEASE => {
                 problem.code = Code::OutcomeUnknown;
+                "outcome_unknown".clone_into(&mut problem.code_text);
                 return Err(Error::Refused(Box::new(problem)));
             }
             None => self.call.clone(),
@@ -262,12 +265,15 @@ impl<'a> HedgedCall<'a> {
 
     /// Selects the next endpoint to which this call has no request in flight, or returns `None` if
     /// there is none. A waiting acquire reuses an endpoint instead, because it keeps its queue
-    /// position only if it sends a new request before the old request ends.
+    /// position only if it sends a new request before the old request ends. So does a
+    /// renewal, because one address may be a proxy that chooses another node for each request.
     fn next_endpoint(&self) -> Option<usize> {
         let is_free = |endpoint| self.in_flight.iter().all(|r| r.endpoint != endpoint);
         self.nodes.route.next(is_free).or_else(|| {
             let may_wait = self.queued.as_ref().is_some_and(QueuedAcquire::may_wait);
-            let latest = self.in_flight.last().filter(|_| may_wait)?;
+            let may_renew =
+                self.nodes.hedge_renewal_after.is_some() && self.in_flight.len() < RENEWALS_MAX;
+            let latest = self.in_flight.last().filter(|_| may_wait || may_renew)?;
             Some((latest.endpoint + 1) % self.nodes.endpoints().len())
         })
     }
@@ -362,6 +368,16 @@ impl<'a> HedgedCall<'a> {
         failure
             .error
             .with_others(&others.collect::<Vec<_>>(), connect_error)
+    }
+}
+
+impl Drop for HedgedCall<'_> {
+    /// Settles the operations now, because the aborted requests are dropped only later.
+    fn drop(&mut self) {
+        let earlier = self.in_flight.iter().map(|request| &request.operation);
+        for operation in earlier.chain([&self.call.operation]).flatten() {
+            operation.settle();
+        }
     }
 }
 

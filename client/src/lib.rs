@@ -4,16 +4,31 @@
 //! use std::time::Duration;
 //! use evermind_client::{AcquireRequest, Client, Error};
 //!
+//! # async fn write_report(fencing_token: u64) {}
 //! # async fn run() -> Result<(), Error> {
 //! let nodes = ["http://n1:7600", "http://n2:7600", "http://n3:7600"];
 //! let client = Client::new(nodes, "evk_…")?;
 //! let request = AcquireRequest::new("nightly-report", Duration::from_secs(30));
-//! let grant = client.acquire(&request).await?;
-//! println!("fencing token {}", grant.value.fencing_token);
-//! client.release("nightly-report", &grant.value.config.uuid).await?;
-//! # Ok(())
+//! let lock = client.lock(&request).await?;
+//! tokio::select! {
+//!     () = write_report(lock.fencing_token()) => {}
+//!     loss = lock.lost() => return Err(loss.into()),
+//! }
+//! lock.release().await
 //! # }
 //! ```
+//!
+//! | to | call |
+//! | --- | --- |
+//! | hold a lock that renews itself | [`Client::lock`], [`Client::with_lock`] |
+//! | keep many locks alive with one request | [`Client::session`] |
+//! | elect a leader, and follow it | [`Client::campaign`], [`Client::observe_leader`] |
+//! | follow changes of locks | [`Client::watch`] |
+//! | manage a lease yourself | [`Client::acquire`], [`Client::extend`], [`Client::release`] |
+//!
+//! The client needs a tokio runtime, on which it renews locks: do not block that runtime. Dropping
+//! a future cancels its call, and dropping a guard releases its lock in the background. Call
+//! [`Client::close`] before the process exits, to wait for these releases.
 //!
 //! The client connects to one of the given nodes, and to another when that one fails or is slow. It
 //! retries for up to 30 s. A retried operation keeps its uuid and its operation number (the
@@ -22,7 +37,7 @@
 //! was created.
 //!
 //! A lease can expire while the holder is paused. Stop using the resource at the
-//! [deadline](Response::deadline) of the grant, and let the resource reject fencing tokens that are
+//! [deadline](HeldLock::deadline) of the lock, and let the resource reject fencing tokens that are
 //! lower than the highest one it has seen.
 //!
 //! For TLS, use endpoints of the form `https://host:port`, and set the cluster's CA certificate
@@ -48,13 +63,14 @@ mod tls;
 mod transport;
 
 pub use client::{
-    Backup, Client, Leader, LeaderChange, LeaderObserver, LockEvents, LockOf, ReceivedEvent,
-    SessionsOf, Watch,
+    Backup, Client, HeldLock, Leader, LeaderChange, LeaderObserver, Lease, LockEvents, LockGuard,
+    LockOf, ReceivedEvent, Session, SessionsOf, Watch,
 };
 pub use clock::{DRIFT_DIVISOR, Moment, deadline};
 pub use connect_error::ConnectError;
 pub use endpoint::Endpoint;
-pub use error::{Error, Problem};
+pub use error::{Error, Loss, Problem};
+pub use evermind_protocol::Session as SessionResponse;
 pub use evermind_protocol::*;
 pub use holder::new_uuid;
 pub use resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};

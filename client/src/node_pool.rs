@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
-use crate::operations::Counters;
+use crate::operations::{Counters, Operation, Pinned};
 use crate::resolver::Resolver;
 use crate::route::{Nearest, Route};
 use crate::tls::{Trust, tls_config};
@@ -23,7 +23,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
 const HEDGE_AFTER: Duration = Duration::from_secs(1);
 /// The time after which an unanswered release is also sent to another node. It is short, because
 /// other clients may be waiting for the lock.
-const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(500);
+const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(400);
 pub(crate) const RELEASE: &str = "/lock/release";
 
 /// When its node is busy, the client switches to the next endpoint at most once in this interval.
@@ -40,6 +40,10 @@ pub(crate) struct NodePool {
     pub(crate) nearest: Option<Arc<Nearest>>,
     pub(crate) transport: Arc<Transport>,
     pub(crate) counters: Arc<Counters>,
+    /// Set if all operations of this clone must have the same client id.
+    pub(crate) pinned: Option<Arc<Pinned>>,
+    /// Set if this clone renews a lease: the delay before an unanswered request is sent again.
+    pub(crate) hedge_renewal_after: Option<Duration>,
     /// The response timeout, excluding the time that an acquire waits for its lock.
     pub(crate) response_timeout: Duration,
     last_error: Arc<Mutex<Option<String>>>,
@@ -71,6 +75,8 @@ impl NodePool {
                 Resolver::system(),
             )),
             counters: Arc::default(),
+            pinned: None,
+            hedge_renewal_after: None,
             response_timeout: RESPONSE_TIMEOUT,
             last_error: Arc::default(),
             moved: Arc::default(),
@@ -79,6 +85,18 @@ impl NodePool {
 
     pub(crate) fn endpoints(&self) -> &[Endpoint] {
         &self.endpoints
+    }
+
+    /// Makes the operations of this clone, and of its own clones, share one client id.
+    pub(crate) fn pin_client_id(&mut self) {
+        self.pinned = Some(Arc::default());
+    }
+
+    pub(crate) fn begin_operation(&self) -> Result<Operation, Error> {
+        match &self.pinned {
+            Some(pinned) => pinned.begin(&self.counters, Moment::now()),
+            None => self.counters.begin(Moment::now()),
+        }
     }
 
     /// Starts a background latency probe, if the client prefers a region and a probe is due.
@@ -109,7 +127,7 @@ impl NodePool {
         let usual = if call.path == RELEASE {
             HEDGE_RELEASE_AFTER
         } else {
-            HEDGE_AFTER
+            self.hedge_renewal_after.unwrap_or(HEDGE_AFTER)
         };
         usual.min(self.response_timeout / 2)
     }

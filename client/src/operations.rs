@@ -70,6 +70,23 @@ impl Counters {
     }
 }
 
+/// The client id of a series of operations. A request can settle only operations with its own id.
+#[derive(Default)]
+pub(crate) struct Pinned(Mutex<Option<Arc<Counter>>>);
+
+impl Pinned {
+    /// Begins an operation with the id of the previous operation, unless that id has expired.
+    pub(crate) fn begin(&self, counters: &Counters, now: Moment) -> Result<Operation, Error> {
+        let mut pinned = self.0.lock();
+        if let Some(counter) = pinned.as_ref().filter(|it| !it.state.lock().has_expired) {
+            return Ok(Operation::new(Arc::clone(counter)));
+        }
+        let operation = counters.begin(now)?;
+        *pinned = Some(Arc::clone(&operation.counter));
+        Ok(operation)
+    }
+}
+
 impl Counter {
     fn new(now: Moment) -> Result<Self, Error> {
         let mut id = [0; 16];
@@ -151,11 +168,16 @@ impl Operation {
     pub(crate) fn expired(&self) {
         self.counter.state.lock().has_expired = true;
     }
+
+    /// Marks the write as finished, even if a cancelled request still refers to it.
+    pub(crate) fn settle(&self) {
+        self.counter.state.lock().in_flight.remove(&self.sequence);
+    }
 }
 
 impl Drop for Operation {
     fn drop(&mut self) {
-        self.counter.state.lock().in_flight.remove(&self.sequence);
+        self.settle();
     }
 }
 

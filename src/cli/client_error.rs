@@ -49,7 +49,10 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         Error::UnexpectedResponse { .. } => {
             (OTHER, "check that --url is the address of an Evermind node")
         }
-        Error::Request(_) => (OTHER, "see --help for the allowed values"),
+        Error::Lost(_) => (NOT_ACQUIRED, "try again later"),
+        Error::Request(_) | Error::Environment(_) | Error::Closed | Error::Reentrant { .. } => {
+            (OTHER, "see --help for the allowed values")
+        }
         Error::Refused(problem) if problem.code == Code::Unauthorized && problem.is_admin_route => {
             (
                 REFUSED,
@@ -72,7 +75,14 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         Error::Refused(problem) => problem.request_id.as_ref(),
         _ => None,
     };
-    let mut message = error.to_string();
+    let mut message = match &error {
+        // A later loss is reported by the guard of the command.
+        Error::Lost(loss) => format!(
+            "the lock was lost before the command started: {}",
+            loss.reason
+        ),
+        error => error.to_string(),
+    };
     if let Error::Refused(problem) = &error
         && problem.code == Code::Restoring
         && let Some(after) = problem.retry_after
@@ -137,11 +147,11 @@ fn of_code(code: Code) -> (u8, &'static str) {
         ),
         Code::SessionNotFound => (
             NOT_HELD,
-            "the session expired or was closed, and its locks were released: open a new one with `evermind session open`",
+            "the session expired or was closed, and its locks were released: open a new one with `evermind session run` or `evermind session open`",
         ),
         Code::SessionLock => (
             NOT_HELD,
-            "use `evermind session keep` to keep all locks of the session alive",
+            "the lock lasts as long as its session, which `evermind session run` keeps alive",
         ),
         Code::MaxHold => (
             NOT_HELD,

@@ -119,6 +119,20 @@ impl Connection {
         self.nodes.trusted_by(client)
     }
 
+    /// Returns the environment variables with which another `evermind` process gets this connection.
+    pub(crate) fn variables(&self) -> Result<Vec<(&'static str, String)>, Failure> {
+        let mut variables = vec![
+            ("EVERMIND_BASE_URL", self.nodes.url.join(",")),
+            (API_KEY, self.api_key()?),
+        ];
+        // The other process may change its directory.
+        let ca_file = self.nodes.ca_file.as_ref();
+        if let Some(Ok(file)) = ca_file.map(std::path::absolute) {
+            variables.push(("EVERMIND_CA_FILE", file.to_string_lossy().into_owned()));
+        }
+        Ok(variables)
+    }
+
     /// Returns a client with a 3 s response timeout, for commands that query every node.
     pub(crate) fn client_of_all(&self) -> Result<Client, Failure> {
         Ok(self.client()?.with_response_timeout(ANSWER_GRACE))

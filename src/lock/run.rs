@@ -2,38 +2,32 @@
 
 pub(super) mod exec;
 mod guard;
-mod held_lease;
+mod held;
+mod job;
 mod leftovers;
-mod own_lock;
 mod processes;
+mod schedule;
+pub(crate) mod session;
 mod signals;
 pub(super) mod watchdog;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{AcquireRequest, Code, Error, Grant, Moment, Response};
+use evermind_client::{AcquireRequest, Client, Error, LockGuard, Moment};
 use evermind_lock::limits::HOLDER_BYTES_MAX;
-use evermind_process::exit::{self, Failure};
+use evermind_process::exit::Failure;
 use evermind_process::say;
-use nix::sys::signal::Signal;
+use humantime::parse_duration;
 
-use self::guard::{Exit, Guard, RunOutcome};
-use self::held_lease::HeldLease;
-use self::own_lock::{OwnLock, Released};
-use self::signals::Signals;
-use self::watchdog::Watchdog;
-use super::AcquireArgs;
-use crate::cli::client_error::to_failure;
+use self::held::Held;
+use self::job::Job;
+use super::{AcquireArgs, waiting};
 use crate::cli::connection::Connection;
 use crate::cli::help;
 
 /// Minimum lease. Round trips to the cluster would use up too much of a shorter lease.
 const LEASE_MIN: Duration = Duration::from_secs(1);
-/// Lower bound on the response timeout for lease extensions.
-const EXTEND_GRACE_MIN: Duration = Duration::from_millis(250);
-/// Delay before an election candidate retries after a failure, on top of the client's back-off.
-const CANDIDATE_PAUSE: Duration = Duration::from_secs(1);
 /// Environment variables with credentials. The command sees them only with `--pass-api-key`.
 const CREDENTIALS: &[&str] = &[
     "EVERMIND_API_KEY",
@@ -69,6 +63,10 @@ pub(super) struct Args {
     /// --max-hold and --lock-delay as the holder did
     #[arg(long, requires = "uuid", verbatim_doc_comment)]
     adopt: bool,
+    /// Keep the lock closed until this time after the grant, even if the command exits earlier; at
+    /// most --lease. `lock run` does not wait for it
+    #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    min_hold: Option<Duration>,
     /// Store the command line in the lock's metadata, where other clients can see it
     #[arg(long, conflicts_with = "metadata")]
     describe: bool,
@@ -78,14 +76,7 @@ pub(super) struct Args {
     #[command(flatten)]
     connection: Connection,
     #[arg(skip)]
-    waits: Waits,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Waits {
-    #[default]
-    Once,
-    UntilGranted,
+    is_candidate: bool,
 }
 
 impl Args {
@@ -99,17 +90,16 @@ impl Args {
             lock,
             command,
             adopt: false,
+            min_hold: None,
             describe: false,
             pass_api_key: false,
             connection,
-            waits: Waits::UntilGranted,
+            is_candidate: true,
         }
     }
 }
 
 pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
-    let mut signals = Signals::new()
-        .map_err(|error| Failure::new(format!("cannot listen for signals: {error}")))?;
     let lease = args.lock.lease;
     if lease < LEASE_MIN {
         return Err(
@@ -118,13 +108,15 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
             ),
         );
     }
+    let min_hold = args.min_hold.unwrap_or_default();
+    if min_hold > lease {
+        return Err(Failure::usage("--min-hold must not exceed --lease")
+            .hint("raise --lease: nothing extends the lease after the command has exited"));
+    }
     let mut request = args.lock.request(std::process::id());
-    let uuid = match request.uuid.take() {
-        Some(uuid) if args.adopt => uuid,
-        Some(uuid) => unique(&uuid)?,
-        None => evermind_client::new_uuid(),
-    };
-    request.uuid = Some(uuid.clone());
+    if let Some(uuid) = request.uuid.as_ref().filter(|_| !args.adopt) {
+        check_room_for_suffix(uuid)?;
+    }
     if args.describe {
         let words = args.command.iter().map(|word| word.to_string_lossy());
         let line = words.collect::<Vec<_>>().join(" ");
@@ -134,82 +126,51 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
                 .collect(),
         );
     }
-    let lock = OwnLock {
-        client: args.connection.client()?,
-        // A hung node may use up 1/6 of the lease, which leaves time to try the other two nodes.
-        extender: (args.connection.client()?)
-            .with_response_timeout(EXTEND_GRACE_MIN.max(lease / 6)),
-        key: request.all_keys().first().cloned().unwrap_or_default(),
-        uuid,
+    let client = args.connection.client()?;
+    let begin = async {
+        let guard = acquire(args, &client, &request).await?;
+        let set = vec![
+            // Lock names cannot contain newlines.
+            ("EVERMIND_LOCK_KEY", guard.keys().join("\n")),
+            ("EVERMIND_FENCING_TOKEN", guard.fencing_token().to_string()),
+            ("EVERMIND_FENCE_FROM", guard.fence_from().to_string()),
+        ];
+        let closed_until = Moment::now().plus(min_hold);
+        Ok((
+            Held::Lock {
+                guard,
+                closed_until,
+            },
+            set,
+        ))
     };
-    let acquired = tokio::select! {
-        outcome = acquire(args, &lock, &request) => outcome,
-        signal = fatal_signal(&mut signals) => {
-            release_unconfirmed(args, &lock).await;
-            return Ok(signals::die_of(signal));
-        }
+    let job = Job {
+        command: &args.command,
+        unset: if args.pass_api_key { &[] } else { CREDENTIALS },
+        length: lease,
     };
-    let grant = match acquired {
-        Ok(grant) => grant,
-        Err(error) => {
-            // Unless the acquire was definitely refused, it may have been granted, so release it.
-            if !matches!(error.code(), Some(Code::LockHeld | Code::Evicted)) {
-                release_unconfirmed(args, &lock).await;
-            }
-            return Err(to_failure(error));
-        }
-    };
-    match run_command(args, &lock, &grant, &mut signals).await {
-        Ok(outcome) => {
-            let in_time = outcome.held_until.is_some_and(|end| Moment::now() < end);
-            let released = lock.release().await;
-            conclude(&lock.key, outcome, in_time, released)
-        }
-        Err(failure) => {
-            lock.release().await;
-            Err(failure)
-        }
-    }
-}
-
-/// Releases the lock after an acquire with an unknown outcome, in case it was granted. Does nothing
-/// with `--adopt`, because another process may already hold the lock under the same uuid and still
-/// be working.
-async fn release_unconfirmed(args: &Args, lock: &OwnLock) {
-    if !args.adopt {
-        lock.release().await;
-    }
+    job.run(&client, begin).await
 }
 
 async fn acquire(
     args: &Args,
-    lock: &OwnLock,
+    client: &Client,
     request: &AcquireRequest,
-) -> Result<Response<Grant>, Error> {
-    loop {
-        let outcome = super::acquire(&lock.client, request).await;
-        match &outcome {
-            Err(error) if args.waits == Waits::UntilGranted && may_pass(error) => {
-                if error.code() != Some(&Code::LockHeld) {
-                    say!("evermind: still a candidate, retrying: {error}");
-                    tokio::time::sleep(CANDIDATE_PAUSE).await;
-                }
-            }
-            _ => return outcome,
-        }
+) -> Result<LockGuard, Error> {
+    if args.adopt {
+        return waiting::acquire(client, request, async |request| client.adopt(request).await)
+            .await;
     }
-}
-
-/// Returns `true` if an acquire error is transient, so that an election candidate should retry.
-fn may_pass(error: &Error) -> bool {
-    match error {
-        Error::Unreachable { .. } | Error::Unavailable { .. } | Error::NoMajority { .. } => true,
-        Error::Refused(problem) => {
-            let is_temporary = matches!(problem.status, 408 | 429 | 500..=599);
-            is_temporary || matches!(problem.code, Code::LockHeld | Code::GrantEnded)
-        }
-        _ => false,
+    if !args.is_candidate {
+        return waiting::acquire(client, request, async |request| client.lock(request).await).await;
     }
+    let on_retry = |error: &Error| say!("evermind: still a candidate, retrying: {error}");
+    let guard = waiting::explain(client, request, client.campaign_with(request, on_retry)).await?;
+    say!(
+        "evermind: elected, with fencing token {}",
+        guard.fencing_token()
+    );
+    Ok(guard)
 }
 
 /// Truncates a command line to 160 characters, so that it fits in lock metadata when JSON-escaped.
@@ -222,98 +183,14 @@ fn shortened(mut line: String) -> String {
     line
 }
 
-/// Adds a unique suffix to a uuid. Without it, a second command with the same uuid would count as
-/// the same holder, and run concurrently with the first.
-fn unique(uuid: &str) -> Result<String, Failure> {
-    let unique = format!("{uuid}.{}", evermind_client::new_uuid());
-    if unique.len() <= HOLDER_BYTES_MAX {
-        return Ok(unique);
+/// Fails if a uuid is too long for the unique suffix that the client adds.
+fn check_room_for_suffix(uuid: &str) -> Result<(), Failure> {
+    let most = HOLDER_BYTES_MAX - ".".len() - evermind_client::new_uuid().len();
+    if uuid.len() <= most {
+        return Ok(());
     }
-    let most = HOLDER_BYTES_MAX - (unique.len() - uuid.len());
     Err(Failure::usage(format!(
         "--uuid is limited to {most} characters here, because a unique suffix is added"
     ))
     .hint("shorten --uuid, or pass --adopt to use it without a suffix"))
-}
-
-/// Waits for a signal whose default action is to terminate. Ctrl-Z still stops this process.
-async fn fatal_signal(signals: &mut Signals) -> Signal {
-    loop {
-        let received = signals.next().await;
-        if received.stops() {
-            signals::take_default_action(received.signal);
-        } else if !received.is_ignored_by_default() {
-            return received.signal;
-        }
-    }
-}
-
-/// Runs the command until it exits or the lock is lost.
-async fn run_command(
-    args: &Args,
-    lock: &OwnLock,
-    grant: &Response<Grant>,
-    signals: &mut Signals,
-) -> Result<RunOutcome, Failure> {
-    let mut held = HeldLease::new(args.lock.lease, grant);
-    if Moment::now() >= held.extend_at() {
-        // The grant arrived late, or after a long wait.
-        let extension = lock.extend(held.extend_by_ms(Moment::now())).await;
-        let extension = extension.map_err(|e| to_failure(e).code(exit::NOT_ACQUIRED))?;
-        held.extended(&extension);
-    }
-    let token = grant.value.fencing_token;
-    let fence_from = match args.lock.share.limit {
-        // A semaphore's tokens do not order its holders.
-        Some(_) => 0,
-        None => grant.value.fence_from.unwrap_or(token),
-    };
-    let set = [
-        // Lock names cannot contain newlines.
-        ("EVERMIND_LOCK_KEY", args.lock.keys.join("\n")),
-        ("EVERMIND_FENCING_TOKEN", token.to_string()),
-        ("EVERMIND_FENCE_FROM", fence_from.to_string()),
-    ];
-    let unset = if args.pass_api_key { &[] } else { CREDENTIALS };
-    let blocked = signals.blocked_before();
-    let watchdog = Watchdog::start(&args.command, &set, unset, blocked, held.kill_schedule())
-        .map_err(|error| {
-            Failure::new(format!("cannot start the command: {error}"))
-                .code(exit::NOT_STARTED)
-                .hint("check the limits on processes and open files")
-        })?;
-    Guard::new(lock, held, signals, watchdog).run().await
-}
-
-/// Prints warnings, then exits with the command's status, or fails if the lock was lost. Call this
-/// after releasing the lock, because writing to stderr may block.
-fn conclude(
-    key: &str,
-    outcome: RunOutcome,
-    in_time: bool,
-    released: Released,
-) -> Result<ExitCode, Failure> {
-    outcome.leftovers.warn();
-    let lost = match (outcome.lost, released) {
-        (Some(why), _) => Some(why),
-        (None, Released::Yes) => None,
-        (None, Released::HadEnded(why)) => {
-            in_time.then(|| format!("another client released it: {why}"))
-        }
-        (None, Released::Unknown(why)) => {
-            say!("warning: the lock {key:?} was not released: {why}");
-            say!("hint: the lock becomes free when its lease expires");
-            None
-        }
-    };
-    if let Some(why) = lost {
-        return Err(Failure::new(format!("the lock was lost: {why}"))
-            .hint("the command's last changes may be incomplete, and another client may hold the lock now")
-            .code(exit::LOST));
-    }
-    Ok(match outcome.exit {
-        Some(Exit::Code(code)) => ExitCode::from(u8::try_from(code).unwrap_or(exit::OTHER)),
-        Some(Exit::Signal(signal)) => signals::die_of(signal),
-        None => ExitCode::from(exit::OTHER),
-    })
 }

@@ -14,6 +14,7 @@ mod optimize;
 #[cfg(target_os = "linux")]
 mod other_user;
 mod scripted_node;
+mod session_run;
 mod streams;
 mod terminal;
 #[cfg(target_os = "linux")]

@@ -7,5 +7,6 @@ mod long_waits;
 mod oversight;
 mod reattachment;
 mod sessions;
+mod shared_client;
 mod sharing;
 mod waiting;

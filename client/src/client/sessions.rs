@@ -22,7 +22,7 @@ pub enum SessionsOf<'a> {
 
 impl Client {
     /// Opens a session that expires `ttl` (1 s to 24 h) after the last keep-alive. `owner` is the
-    /// default owner label of its locks.
+    /// default owner label of its locks. Unlike [`Client::session`], this sends no keep-alives.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -89,7 +89,8 @@ impl Client {
     /// Closes a session and releases its locks. Returns `false` if the session is expired, closed
     /// or unknown. Fails if the API key is rejected, or no node answers within 30 s.
     pub async fn close_session(&self, id: &str) -> Result<bool, Error> {
-        self.close(session_call("/v1/sessions/close", id)).await
+        self.send_close(session_call("/v1/sessions/close", id))
+            .await
     }
 
     /// Returns a page of up to 1000 open sessions. `cursor` comes from the previous page.
@@ -127,10 +128,10 @@ impl Client {
             Some(identity) => format!("/admin/sessions/{}/{}", encode(identity), encode(name)),
             None => format!("/v1/sessions/{}", encode(name)),
         };
-        self.close(Call::new(Method::DELETE, path)).await
+        self.send_close(Call::new(Method::DELETE, path)).await
     }
 
-    async fn close(&self, call: Call) -> Result<bool, Error> {
+    async fn send_close(&self, call: Call) -> Result<bool, Error> {
         match self.execute(call).await {
             Err(error) if error.code() == Some(&Code::SessionNotFound) => Ok(false),
             outcome => outcome.map(|()| true),

@@ -3,6 +3,7 @@
 mod accounts;
 mod dns;
 mod events;
+mod held;
 mod hostile;
 mod majority;
 mod region;
@@ -332,7 +333,7 @@ async fn a_refusal_is_not_retried() {
         .await
         .unwrap_err();
     assert_eq!(error.code(), Some(&Code::LockHeld));
-    assert_eq!(error.to_string(), "held by another");
+    assert_eq!(error.to_string(), "held by another (lock \"k\")");
     assert!(other.seen().is_empty());
 }
 

@@ -1,23 +1,21 @@
-//! Extends the lease of a lock while the command of `lock run` is running.
+//! Passes the deadlines of a lease, and signals, to the watchdog while the command is running.
 
-use std::pin::Pin;
 use std::time::Duration;
 
-use evermind_client::{Error, Extended, Moment, Response};
+use evermind_client::Moment;
 use evermind_process::exit::{self, Failure};
 use evermind_process::say;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 
-use super::held_lease::HeldLease;
+use super::held::Held;
 use super::leftovers::Leftovers;
-use super::own_lock::{OwnLock, has_ended};
+use super::schedule;
 use super::signals::{self, Received, Signals};
 use super::watchdog::{
     Canary, Event, KillSchedule, Request, Watchdog, is_stopped, kill_descendants,
 };
 
-const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Maximum sleep between lease checks. Timers stop while the machine is suspended; leases do not.
 const TICK: Duration = Duration::from_millis(200);
 /// Time to wait for the watchdog (the child process that kills the command) before assuming that it
@@ -25,8 +23,7 @@ const TICK: Duration = Duration::from_millis(200);
 /// watchdog itself waits for killed processes to exit.
 const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(3);
 const NO_RESPONSE: &str = "no response in time";
-
-type Extension<'a> = Pin<Box<dyn Future<Output = Result<Response<Extended>, Error>> + 'a>>;
+const STOPPED: &str = "the process was stopped, or got no response, for too long";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Exit {
@@ -47,8 +44,11 @@ pub(super) struct RunOutcome {
 }
 
 pub(super) struct Guard<'a> {
-    lock: &'a OwnLock,
-    lease: HeldLease,
+    held: &'a Held,
+    /// The deadline that the watchdog enforces.
+    deadline: Moment,
+    /// The full length of the lease.
+    length: Duration,
     signals: &'a mut Signals,
     watchdog: Watchdog,
     /// A helper process that detects signals sent to the whole process group. Such signals reach
@@ -58,57 +58,48 @@ pub(super) struct Guard<'a> {
     /// True if this process has a controlling terminal. It then suspends itself whenever the
     /// command is suspended, so that the shell's job control works.
     at_terminal: bool,
-    extend_at: Moment,
-    /// The error to report if the lock is not extended in time.
-    last_error: String,
+    /// True if this process was suspended since the last renewal.
+    was_stopped: bool,
     outcome: RunOutcome,
 }
 
 impl<'a> Guard<'a> {
     pub(super) fn new(
-        lock: &'a OwnLock,
-        lease: HeldLease,
+        held: &'a Held,
+        deadline: Moment,
+        length: Duration,
         signals: &'a mut Signals,
         watchdog: Watchdog,
     ) -> Self {
         let at_terminal = std::fs::File::open("/dev/tty").is_ok() && Pid::this().as_raw() != 1;
         Self {
-            lock,
-            extend_at: lease.extend_at(),
-            lease,
+            held,
+            deadline,
+            length,
             signals,
             watchdog,
             canary: Canary::start().ok(),
             command: None,
             at_terminal,
-            last_error: NO_RESPONSE.to_owned(),
+            was_stopped: false,
             outcome: RunOutcome::default(),
         }
     }
 
-    /// Extends the lock until the command and its descendants have exited.
+    /// Follows the lease until the command and its descendants have exited.
     pub(super) async fn run(mut self) -> Result<RunOutcome, Failure> {
-        let lock = self.lock;
-        let mut extension: Option<Extension<'_>> = None;
+        let lease = self.held.lease();
         loop {
-            let now = Moment::now();
-            if now >= self.lease.kill_at().plus(WATCHDOG_TIMEOUT) {
+            let known = lease.deadline();
+            self.follow(known);
+            if Moment::now() >= self.schedule().kill_at().plus(WATCHDOG_TIMEOUT) {
                 return Ok(self.finish_without_watchdog());
             }
-            let may_extend = self.outcome.lost.is_none() && extension.is_none();
-            if may_extend && now >= self.extend_at {
-                extension = Some(Box::pin(lock.extend(self.lease.extend_by_ms(now))));
-            }
-            let pause = if extension.is_some() {
-                TICK
-            } else {
-                self.extend_at.since(now).min(TICK)
-            };
             tokio::select! {
                 event = self.watchdog.next() => match event {
                     Some(Event::Done(leftovers)) => {
                         self.outcome.leftovers = leftovers;
-                        self.outcome.held_until = Some(self.lease.kill_at());
+                        self.outcome.held_until = Some(self.schedule().kill_at());
                         return Ok(self.outcome);
                     }
                     Some(Event::NotStarted(why)) => {
@@ -117,7 +108,8 @@ impl<'a> Guard<'a> {
                             .hint("check the limit on the number of processes (ulimit -u)"));
                     }
                     Some(Event::Late) => {
-                        return Err(Failure::new("the lock was lost before the command started")
+                        let noun = self.held.noun();
+                        return Err(Failure::new(format!("the {noun} was lost before the command started"))
                             .code(exit::NOT_ACQUIRED)
                             .hint("try again later"));
                     }
@@ -125,13 +117,14 @@ impl<'a> Guard<'a> {
                     None => return Ok(self.finish_without_watchdog()),
                 },
                 received = self.signals.next() => self.forward(received).await,
-                outcome = pending_or_done(&mut extension) => {
-                    extension = None;
-                    self.on_extension(outcome);
-                }
-                () = tokio::time::sleep(pause.max(Duration::from_millis(1))) => {}
+                () = lease.moved(known) => {}
+                () = tokio::time::sleep(TICK) => {}
             }
         }
+    }
+
+    fn schedule(&self) -> KillSchedule {
+        schedule::before(self.deadline, self.length)
     }
 
     fn on_event(&mut self, event: &Event) {
@@ -139,8 +132,11 @@ impl<'a> Guard<'a> {
             Event::Started(pid) => self.command = Some(Pid::from_raw(pid)),
             Event::Stopped(signal) => self.stop_with_command(signal),
             Event::Terminating if self.outcome.lost.is_none() => {
-                self.outcome.lost = Some(self.last_error.clone());
-                warn_lost(&self.last_error);
+                let why = match self.held.lease().last_error() {
+                    _ if self.was_stopped => STOPPED.to_owned(),
+                    error => error.unwrap_or_else(|| NO_RESPONSE.to_owned()),
+                };
+                self.lose(why);
             }
             Event::Exited { code, signal } => {
                 let signal = signal.and_then(|signal| Signal::try_from(signal).ok());
@@ -150,29 +146,29 @@ impl<'a> Guard<'a> {
         }
     }
 
-    fn on_extension(&mut self, outcome: Result<Response<Extended>, Error>) {
-        match outcome {
-            Ok(extension) => {
-                self.lease.extended(&extension);
-                self.extend_at = self.lease.extend_at();
-                NO_RESPONSE.clone_into(&mut self.last_error);
-                let schedule = self.lease.kill_schedule();
-                self.watchdog.request(&Request::Reschedule(schedule));
-            }
-            Err(error) => {
-                self.last_error = error.to_string();
-                self.extend_at = Moment::now().plus(RETRY_AFTER);
-                if has_ended(&error) && self.outcome.lost.is_none() {
-                    let now = Moment::now();
-                    let kill_at = self.lease.kill_at().min(now.plus(self.lease.term_grace()));
-                    // Terminate the command before the warning, which may block or fail.
-                    let schedule = KillSchedule::new(now, kill_at);
-                    self.watchdog.request(&Request::Reschedule(schedule));
-                    self.outcome.lost = Some(self.last_error.clone());
-                    warn_lost(&self.last_error);
-                }
-            }
+    /// Gives the watchdog the lease's current deadline, or makes it terminate the command now.
+    fn follow(&mut self, deadline: Moment) {
+        if self.outcome.lost.is_some() {
+            return;
         }
+        if let Some(why) = self.held.reported_loss() {
+            let now = Moment::now();
+            let grace = schedule::term_grace(self.length);
+            let kill_at = self.schedule().kill_at().min(now.plus(grace));
+            // Terminate the command before the warning, which may block or fail.
+            let schedule = KillSchedule::new(now, kill_at);
+            self.watchdog.request(&Request::Reschedule(schedule));
+            self.lose(why);
+        } else if deadline != self.deadline {
+            (self.deadline, self.was_stopped) = (deadline, false);
+            self.watchdog.request(&Request::Reschedule(self.schedule()));
+        }
+    }
+
+    fn lose(&mut self, why: String) {
+        let noun = self.held.noun();
+        say!("warning: cannot extend the {noun}, terminating the command: {why}");
+        self.outcome.lost = Some(why);
     }
 
     /// Forwards a signal that was sent only to this process. Signals from the kernel or to the
@@ -212,10 +208,7 @@ impl<'a> Guard<'a> {
         }
         signals::take_default_action(signal);
         self.watchdog.request(&Request::Continue);
-        if self.outcome.lost.is_none() {
-            "the process was stopped, or got no response, for too long"
-                .clone_into(&mut self.last_error);
-        }
+        self.was_stopped = true;
     }
 
     /// Kills the command if the watchdog, the child process that supervises it, has died or hung.
@@ -226,18 +219,4 @@ impl<'a> Guard<'a> {
         self.outcome.lost.get_or_insert_with(|| why.to_owned());
         self.outcome
     }
-}
-
-/// Waits for the response to the pending lease extension, or forever if none is pending.
-async fn pending_or_done(
-    extension: &mut Option<Extension<'_>>,
-) -> Result<Response<Extended>, Error> {
-    match extension {
-        Some(extension) => extension.await,
-        None => std::future::pending().await,
-    }
-}
-
-fn warn_lost(why: &str) {
-    say!("warning: cannot extend the lock, terminating the command: {why}");
 }

@@ -34,6 +34,25 @@ fn the_command_gets_the_lock_and_its_exit_code_is_returned() {
 }
 
 #[test]
+fn a_key_that_is_named_twice_is_acquired_once() {
+    let node = Node::new(obliging);
+    let ended = node.run(&["k", "--", "sh", "-c", "echo \"$EVERMIND_LOCK_KEY\""]);
+    assert_eq!(ended.stdout, "k\n", "{ended:?}");
+    assert_eq!(node.seen.lock().unwrap()[0].1["key"], "k");
+}
+
+#[test]
+fn the_rest_of_the_minimum_hold_delays_the_next_grant() {
+    let node = Node::new(obliging);
+    let ended = node.run(&["--lease", "10m", "--min-hold", "5m", "--", "sleep", "0.1"]);
+    assert!(ended.status.success(), "{ended:?}");
+    let after = node.seen.lock().unwrap()[1].1["after"].as_u64().unwrap();
+    assert!((260_000..=299_900).contains(&after), "{after}");
+    node.run(&["--min-hold", "5m", "--", "true"])
+        .failed(2, "--min-hold must not exceed --lease");
+}
+
+#[test]
 fn the_lock_is_extended_by_the_time_that_has_passed() {
     let node = Node::new(obliging);
     let ended = node.run(&["--lease", "1s", "--", "sleep", "1.5"]);

@@ -62,16 +62,11 @@ fn a_shell_keeps_many_locks_with_one_command() {
         let taken = evermind(&["lock", "acquire", key, "--session", id]);
         assert!(taken.status.success(), "{taken:?}");
     }
-    assert!(
-        evermind(&["session", "keep", id, "--once"])
-            .status
-            .success()
-    );
     assert_eq!(evermind(&["lock", "list"]).stdout.matches("ann").count(), 2);
     assert!(evermind(&["session", "close", id]).status.success());
     assert!(!evermind(&["lock", "list"]).stdout.contains("ann"));
     // The session has ended: the command reports that and exits.
-    let late = evermind(&["session", "keep", id]);
+    let late = evermind(&["lock", "acquire", "a", "--session", id]);
     assert_eq!(late.status.code(), Some(3), "{late:?}");
     assert!(late.stderr.contains("session open"), "{late:?}");
 }
@@ -110,32 +105,9 @@ fn an_operator_lists_sessions_and_closes_those_of_a_deleted_key() {
     let as_operator = ["break", name, "--identity", "default"];
     assert!(session(&as_operator).status.success());
     session(&as_operator).failed(3, "no open session");
-    session(&["keep", id]).failed(3, "session open");
+    let late = cluster.command(&["lock", "acquire", "b", "--session", id]);
+    run(late, 2 * SOON).failed(3, "session open");
     cluster.client(1).take("a", "next", 1_000);
-}
-
-#[test]
-fn a_keep_alive_reports_a_forced_release() {
-    let cluster = TestCluster::start();
-    let client = cluster.client(1);
-    let id = client
-        .post("/v1/sessions", &json!({ "ttl": 60_000 }))
-        .text("id");
-    let token = client
-        .acquire(&json!({ "key": "a", "session": id }))
-        .token();
-    let path = format!("/admin/locks/default/a?fencingToken={token}&reason=stuck");
-    let broken = cluster.admin(1, "DELETE", &path, &serde_json::Value::Null);
-    assert_eq!(broken.status, 200, "{broken}");
-    let kept = run(
-        cluster.command(&["session", "keep", &id, "--once"]),
-        2 * SOON,
-    );
-    let warning = format!("\"a\" with fencing token {token} was force-released: stuck");
-    assert!(
-        kept.status.success() && kept.stderr.contains(&warning),
-        "{kept:?}"
-    );
 }
 
 #[test]

@@ -65,7 +65,12 @@ impl Feed {
 
     /// Sends events until an error that no retry fixes. The receiver's drop aborts the task.
     pub(super) async fn run(mut self) {
-        let Err(error) = self.follow().await;
+        let closed = self.client.until_closed();
+        let error = tokio::select! {
+            biased;
+            () = closed => Error::Closed,
+            Err(error) = self.follow() => error,
+        };
         let _ = self.events.send(Err(error)).await;
     }
 

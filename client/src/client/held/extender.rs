@@ -1,0 +1,130 @@
+//! Extends the lease of a lock by the time that has passed.
+
+use std::time::Duration;
+
+use evermind_protocol::{Code, Grant};
+
+use super::renewal::{Renew, due_at, renewing};
+use crate::client::Client;
+use crate::clock::Moment;
+use crate::error::{Error, Loss};
+use crate::response::Response;
+
+/// The maximum remaining lease to extend to: 1 min below the server's limit of 24 h.
+const LENGTH_MAX: Duration = Duration::from_mins(24 * 60 - 1);
+/// The minimum time that the first extension of a late grant may take.
+const FIRST_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+
+pub(super) struct Extender {
+    client: Client,
+    key: String,
+    uuid: String,
+    fencing_token: u64,
+    length: Duration,
+    /// The latest time at which the lease expires, according to the last response.
+    expires: Moment,
+}
+
+impl Extender {
+    pub(super) fn new(
+        client: &Client,
+        uuid: &str,
+        length: Duration,
+        grant: &Response<Grant>,
+    ) -> Self {
+        let expires_in = Duration::from_millis(grant.value.expires_in_ms);
+        Self {
+            client: renewing(client, length),
+            key: grant.value.config.key.clone(),
+            uuid: uuid.to_owned(),
+            fencing_token: grant.value.fencing_token,
+            length,
+            expires: grant.received.plus(expires_in),
+        }
+    }
+
+    /// Returns the first deadline of a grant. Extends the grant first if it arrived late, or after
+    /// a long wait. Fails with [`Error::Lost`] if the deadline has passed.
+    pub(super) async fn confirm(&mut self, mut deadline: Moment) -> Result<Moment, Error> {
+        let mut reason = "no response in time".to_owned();
+        if Moment::now() >= due_at(deadline, self.length) {
+            match tokio::time::timeout(self.length.max(FIRST_TIMEOUT_MIN), self.renew()).await {
+                Ok(Ok(extended)) => deadline = extended,
+                Ok(Err(error)) => match error.to_loss(Some(&self.key)) {
+                    Some(loss) => return Err(loss.into()),
+                    None => reason = error.to_string(),
+                },
+                Err(_) => {}
+            }
+        }
+        if Moment::now() < deadline {
+            return Ok(deadline);
+        }
+        Err(self.lost(None, reason))
+    }
+
+    fn lost(&self, code: Option<Code>, reason: String) -> Error {
+        let key = Some(self.key.clone());
+        Loss { key, code, reason }.into()
+    }
+}
+
+impl Renew for Extender {
+    async fn renew(&mut self) -> Result<Moment, Error> {
+        let extend = |by_ms| self.client.extend(&self.key, &self.uuid, by_ms);
+        let mut outcome = extend(extend_by_ms(self.length, self.expires.left())).await;
+        if let Err(Error::Refused(problem)) = &outcome
+            && let Some(left_ms @ 1..) = problem.max_hold_left_ms
+        {
+            outcome = extend(left_ms).await;
+        }
+        let extended = outcome?;
+        if extended.value.fencing_token != self.fencing_token {
+            let reason = "its uuid now holds a later grant".to_owned();
+            return Err(self.lost(Some(Code::GrantEnded), reason));
+        }
+        let expires_in = Duration::from_millis(extended.value.expires_in_ms);
+        self.expires = extended.received.plus(expires_in);
+        Ok(extended.deadline())
+    }
+}
+
+/// Returns the ms that bring the lease back to its full length; at least 1, the API's minimum.
+fn extend_by_ms(length: Duration, remaining: Duration) -> u64 {
+    let used = length.min(LENGTH_MAX).saturating_sub(remaining);
+    u64::try_from(used.as_millis()).unwrap_or(u64::MAX).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::deadline;
+
+    const fn ms(ms: u64) -> Duration {
+        Duration::from_millis(ms)
+    }
+
+    #[test]
+    fn a_lease_is_extended_after_a_third_by_the_time_that_has_passed() {
+        let start = Moment::now();
+        let due = due_at(deadline(start, ms(0), ms(9_000)), ms(9_000));
+        assert_eq!(due, start.plus(ms(2_910)));
+        assert_eq!(extend_by_ms(ms(9_000), ms(6_000)), 3_000);
+        assert_eq!(extend_by_ms(ms(9_000), ms(9_000)), 1);
+    }
+
+    #[test]
+    fn a_late_grant_is_extended_immediately() {
+        let start = Moment::now();
+        assert!(due_at(deadline(start, ms(0), ms(2_000)), ms(9_000)) <= start);
+        // 1 % of the wait is longer than the lease.
+        let waited = ms(600_000);
+        assert!(due_at(deadline(start, waited, ms(5_000)), ms(5_000)) < start.plus(waited));
+    }
+
+    #[test]
+    fn an_extension_adds_at_most_one_lease_and_stays_below_24_hours() {
+        assert_eq!(extend_by_ms(ms(9_000), ms(0)), 9_000);
+        assert_eq!(extend_by_ms(ms(86_400_000), ms(0)), 86_340_000);
+    }
+}

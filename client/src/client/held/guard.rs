@@ -1,0 +1,201 @@
+//! A lock that is held until its guard is released or dropped.
+
+use std::fmt;
+use std::ops::Deref;
+use std::time::Duration;
+
+use evermind_protocol::{AcquireRequest, Grant};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use super::holder::Holder;
+use super::lease::Lease;
+use crate::client::Client;
+use crate::clock::Moment;
+use crate::error::{Error, Loss};
+
+const RELEASED: &str = "it was released";
+pub(super) const CLIENT_CLOSED: &str = "the client was closed";
+
+/// A held lock: its fencing token, deadline and loss signal. Clones can be passed to other tasks,
+/// and do not keep the lock held.
+#[derive(Clone)]
+pub struct HeldLock {
+    keys: Vec<String>,
+    uuid: String,
+    fencing_token: u64,
+    fence_from: u64,
+    lease: Lease,
+}
+
+impl HeldLock {
+    pub(super) fn new(request: &AcquireRequest, grant: &Grant, lease: Lease) -> Self {
+        // A semaphore's tokens do not order its holders.
+        let lowest = request.limit.map_or(grant.fencing_token, |_| 0);
+        Self {
+            keys: request.all_keys().to_vec(),
+            uuid: request.uuid.clone().unwrap_or_default(),
+            fencing_token: grant.fencing_token,
+            fence_from: grant.fence_from.unwrap_or(lowest),
+            lease,
+        }
+    }
+
+    /// Returns the keys of the lock, in the order of the request and without duplicates.
+    pub fn keys(&self) -> &[String] {
+        &self.keys
+    }
+
+    /// Returns the holder's id. Keep it secret: it authorizes extending and releasing the lock.
+    pub fn uuid(&self) -> &str {
+        &self.uuid
+    }
+
+    /// Returns the fencing token, which is higher than the token of every earlier grant. Send it to
+    /// the protected resource, which should reject tokens below the highest
+    /// [`fence_from`](Self::fence_from) that it has seen.
+    pub fn fencing_token(&self) -> u64 {
+        self.fencing_token
+    }
+
+    /// Returns the lowest fencing token that the protected resource should still accept: the own
+    /// token for an exclusive lock, the first reader's token for a shared lock, 0 for a semaphore.
+    pub fn fence_from(&self) -> u64 {
+        self.fence_from
+    }
+
+    /// Returns the time until which the lock is guaranteed to be held. Each renewal moves it. After
+    /// a loss or a release it is in the past.
+    pub fn deadline(&self) -> Moment {
+        self.lease.deadline()
+    }
+
+    /// Returns the time until the [deadline](Self::deadline); zero after a loss or a release.
+    pub fn remaining(&self) -> Duration {
+        self.lease.remaining()
+    }
+
+    /// Waits until the lock is lost or released. Stop using the resource then: another client may
+    /// hold the lock. Needs no network. Cancel safe.
+    pub async fn lost(&self) -> Loss {
+        self.lease.lost().await
+    }
+
+    /// Returns the lock's lease, to check for a loss without waiting or to follow its renewals.
+    pub fn lease(&self) -> &Lease {
+        &self.lease
+    }
+}
+
+impl fmt::Debug for HeldLock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HeldLock")
+            .field("keys", &self.keys)
+            .field("fencing_token", &self.fencing_token)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A lock that a background task keeps alive. It dereferences to [`HeldLock`].
+///
+/// Dropping the guard releases the lock in the background. Before the runtime shuts down, call
+/// [`release`](Self::release) or [`Client::close`]; otherwise the lock is held until it expires.
+#[derive(Debug)]
+#[must_use = "dropping the guard releases the lock"]
+pub struct LockGuard {
+    lock: HeldLock,
+    /// Sends the delay of the release to the task. Dropping it releases without a delay.
+    release: Option<oneshot::Sender<Duration>>,
+    task: JoinHandle<Result<(), Error>>,
+}
+
+/// The origin of a lock's uuid.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Uuid {
+    Generated,
+    /// The caller's own uuid, which may hold a later grant once this grant is lost.
+    Adopted,
+}
+
+impl LockGuard {
+    /// Starts the task that runs `upkeep` while the lock is held, and then releases the lock.
+    pub(super) fn start(
+        client: &Client,
+        lock: HeldLock,
+        (holder, uuid): (Holder, Uuid),
+        upkeep: impl Future<Output = ()> + Send + 'static,
+    ) -> Self {
+        let (release, released) = oneshot::channel();
+        let (lease, closed) = (lock.lease.clone(), client.until_closed());
+        let task = tokio::spawn(async move {
+            // A lost lock is not released early: its holder may need time to stop.
+            let upkeep = async {
+                upkeep.await;
+                std::future::pending().await
+            };
+            let after = tokio::select! {
+                biased;
+                after = released => after.unwrap_or_default(),
+                () = closed => Duration::ZERO,
+                after = upkeep => after,
+            };
+            lease.give_up(CLIENT_CLOSED);
+            if uuid == Uuid::Adopted && !lease.was_given_up() {
+                holder.forget();
+                return Ok(());
+            }
+            holder.release(after).await
+        });
+        Self {
+            lock,
+            release: Some(release),
+            task,
+        }
+    }
+
+    /// Releases the lock, and waits up to 2 s for the confirmation. The release continues if this
+    /// future is dropped.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Lost`] if the lock was lost before the release. Any other error means that the
+    /// release is unconfirmed: the lock then expires with its lease, and a session repeats the
+    /// release.
+    pub async fn release(self) -> Result<(), Error> {
+        self.release_after(Duration::ZERO).await
+    }
+
+    /// Releases the lock, but keeps it closed to all clients for `after` (up to 24 h), or until its
+    /// lease or its session ends if that is earlier. Does not wait for that time.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`LockGuard::release`].
+    pub async fn release_after(mut self, after: Duration) -> Result<(), Error> {
+        let earlier = self.lock.lease.loss();
+        self.lock.lease.give_up(RELEASED);
+        if let Some(release) = self.release.take() {
+            let _ = release.send(after);
+        }
+        let outcome = (&mut self.task).await.unwrap_or(Err(Error::Closed));
+        let key = self.lock.keys.first().map(String::as_str);
+        match earlier.or_else(|| outcome.as_ref().err()?.to_loss(key)) {
+            Some(loss) => Err(loss.into()),
+            None => outcome,
+        }
+    }
+}
+
+impl Deref for LockGuard {
+    type Target = HeldLock;
+
+    fn deref(&self) -> &HeldLock {
+        &self.lock
+    }
+}
+
+impl Drop for LockGuard {
+    fn drop(&mut self) {
+        self.lock.lease.give_up(RELEASED);
+    }
+}

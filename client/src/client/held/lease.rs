@@ -1,0 +1,202 @@
+//! The deadline and the loss signal of a lock or a session.
+
+use std::time::Duration;
+
+use evermind_protocol::Code;
+use tokio::sync::watch;
+
+use crate::clock::Moment;
+use crate::error::Loss;
+
+/// The maximum sleep between deadline checks. Timers stop while the machine is suspended; leases do
+/// not.
+const TICK: Duration = Duration::from_millis(200);
+const NO_RESPONSE: &str = "no response in time";
+
+/// The time for which a lock or a session is guaranteed to be held, and the signal of its loss.
+/// Clones follow the same lease, and do not keep it alive.
+///
+/// A loss is final: a renewal that is confirmed after the deadline does not undo it.
+#[derive(Debug, Clone)]
+pub struct Lease {
+    own: watch::Sender<State>,
+    /// The state of the session, if this is the lease of one of its locks.
+    session: Option<watch::Sender<State>>,
+}
+
+#[derive(Debug)]
+struct State {
+    key: Option<String>,
+    deadline: Moment,
+    /// Set if the lease ended before its deadline.
+    ended: Option<Loss>,
+    /// The reason to report if the deadline passes.
+    failure: Option<String>,
+}
+
+impl State {
+    fn failure(&self) -> &str {
+        self.failure.as_deref().unwrap_or(NO_RESPONSE)
+    }
+
+    /// Reads the clock while the state is locked, so that no renewal can follow a reported loss.
+    fn loss(&self) -> Option<Loss> {
+        self.ended.clone().or_else(|| {
+            (Moment::now() >= self.deadline).then(|| Loss {
+                key: self.key.clone(),
+                code: None,
+                reason: self.failure().to_owned(),
+            })
+        })
+    }
+}
+
+impl Lease {
+    /// Creates the lease of the lock `key`, or of a session if `key` is `None`.
+    pub(super) fn new(key: Option<String>, deadline: Moment) -> Self {
+        let own = watch::Sender::new(State {
+            key,
+            deadline,
+            ended: None,
+            failure: None,
+        });
+        Self { own, session: None }
+    }
+
+    /// Creates the lease of a lock that ends with this session, and at `limit` at the latest.
+    pub(super) fn of_lock(&self, key: String, limit: Moment) -> Self {
+        let mut lease = Self::new(Some(key), limit);
+        lease.failed("its maximum hold time has passed".to_owned());
+        lease.session = Some(self.own.clone());
+        lease
+    }
+
+    /// Returns the time until which the lease is guaranteed to last. Each renewal moves it. After a
+    /// loss or a release it is in the past.
+    pub fn deadline(&self) -> Moment {
+        let own = self.own.borrow().deadline;
+        (self.session.as_ref()).map_or(own, |session| own.min(session.borrow().deadline))
+    }
+
+    /// Returns the time until the [deadline](Self::deadline); zero after a loss or a release.
+    pub fn remaining(&self) -> Duration {
+        self.deadline().left()
+    }
+
+    /// Returns the loss, or `None` while the lease lasts. Reads the clock, and needs no network.
+    pub fn loss(&self) -> Option<Loss> {
+        let own = self.own.borrow();
+        own.loss().or_else(|| {
+            let loss = self.session.as_ref()?.borrow().loss()?;
+            Some(Loss {
+                key: own.key.clone(),
+                code: loss.code,
+                reason: format!("its session has ended: {}", loss.reason),
+            })
+        })
+    }
+
+    /// Returns the error of the latest renewal, or `None` if that renewal succeeded.
+    pub fn last_error(&self) -> Option<String> {
+        let renewed = self.session.as_ref().unwrap_or(&self.own);
+        renewed.borrow().failure.clone()
+    }
+
+    /// Waits until the deadline passes, the cluster reports that the lease has ended, or the holder
+    /// releases it. Needs no network, and is at most 200 ms late after a system suspend. Cancel
+    /// safe.
+    pub async fn lost(&self) -> Loss {
+        loop {
+            let deadline = self.deadline();
+            if let Some(loss) = self.loss() {
+                return loss;
+            }
+            let _ = tokio::time::timeout(deadline.left().min(TICK), self.moved(deadline)).await;
+        }
+    }
+
+    /// Waits until the [deadline](Self::deadline) differs from `known`: the lease was renewed, or
+    /// ended early. Use it to pass each deadline on, for example to a watchdog. Cancel safe.
+    pub async fn moved(&self, known: Moment) {
+        let mut own = self.own.subscribe();
+        let mut session = self.session.as_ref().unwrap_or(&self.own).subscribe();
+        while self.deadline() == known {
+            tokio::select! {
+                _ = own.changed() => {}
+                _ = session.changed() => {}
+            }
+        }
+    }
+
+    pub(super) fn renewed(&self, deadline: Moment) {
+        self.update(|state| (state.deadline, state.failure) = (deadline, None));
+    }
+
+    pub(super) fn failed(&self, why: String) {
+        self.update(|state| state.failure = Some(why));
+    }
+
+    /// Ends the lease at the holder's request, unless it is already lost.
+    pub(super) fn give_up(&self, reason: &str) {
+        self.end(None, reason);
+    }
+
+    pub(super) fn was_given_up(&self) -> bool {
+        let state = self.own.borrow();
+        state.ended.as_ref().is_some_and(|loss| loss.code.is_none())
+    }
+
+    /// Ends the lease now, unless it is already lost. `code` is the cluster's reason.
+    pub(super) fn end(&self, code: Option<Code>, reason: &str) {
+        if self.loss().is_some() {
+            return;
+        }
+        self.update(|state| {
+            state.deadline = Moment::now();
+            state.ended = Some(Loss {
+                key: state.key.clone(),
+                code,
+                reason: reason.to_owned(),
+            });
+        });
+    }
+
+    fn update(&self, change: impl FnOnce(&mut State)) {
+        self.own.send_if_modified(|state| {
+            let is_valid = state.loss().is_none();
+            if is_valid {
+                change(state);
+            }
+            is_valid
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_hours(1);
+
+    #[test]
+    fn a_renewal_after_the_deadline_does_not_undo_the_loss() {
+        let lease = Lease::new(None, Moment::now());
+        lease.renewed(Moment::now().plus(HOUR));
+        assert!(lease.loss().is_some() && lease.remaining().is_zero());
+    }
+
+    #[test]
+    fn the_lock_of_a_session_ends_with_the_session_or_at_its_own_limit() {
+        let now = Moment::now();
+        let session = Lease::new(None, now.plus(HOUR));
+        let lock = session.of_lock("k".to_owned(), now.plus(HOUR * 2));
+        assert_eq!(lock.deadline(), now.plus(HOUR));
+        session.renewed(now.plus(HOUR * 3));
+        assert_eq!(lock.deadline(), now.plus(HOUR * 2));
+        session.give_up("it was closed");
+        assert_eq!(
+            lock.loss().map(|loss| loss.to_string()).as_deref(),
+            Some("the lock \"k\" was lost: its session has ended: it was closed")
+        );
+    }
+}

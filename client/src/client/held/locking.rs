@@ -1,0 +1,151 @@
+//! Acquires locks that renew themselves.
+
+use std::time::Duration;
+
+use evermind_protocol::{AcquireRequest, Grant};
+
+use super::extender::Extender;
+use super::guard::{HeldLock, LockGuard, Uuid};
+use super::holder::Holder;
+use super::lease::Lease;
+use super::{nested, renewal};
+use crate::client::{Client, with_distinct_keys};
+use crate::error::Error;
+use crate::holder::new_uuid;
+use crate::response::Response;
+
+impl Client {
+    /// Acquires a lock, and extends its lease in the background until the guard is released or
+    /// dropped. If the lock is held, waits for as long as the request allows.
+    ///
+    /// Every call is a holder of its own: a uuid in the request gets a unique suffix of 37
+    /// characters. If the future is dropped or the outcome is unknown, the client releases that
+    /// uuid in the background, for up to 2 s.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use evermind_client::{AcquireRequest, Client, Error};
+    /// # async fn write_report(fencing_token: u64) {}
+    /// # async fn run(client: Client) -> Result<(), Error> {
+    /// let lock = client.lock(&AcquireRequest::new("report", Duration::from_secs(10))).await?;
+    /// tokio::select! {
+    ///     () = write_report(lock.fencing_token()) => {}
+    ///     loss = lock.lost() => return Err(loss.into()),
+    /// }
+    /// lock.release().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Code::LockHeld`](crate::Code::LockHeld) if the lock is still held after the wait,
+    /// [`Error::Lost`] if the grant expired before it arrived, [`Error::Reentrant`] inside
+    /// [`Client::with_lock`] on the same key, and [`Error::Request`] if the request has a session:
+    /// use [`Session::lock`](crate::Session::lock).
+    pub async fn lock(&self, request: &AcquireRequest) -> Result<LockGuard, Error> {
+        let request = as_new_holder(self, leased(request)?)?;
+        let (holder, grant) = Holder::acquire(self, &request, None).await?;
+        self.guard(&request, &grant, Some(holder)).await
+    }
+
+    /// Like [`Client::lock`], but uses the request's uuid as it is, and so takes over a lock that
+    /// is already held under that uuid. Two callers with one uuid do not exclude each other. The
+    /// uuid is not released after a failure, a cancellation or a loss.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Client::lock`], and [`Error::Request`] if the request has no uuid.
+    pub async fn adopt(&self, request: &AcquireRequest) -> Result<LockGuard, Error> {
+        let request = with_distinct_keys(leased(request)?);
+        if request.uuid.is_none() {
+            return Err(Error::Request("adopting a lock needs its uuid".to_owned()));
+        }
+        nested::check(self, &request)?;
+        let grant = self.send_acquire(request.clone()).await?;
+        self.guard(&request, &grant, None).await
+    }
+
+    /// Runs `routine` while holding a lock, and then releases the lock. A loss does not cancel the
+    /// routine, which should watch [`HeldLock::lost`].
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Client::lock`]; then the routine's own error; then [`Error::Lost`] if the
+    /// lock was lost, even though the routine succeeded. An unconfirmed release is no error.
+    pub async fn with_lock<T, E, F>(
+        &self,
+        request: &AcquireRequest,
+        routine: impl FnOnce(HeldLock) -> F,
+    ) -> Result<T, E>
+    where
+        E: From<Error>,
+        F: Future<Output = Result<T, E>>,
+    {
+        run(self, request, self.lock(request).await?, routine).await
+    }
+
+    /// Starts to renew a grant. `holder` is `None` if the uuid is adopted.
+    async fn guard(
+        &self,
+        request: &AcquireRequest,
+        grant: &Response<Grant>,
+        holder: Option<Holder>,
+    ) -> Result<LockGuard, Error> {
+        let length_ms = request.lease_ms.or(grant.value.config.lease);
+        let length = Duration::from_millis(length_ms.unwrap_or(grant.value.expires_in_ms));
+        let uuid = request.uuid.as_deref().unwrap_or_default();
+        let mut extender = Extender::new(self, uuid, length, grant);
+        let deadline = extender.confirm(grant.deadline()).await?;
+        let lease = Lease::new(request.all_keys().first().cloned(), deadline);
+        let lock = HeldLock::new(request, &grant.value, lease.clone());
+        let holder = match holder {
+            Some(holder) => (holder, Uuid::Generated),
+            None => (Holder::new(self, request, None), Uuid::Adopted),
+        };
+        let upkeep = renewal::keep(lease, length, extender);
+        Ok(LockGuard::start(self, lock, holder, upkeep))
+    }
+}
+
+fn leased(request: &AcquireRequest) -> Result<AcquireRequest, Error> {
+    if request.session.is_some() {
+        let why = "the lock of a session has no lease to extend: use `Session::lock`";
+        return Err(Error::Request(why.to_owned()));
+    }
+    Ok(request.clone())
+}
+
+/// Gives a request a uuid that no other request has. Otherwise two callers with the same uuid would
+/// count as one holder.
+pub(super) fn as_new_holder(
+    client: &Client,
+    request: AcquireRequest,
+) -> Result<AcquireRequest, Error> {
+    let mut request = with_distinct_keys(request);
+    nested::check(client, &request)?;
+    request.soft_fail = false;
+    request.uuid = Some(match &request.uuid {
+        Some(own) => format!("{own}.{}", new_uuid()),
+        None => new_uuid(),
+    });
+    Ok(request)
+}
+
+/// Runs a routine under the lock that `request` acquired, and releases the lock.
+pub(super) async fn run<T, E, F>(
+    client: &Client,
+    request: &AcquireRequest,
+    guard: LockGuard,
+    routine: impl FnOnce(HeldLock) -> F,
+) -> Result<T, E>
+where
+    E: From<Error>,
+    F: Future<Output = Result<T, E>>,
+{
+    let lock = HeldLock::clone(&guard);
+    let outcome = nested::under(client, request, lock.clone(), routine(lock)).await;
+    match (outcome, guard.release().await) {
+        (Ok(_), Err(lost @ Error::Lost(_))) => Err(lost.into()),
+        (outcome, _) => outcome,
+    }
+}

@@ -1,0 +1,200 @@
+//! A session that sends its own keep-alives, and its locks.
+
+use std::fmt;
+use std::time::Duration;
+
+use evermind_protocol::{AcquireRequest, Code, Session as SessionResponse};
+use parking_lot::Mutex;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+
+use super::guard::{CLIENT_CLOSED, HeldLock, LockGuard, Uuid};
+use super::holder::Holder;
+use super::keep_alive::{KeepAlive, Report};
+use super::lease::Lease;
+use super::{locking, renewal};
+use crate::client::Client;
+use crate::clock::{Moment, deadline};
+use crate::error::{Error, Loss};
+
+const CLOSED: &str = "it was closed";
+
+/// A session, which keeps any number of locks alive with one keep-alive. A background task sends
+/// the keep-alives.
+///
+/// Dropping the session closes it in the background, and its locks are lost. Before the runtime
+/// shuts down, call [`close`](Self::close) or [`Client::close`]; otherwise the locks are held until
+/// the session expires.
+#[must_use = "dropping the session closes it"]
+pub struct Session {
+    client: Client,
+    id: String,
+    lease: Lease,
+    reports: watch::Receiver<Report>,
+    task: Mutex<Option<Task>>,
+}
+
+/// The task that sends the keep-alives, and finally closes the session.
+struct Task {
+    /// Dropping it makes the task close the session.
+    open: oneshot::Sender<()>,
+    closed: JoinHandle<Result<bool, Error>>,
+}
+
+impl Client {
+    /// Opens a session, and keeps it alive until it is closed or dropped. Its locks expire `ttl`
+    /// (1 s to 24 h) after the last keep-alive. `owner` is their default owner label.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::LimitReached`] if the identity has too many sessions.
+    pub async fn session(&self, ttl: Duration, owner: Option<&str>) -> Result<Session, Error> {
+        let opened = self.open_session(ttl, owner).await?;
+        let lease = Lease::new(None, opened.deadline());
+        let id = opened.value.id.clone();
+        let (keep_alive, reports) = KeepAlive::new(renewal::renewing(self, ttl), opened.value);
+        let (open, dropped) = oneshot::channel();
+        let (client, pending) = (self.for_cleanup(), self.closed.subscribe());
+        let closed = tokio::spawn({
+            let (lease, id) = (lease.clone(), id.clone());
+            async move {
+                // A lost session is not closed early: its holder may need time to stop.
+                let upkeep = async {
+                    renewal::keep(lease.clone(), ttl, keep_alive).await;
+                    std::future::pending().await
+                };
+                tokio::select! {
+                    biased;
+                    _ = dropped => {}
+                    () = client.until_closed() => lease.give_up(CLIENT_CLOSED),
+                    () = upkeep => {}
+                }
+                let outcome = client.briefly(client.close_session(&id)).await;
+                drop(pending);
+                outcome
+            }
+        });
+        Ok(Session {
+            client: self.clone(),
+            id,
+            lease,
+            reports,
+            task: Mutex::new(Some(Task { open, closed })),
+        })
+    }
+}
+
+impl Session {
+    /// Returns the session id. Keep it secret: it authorizes use of the session.
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Returns the cluster's latest response, with the session's public name and its force-released
+    /// locks.
+    pub fn last_response(&self) -> SessionResponse {
+        self.reports.borrow().response.clone()
+    }
+
+    /// Returns the session's lease, with its deadline and its remaining time.
+    pub fn lease(&self) -> &Lease {
+        &self.lease
+    }
+
+    /// Waits until the session is lost or closed. The loss of a single lock does not end the
+    /// session: watch [`HeldLock::lost`] for that. Needs no network. Cancel safe.
+    pub async fn lost(&self) -> Loss {
+        self.lease.lost().await
+    }
+
+    /// Acquires a lock that is held until its guard is released or dropped, or the session ends.
+    /// The request's `lease_ms` and `session` are ignored, and a uuid gets a unique suffix.
+    ///
+    /// The guard also signals a loss when `max_hold_ms` has passed, and when a keep-alive reports a
+    /// forced release. If the future is dropped or the outcome is unknown, the session releases the
+    /// lock in the background until the cluster confirms that.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Client::lock`]. [`Error::Lost`] if the session ends first.
+    pub async fn lock(&self, request: &AcquireRequest) -> Result<LockGuard, Error> {
+        let mut request = locking::as_new_holder(&self.client, request.clone())?;
+        (request.lease_ms, request.session) = (None, Some(self.id.clone()));
+        let began = Moment::now();
+        let acquire = Holder::acquire(&self.client, &request, Some(self.lease.clone()));
+        let (holder, grant) = tokio::select! {
+            biased;
+            loss = self.lost() => return Err(loss.into()),
+            outcome = acquire => outcome.inspect_err(|error| {
+                if error.code() == Some(&Code::SessionNotFound) {
+                    self.lease.end(Some(Code::SessionNotFound), &error.to_string());
+                }
+            })?,
+        };
+        // The earliest possible time of the grant. A request that did not wait may be a retry,
+        // which found the grant of an earlier attempt.
+        let granted = match grant.value.waited_ms {
+            0 => began,
+            waited_ms => deadline(grant.sent, Duration::from_millis(waited_ms), Duration::ZERO),
+        };
+        let max_hold = (request.max_hold_ms).map_or(Duration::MAX, Duration::from_millis);
+        let limit = deadline(granted, Duration::ZERO, max_hold).max(grant.deadline());
+        let lease = self.lease.of_lock(grant.value.config.key.clone(), limit);
+        let (token, mut reports) = (grant.value.fencing_token, self.reports.clone());
+        reports.borrow_and_update().apply(&lease, token, granted);
+        if let Some(loss) = lease.loss() {
+            return Err(loss.into());
+        }
+        let lock = HeldLock::new(&request, &grant.value, lease.clone());
+        let upkeep = async move {
+            while reports.changed().await.is_ok() {
+                reports.borrow_and_update().apply(&lease, token, granted);
+            }
+        };
+        let holder = (holder, Uuid::Generated);
+        Ok(LockGuard::start(&self.client, lock, holder, upkeep))
+    }
+
+    /// Runs `routine` while holding a [lock](Self::lock) of this session, and then releases the
+    /// lock. Fails like [`Client::with_lock`].
+    pub async fn with_lock<T, E, F>(
+        &self,
+        request: &AcquireRequest,
+        routine: impl FnOnce(HeldLock) -> F,
+    ) -> Result<T, E>
+    where
+        E: From<Error>,
+        F: Future<Output = Result<T, E>>,
+    {
+        locking::run(&self.client, request, self.lock(request).await?, routine).await
+    }
+
+    /// Closes the session, which releases its locks. Succeeds if the session has already ended.
+    /// A second call returns at once.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no node confirms the close within 2 s. The locks then expire with the session.
+    pub async fn close(&self) -> Result<(), Error> {
+        self.lease.give_up(CLOSED);
+        let Some(Task { open, closed }) = self.task.lock().take() else {
+            return Ok(());
+        };
+        drop(open);
+        closed.await.unwrap_or(Err(Error::Closed)).map(drop)
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.lease.give_up(CLOSED);
+    }
+}
+
+impl fmt::Debug for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = self.last_response().name;
+        let mut debug = f.debug_struct("Session");
+        debug.field("name", &name).finish_non_exhaustive()
+    }
+}

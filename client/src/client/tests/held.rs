@@ -1,0 +1,145 @@
+//! Locks and sessions that renew themselves. The conformance suite covers their timing.
+
+use evermind_protocol::Mode;
+
+use super::*;
+
+const SESSION: &str = r#"{"id":"evs_1","name":"ses_1","expiresIn":600000}"#;
+const LONG_GRANT: &str = r#"{"acquired":true,"lockAcquisitionAttempts":1,"config":{"key":"k","retryAttempts":0,"retryDelay":0,"retryJitter":0,"uuid":"u-1","fifo":false},"message":null,"fencingToken":42,"expiresIn":600000,"waited":0}"#;
+const LONG: Duration = Duration::from_mins(10);
+
+fn granting() -> Vec<Step> {
+    (0..8).map(|_| Step::Answer(200, LONG_GRANT)).collect()
+}
+
+/// Waits until the node has received `count` requests, and returns them.
+async fn seen(node: &Node, count: usize) -> Vec<Seen> {
+    let arrived = async {
+        while node.seen().len() < count {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let outcome = tokio::time::timeout(Duration::from_secs(30), arrived).await;
+    assert!(outcome.is_ok(), "{:?}", node.seen());
+    node.seen()
+}
+
+#[tokio::test]
+async fn a_dropped_guard_is_released_and_its_clones_see_the_end() {
+    let node = Node::new(granting()).await;
+    let client = client(&[&node]);
+    let guard = client.lock(&AcquireRequest::new("k", LONG)).await.unwrap();
+    let lock = HeldLock::clone(&guard);
+    assert!(!format!("{guard:?}").contains(lock.uuid()));
+    drop(guard);
+    assert!(lock.remaining().is_zero());
+    assert_eq!(lock.lost().await.reason, "it was released");
+    let seen = seen(&node, 2).await;
+    assert!(seen[1].line.starts_with("POST /lock/release"));
+    assert_eq!(seen[1].body["uuid"], lock.uuid());
+}
+
+/// Otherwise a delayed acquire could be granted after the release has found nothing to release.
+#[tokio::test]
+async fn the_release_after_a_cancellation_settles_the_acquire() {
+    let node = Node::new(vec![Step::Silence, Step::Answer(200, RELEASED)]).await;
+    let client = client(&[&node]);
+    // The first client id is full now, and has room again when the acquire is cancelled.
+    let others: Vec<_> = (0..16)
+        .map(|_| client.nodes.begin_operation().unwrap())
+        .collect();
+    let request = request();
+    tokio::select! {
+        _ = client.lock(&request) => panic!("the node is silent"),
+        _ = seen(&node, 1) => drop(others),
+    }
+    let seen = seen(&node, 2).await;
+    assert_eq!(seen[1].body["uuid"], seen[0].body["uuid"]);
+    assert_eq!(seen[1].operation().0, seen[0].operation().0);
+    assert_eq!(seen[1].header("evermind-operation"), "2/2;open");
+}
+
+#[tokio::test]
+async fn a_nested_acquire_fails_only_if_it_would_wait_for_its_own_routine() {
+    let exclusive = AcquireRequest::new("k", LONG);
+    let shared = AcquireRequest {
+        mode: Some(Mode::Shared),
+        ..exclusive.clone()
+    };
+    let permit = |limit| AcquireRequest {
+        limit: Some(limit),
+        ..exclusive.clone()
+    };
+    for (outer, inner, is_refused) in [
+        (&exclusive, &exclusive, true),
+        (&exclusive, &shared, true),
+        (&shared, &exclusive, true),
+        (&permit(1), &permit(1), true),
+        (&shared, &shared, false),
+        (&permit(2), &permit(2), false),
+        (&exclusive, &AcquireRequest::new("other", LONG), false),
+    ] {
+        let node = Node::new(granting()).await;
+        let client = client(&[&node]);
+        let nested = |_| async { client.lock(inner).await.map(drop) };
+        match client.with_lock(outer, nested).await {
+            Err(Error::Reentrant { .. }) if is_refused => {}
+            Ok(()) if !is_refused => {}
+            other => panic!("{outer:?} {inner:?}: {other:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_keys_of_an_acquire_are_a_set() {
+    let node = Node::new(granting()).await;
+    for keys in [&["a"][..], &["a", "a"], &["b", "a", "b"]] {
+        let request = AcquireRequest {
+            keys: Some(keys.iter().map(ToString::to_string).collect()),
+            ..AcquireRequest::default()
+        };
+        client(&[&node]).acquire(&request).await.unwrap();
+    }
+    let sent = |seen: &Seen| format!("{} {}", seen.body["key"], seen.body["keys"]);
+    let sent: Vec<_> = node.seen().iter().map(sent).collect();
+    assert_eq!(sent, [r#""a" null"#, r#""a" null"#, r#"null ["b","a"]"#]);
+}
+
+#[tokio::test]
+async fn closing_the_client_ends_its_sessions_and_their_locks() {
+    let mut steps = granting();
+    steps.insert(0, Step::Answer(200, SESSION));
+    let node = Node::new(steps).await;
+    let client = client(&[&node]);
+    let session = client.session(LONG, None).await.unwrap();
+    let lock = session.lock(&request()).await.unwrap();
+    client.clone().close().await;
+    session.lost().await;
+    assert!(matches!(lock.release().await, Err(Error::Lost(_))));
+    assert!(matches!(client.lock(&request()).await, Err(Error::Closed)));
+    let seen = seen(&node, 4).await;
+    assert!(
+        seen.iter()
+            .any(|it| it.line.starts_with("POST /v1/sessions/close"))
+    );
+}
+
+#[test]
+fn a_client_is_created_from_the_environment() {
+    let client = |variables: &[(&str, &str)]| {
+        Client::from_variables(|name| {
+            let found = variables.iter().find(|(variable, _)| *variable == name);
+            found.map(|(_, value)| (*value).to_owned())
+        })
+    };
+    let key = ("EVERMIND_API_KEY", "evk_1");
+    assert_eq!(client(&[key]).unwrap().endpoints().len(), 3);
+    let urls = ("EVERMIND_BASE_URL", "http://a:1, http://b:1,");
+    assert_eq!(client(&[key, urls]).unwrap().endpoints().len(), 2);
+    for wrong in [
+        &[("EVERMIND_API_KEY", "")][..],
+        &[key, ("EVERMIND_CA_FILE", "/nowhere")],
+    ] {
+        assert!(matches!(client(wrong), Err(Error::Environment(_))));
+    }
+}

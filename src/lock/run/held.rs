@@ -1,0 +1,103 @@
+//! The lock or the session under which a command runs. The client renews both.
+
+use std::time::Duration;
+
+use evermind_client::{Client, Code, Error, Lease, LockGuard, Moment, Session, SessionResponse};
+
+/// The time limit of the keep-alive that checks a session before it is closed.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(super) enum Released {
+    Yes,
+    /// The cluster reports that the lock or the session had already ended.
+    HadEnded(String),
+    Unknown(String),
+}
+
+pub(super) enum Held {
+    Lock {
+        guard: LockGuard,
+        /// The time until which the lock stays closed after its release.
+        closed_until: Moment,
+    },
+    Session(Session, Box<Client>),
+}
+
+impl Held {
+    pub(super) fn lease(&self) -> &Lease {
+        match self {
+            Self::Lock { guard, .. } => guard.lease(),
+            Self::Session(session, _) => session.lease(),
+        }
+    }
+
+    /// Returns the word for this in messages.
+    pub(super) fn noun(&self) -> &'static str {
+        match self {
+            Self::Lock { .. } => "lock",
+            Self::Session(..) => "session",
+        }
+    }
+
+    pub(super) fn name(&self) -> String {
+        match self {
+            Self::Lock { guard, .. } => guard.keys().first().cloned().unwrap_or_default(),
+            Self::Session(session, _) => session.last_response().name,
+        }
+    }
+
+    /// Returns the reason if the cluster has reported a loss. A deadline that has passed does not
+    /// count: the watchdog enforces it, and the command may have exited in time.
+    pub(super) fn reported_loss(&self) -> Option<String> {
+        let loss = self.lease().loss().filter(|loss| loss.code.is_some());
+        loss.map(|loss| loss.reason).or_else(|| match self {
+            Self::Lock { .. } => None,
+            Self::Session(session, _) => forced_release(&session.last_response()),
+        })
+    }
+
+    /// Releases the lock or closes the session. `has_run` is false if the command did not start.
+    pub(super) async fn release(self, has_run: bool) -> Released {
+        let (ended, outcome) = match self {
+            Self::Lock {
+                guard,
+                closed_until,
+            } if has_run => (None, guard.release_after(closed_until.left()).await),
+            Self::Lock { guard, .. } => (None, guard.release().await),
+            Self::Session(session, client) => {
+                (ended(&client, &session).await, session.close().await)
+            }
+        };
+        match (ended, outcome) {
+            (Some(why), _) => Released::HadEnded(why),
+            (None, Err(Error::Lost(loss))) if loss.code.is_some() => {
+                Released::HadEnded(loss.reason)
+            }
+            (None, Ok(()) | Err(Error::Lost(_))) => Released::Yes,
+            (None, Err(error)) => Released::Unknown(error.to_string()),
+        }
+    }
+}
+
+/// Asks for a loss since the last keep-alive, because the response to a close does not report it.
+async fn ended(client: &Client, session: &Session) -> Option<String> {
+    if let Some(loss) = session.lease().loss() {
+        return loss.code.map(|_| loss.reason);
+    }
+    let kept = tokio::time::timeout(CHECK_TIMEOUT, client.keep_session(session.id()));
+    match kept.await.ok()? {
+        Ok(kept) => forced_release(&kept.value),
+        Err(error) => (error.code() == Some(&Code::SessionNotFound)).then(|| error.to_string()),
+    }
+}
+
+fn forced_release(session: &SessionResponse) -> Option<String> {
+    let Some(lock) = session.force_released.first() else {
+        return (session.force_release_count > 0).then(|| "a lock was force-released".to_owned());
+    };
+    let (key, token, reason) = (&lock.key, lock.fencing_token, &lock.reason);
+    Some(format!(
+        "the lock {key:?} with fencing token {token} was force-released: {reason}"
+    ))
+}

@@ -1,0 +1,42 @@
+//! `evermind session run`: runs a command while keeping a session alive.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use evermind_process::exit::Failure;
+
+use super::held::Held;
+use super::job::Job;
+use crate::cli::connection::Connection;
+use crate::cli::progress::{self, NO_RESPONSE_YET};
+
+/// The command needs only the API key, which it gets in `EVERMIND_API_KEY`.
+const UNSET: &[&str] = &[
+    "EVERMIND_API_KEY_FILE",
+    "EVERMIND_LICENCE_KEY",
+    "EVERMIND_ADMIN_TOKEN",
+];
+
+/// Opens a session, runs `command` under the watchdog of `lock run`, and closes the session.
+pub(crate) async fn run(
+    connection: &Connection,
+    ttl: Duration,
+    owner: Option<&str>,
+    command: &[OsString],
+) -> Result<ExitCode, Failure> {
+    let client = connection.client()?;
+    let mut set = connection.variables()?;
+    let open = async {
+        let opening = client.session(ttl, owner);
+        let session = progress::wait_for(&client, NO_RESPONSE_YET, opening).await?;
+        set.push(("EVERMIND_SESSION", session.id().to_owned()));
+        Ok((Held::Session(session, Box::new(client.clone())), set))
+    };
+    let job = Job {
+        command,
+        unset: UNSET,
+        length: ttl,
+    };
+    job.run(&client, open).await
+}

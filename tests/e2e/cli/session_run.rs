@@ -1,0 +1,151 @@
+//! `evermind session run`: a script and its session end together.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use crate::cli::scripted_node::Node;
+use crate::harness::command::{Running, run};
+use crate::harness::process::evermind;
+use crate::harness::{TestCluster, until};
+
+const SOON: Duration = Duration::from_secs(40);
+const LOST: i32 = 76;
+const KEEP_ALIVE: &str = "/v1/sessions/keepalive";
+
+/// Starts a script that acquires the lock `k`, prints a line, and continues with `rest`.
+fn script(cluster: &TestCluster, ttl: &str, rest: &str) -> Running {
+    // The connection is given by flags, which the script must inherit too.
+    let mut command = evermind();
+    let program = command.get_program().to_owned();
+    let script = format!("\"$0\" lock acquire k >/dev/null; echo works; {rest}");
+    command.args(["session", "run", "--ttl", ttl, "--owner", "ann"]);
+    command.args(["--url", &cluster.urls(), "--api-key", &cluster.api_key]);
+    command.args(["--", "sh", "-ec", &script]).arg(program);
+    let running = Running::start(command);
+    assert_eq!(running.line(SOON).as_deref(), Some("works"));
+    running
+}
+
+fn scripted(node: &Node, ttl: &str, command: &[&str]) -> Running {
+    let mut all = evermind();
+    all.args(["session", "run", "--api-key", "evk", "--url", &node.url]);
+    all.args(["--ttl", ttl, "--"]).args(command);
+    Running::start(all)
+}
+
+fn alive(ttl_ms: u64) -> (u16, Value) {
+    (
+        200,
+        json!({ "id": "evs_1", "name": "ses_1", "expiresIn": ttl_ms }),
+    )
+}
+
+fn keep_alives(node: &Node) -> usize {
+    node.paths()
+        .iter()
+        .filter(|path| *path == KEEP_ALIVE)
+        .count()
+}
+
+#[test]
+fn the_session_ends_with_its_script() {
+    let cluster = TestCluster::start();
+    let lock = || cluster.client(1).get("/v1/locks/k");
+    // A third of this ttl is longer than the test waits for the end of the output.
+    for (rest, code) in [("true", 0), ("exit 7", 7)] {
+        let ended = script(&cluster, "10m", rest).end(SOON);
+        assert_eq!(ended.status.code(), Some(code), "{ended:?}");
+        assert!(!ended.stderr.contains("warning"), "{ended:?}");
+        assert_eq!(lock().status, 404);
+    }
+
+    // The output ends only when the script has been terminated.
+    let running = script(&cluster, "9s", "exec sleep 600");
+    assert_eq!(lock().text("owner"), "ann");
+    running.signal(Signal::SIGKILL);
+    running.end(SOON);
+    until("the session expires", SOON, || {
+        (lock().status == 404).then_some(())
+    });
+}
+
+#[test]
+fn a_forced_release_fails_the_command() {
+    let cluster = TestCluster::start();
+    let go = cluster.dir().join("go");
+    let wait = format!("while [ ! -e {} ]; do sleep 0.05; done", go.display());
+    // A keep-alive reports it in the first round, and the check before the close in the second.
+    for (ttl, is_finished) in [("9s", false), ("10m", true)] {
+        let running = script(&cluster, ttl, &wait);
+        let token = cluster.client(1).get("/v1/locks/k").token();
+        let path = format!("/admin/locks/default/k?fencingToken={token}&reason=stuck");
+        assert_eq!(cluster.admin(1, "DELETE", &path, &Value::Null).status, 200);
+        if is_finished {
+            std::fs::write(&go, "").unwrap();
+        }
+        let why = format!("\"k\" with fencing token {token} was force-released: stuck");
+        running.end(SOON).failed(LOST, &why);
+    }
+}
+
+#[test]
+fn the_script_is_terminated_if_the_session_is_not_kept_alive() {
+    let node = Node::new(|path, _| (path == "/v1/sessions").then(|| alive(6_000)));
+    let ended = scripted(&node, "6s", &["sleep", "600"]).end(SOON);
+    ended.failed(LOST, "the session was lost: no response in time");
+}
+
+/// Each refusal ends a call of the client at once, as 30 s without a majority do.
+#[test]
+fn keep_alives_continue_after_a_call_has_given_up() {
+    static FIRST: OnceLock<Instant> = OnceLock::new();
+    let node = Node::new(|path, _| {
+        let is_down = path == KEEP_ALIVE && FIRST.get_or_init(Instant::now).elapsed().as_secs() < 1;
+        Some(match path {
+            _ if is_down => (500, json!({ "code": "internal" })),
+            // The first keep-alive is due at once.
+            "/v1/sessions" => alive(300_000),
+            _ => alive(600_000),
+        })
+    });
+    let mut running = scripted(&node, "10m", &["sleep", "600"]);
+    until("a keep-alive follows the outage", SOON, || {
+        (keep_alives(&node) >= 2).then_some(())
+    });
+    assert_eq!(running.exit(Duration::ZERO), None);
+    running.signal(Signal::SIGTERM);
+    let ended = running.end(SOON);
+    assert!(!ended.stderr.contains("lost"), "{ended:?}");
+}
+
+/// A proxy sends two requests to a frozen node. The response timeout of 12 s would come too late.
+#[test]
+fn a_keep_alive_is_repeated_at_the_same_address() {
+    static SENT: AtomicU32 = AtomicU32::new(0);
+    let node = Node::new(|path, _| {
+        let is_frozen = path == KEEP_ALIVE && SENT.fetch_add(1, Ordering::Relaxed) < 2;
+        (!is_frozen).then(|| alive(if path == KEEP_ALIVE { 600_000 } else { 20_000 }))
+    });
+    let running = scripted(&node, "10m", &["sleep", "600"]);
+    until("the third keep-alive arrives", SOON, || {
+        (keep_alives(&node) >= 3).then_some(())
+    });
+    running.signal(Signal::SIGTERM);
+    let ended = running.end(SOON);
+    assert!(!ended.stderr.contains("lost"), "{ended:?}");
+}
+
+#[test]
+fn the_command_gets_the_session_and_no_operator_credentials() {
+    let node = Node::new(|_, _| Some(alive(15_000)));
+    let script = "echo $EVERMIND_SESSION $EVERMIND_API_KEY ${EVERMIND_ADMIN_TOKEN-none}";
+    let mut command = evermind();
+    command.args(["session", "run", "--api-key", "evk", "--url", &node.url]);
+    command.args(["--", "sh", "-c", script]);
+    command.env("EVERMIND_ADMIN_TOKEN", "a");
+    assert_eq!(run(command, SOON).stdout, "evs_1 evk none\n");
+}
